@@ -9,7 +9,7 @@ import type { InteropCase } from './case.ts';
 import { freePort } from './own-hub.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
-/** The command is in it twice: built into one file with its code cache, and as the modules that applications import. */
+/** The command is in it twice: built into one file, and as the modules that applications import. */
 const PACKED_BYTES_MAX = 4 << 20;
 const INSTALL_MS = 300_000;
 const DEFAULT_LISTENERS = ['kafka', 'mqtt', 'mqtt-ws', 'admin'];
