@@ -75,14 +75,23 @@ async function removeTree(path: string): Promise<void> {
   await rmdir(path);
 }
 
-const { O_CREAT, O_EXCL, O_RDONLY, O_RDWR } = fs.constants;
+const { O_CREAT, O_DSYNC, O_EXCL, O_RDONLY, O_RDWR } = fs.constants;
 const FLAGS: Readonly<Record<OpenMode, number>> = {
   read: O_RDONLY,
   write: O_RDWR,
   create: O_RDWR | O_CREAT | O_EXCL,
 };
-/** One trip to the thread pool instead of two for each group commit. Not every system has it. */
-const SYNCHRONOUS: number | undefined = fs.constants.O_DSYNC;
+
+/**
+ * Converts statfs(2) block counts to bytes. The counts are in units of `frsize`, which only recent Node versions report.
+ * `bsize` is the preferred I/O size: usually the same, but 256 times larger on a Docker Desktop bind mount.
+ */
+export function blocksToBytes(
+  blocks: number,
+  sizes: { readonly bsize: number; readonly frsize?: number },
+): number {
+  return blocks * (sizes.frsize || sizes.bsize);
+}
 
 /** What statfs(2) calls ext2, ext3 and ext4; XFS. */
 const OVERWRITING: readonly number[] = [0xef53, 0x58465342];
@@ -90,8 +99,10 @@ const OVERWRITING: readonly number[] = [0xef53, 0x58465342];
 export const nodeFileSystem: FileSystem = {
   open: (path, mode, synchronous = false) =>
     new Promise((resolve, reject) => {
-      const isSynchronous = synchronous && SYNCHRONOUS !== undefined;
-      const flags = FLAGS[mode] | (isSynchronous ? SYNCHRONOUS : 0);
+      // O_DSYNC saves one thread pool round trip per commit, but is only trusted on Linux. On macOS it leaves the data
+      // in the drive cache, whereas Node's fdatasync and fsync issue F_FULLFSYNC.
+      const isSynchronous = synchronous && process.platform === 'linux';
+      const flags = FLAGS[mode] | (isSynchronous ? O_DSYNC : 0);
       fs.open(path, flags, (error, descriptor) => {
         if (error) reject(error);
         else resolve(new NodeFile(descriptor, isSynchronous));
@@ -116,17 +127,15 @@ export const nodeFileSystem: FileSystem = {
   },
   checkWritable: (path) => access(path, fs.constants.W_OK | fs.constants.X_OK),
   freeBytes: async (path) => {
-    const { bavail, bsize } = await statfs(path);
-    return bavail * bsize;
+    const status = await statfs(path);
+    return blocksToBytes(status.bavail, status);
   },
   totalBytes: async (path) => {
-    const { blocks, bsize } = await statfs(path);
-    return blocks * bsize;
+    const status = await statfs(path);
+    return blocksToBytes(status.blocks, status);
   },
   overwritesInPlace: async (path) =>
-    SYNCHRONOUS !== undefined &&
-    process.platform === 'linux' &&
-    OVERWRITING.includes((await statfs(path)).type),
+    process.platform === 'linux' && OVERWRITING.includes((await statfs(path)).type),
 };
 
 /** Callbacks of node:fs and not its promises: one promise per call and no object with a finalizer per file. */

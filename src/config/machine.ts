@@ -69,8 +69,9 @@ async function checkDisk(config: LoadedConfig): Promise<ConfigIssue[]> {
 async function freeBytes(directory: string): Promise<number | undefined> {
   for (let at = directory; ; at = path.dirname(at)) {
     try {
-      const { bavail, bsize } = await statfs(at);
-      return bavail * bsize;
+      // The same rule as the store's `blocksToBytes`; importing the store would load its native modules.
+      const status: { bavail: number; bsize: number; frsize?: number } = await statfs(at);
+      return status.bavail * (status.frsize || status.bsize);
     } catch {
       if (path.dirname(at) === at) return undefined;
     }
