@@ -10,6 +10,11 @@ export interface CommitHost {
   takeDirty(): DirtyRange[];
   /** A segment has a successor from this size on. */
   segmentBytes(): number;
+  /**
+   * Flushes the newest segment found at recovery, once, before it gets a successor. A killed process may have truncated
+   * it without flushing, and a power loss would then restore a tail that recovery no longer checks.
+   */
+  flushRecoveredSegment(): Promise<void>;
   /** Makes the file of a segment, durably named. */
   createSegment(segment: Segment, synchronous: boolean): Promise<void>;
   /** The segment is whole and on disk, and its successor begins. */

@@ -296,6 +296,9 @@ export class Committer {
       await file.end();
       if (this.#failure !== undefined) return;
       this.#host.bytesFlushed(this.#dial.takeRanges());
+    } else {
+      await this.#host.flushRecoveredSegment();
+      if (this.#failure !== undefined) return;
     }
     await this.#host.createSegment(segment, synchronous);
     file.begin(segment, this.#host.segmentBytes());

@@ -1,6 +1,6 @@
 // What a commit does to its log: makes files, moves the flushed offset, has index entries and checkpoints stored.
 import type { CommitHost } from './commit-host.ts';
-import type { StorageError } from './errors.ts';
+import { errorCodeOf, type StorageError } from './errors.ts';
 import type { Flushed } from './flush-dial.ts';
 import type { LogAppender } from './log-appender.ts';
 import type { LogBody } from './log-body.ts';
@@ -22,11 +22,13 @@ export class LogCommits implements CommitHost {
   readonly #parts: StoreParts;
   readonly #log: CommittedLog;
   #flushedOffset: number;
+  #recoveredSegment: Segment | undefined;
 
   constructor(parts: StoreParts, log: CommittedLog, flushedOffset: number) {
     this.#parts = parts;
     this.#log = log;
     this.#flushedOffset = flushedOffset;
+    this.#recoveredSegment = log.segments.newest;
   }
 
   get flushedOffset(): number {
@@ -52,6 +54,21 @@ export class LogCommits implements CommitHost {
 
   segmentBytes(): number {
     return this.#log.appender().config.segmentBytes;
+  }
+
+  async flushRecoveredSegment(): Promise<void> {
+    const segment = this.#recoveredSegment;
+    this.#recoveredSegment = undefined;
+    if (segment === undefined || segment.gone) return;
+    const { files } = this.#parts;
+    try {
+      await files.with(segment.path, (file) => file.datasync());
+    } catch (error) {
+      // Retention or compaction may have removed the file in the meantime.
+      if (errorCodeOf(error) !== 'ENOENT') throw error;
+    } finally {
+      files.drop(segment.path);
+    }
   }
 
   async createSegment(segment: Segment, synchronous: boolean): Promise<void> {
