@@ -196,12 +196,14 @@ export class LogFiles {
   async close(checkpoint: RecoveryCheckpoint | undefined): Promise<void> {
     this.#closing = true;
     await this.#background.settled();
+    const { logStartOffset } = this.#now.manifest();
+    if (logStartOffset > this.#keptOffset) await this.#keepProducers(logStartOffset);
     if (!this.#checkpointAtEnd) {
       const producers = this.#now.producers();
       if (checkpoint !== undefined) await this.#writeCheckpoint({ checkpoint, producers }, 'helpful');
       else if (producers !== undefined) await this.#writeSnapshot(producers, 'helpful');
     }
-    this.#keptOffset = Number.POSITIVE_INFINITY;
+    this.#keptOffset = logStartOffset;
     await this.#writeManifest('whole');
   }
 
@@ -239,7 +241,10 @@ export class LogFiles {
   async #writeSnapshot(producers: ProducerImage, durability: Durability): Promise<void> {
     const writing = this.#snapshotWriting.then(async () => {
       if (this.#snapshotEndOffset > producers.logEndOffset) return;
-      await writeProducerSnapshot(this.#parts.fileSystem, this.#directory, producers, durability);
+      // Producer state below the log start cannot be rebuilt, so an unflushed file must not replace the snapshot.
+      const required =
+        durability === 'helpful' && this.#now.manifest().logStartOffset > 0 ? 'whole' : durability;
+      await writeProducerSnapshot(this.#parts.fileSystem, this.#directory, producers, required);
       this.#snapshotEndOffset = producers.logEndOffset;
     });
     this.#snapshotWriting = writing.catch(() => {});

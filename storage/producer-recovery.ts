@@ -85,9 +85,11 @@ export class ProducerRecovery {
     const { checkpoint, files, names } = this.#options;
     if (checkpoint?.producers === false && this.#fits(checkpoint)) {
       this.#nextOffset = checkpoint.logEndOffset;
-    } else if (names.includes(PRODUCER_SNAPSHOT_FILE)) {
+    }
+    if (names.includes(PRODUCER_SNAPSHOT_FILE)) {
       const snapshot = await readProducerSnapshot(this.#parts.fileSystem, this.#options.directory);
-      if (snapshot !== undefined && this.#isOfThisLog(snapshot)) {
+      // DeleteRecords and retention write a snapshot without a checkpoint, so the snapshot may be the newer one.
+      if (snapshot !== undefined && snapshot.logEndOffset > this.#nextOffset && this.#isOfThisLog(snapshot)) {
         this.#states.restore(snapshot.producers, this.#parts.clock.now());
         this.#nextOffset = snapshot.logEndOffset;
       }
