@@ -4,9 +4,9 @@ import type { Random } from './environment.ts';
 import { errorCodeOf, StorageError, storageErrorOf } from './errors.ts';
 import { NODE_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
-import { FORMAT_VERSION } from './frame.ts';
 import { refuseNewer } from './manifest.ts';
 import { asFields, makeDirectory, readJsonFile, UNREADABLE, writeJsonFile } from './small-file.ts';
+import { LAYOUT_VERSION_MAX } from './topic-layout.ts';
 
 export interface NodeIdentity {
   readonly clusterId: string;
@@ -61,9 +61,10 @@ export function writeIdentity(
   directory: string,
   { clusterId, nodeId, diskId }: NodeIdentity,
   cleanStop: boolean,
+  layoutVersion: number,
 ): Promise<void> {
   return writeJsonFile(fileSystem, join(directory, NODE_FILE), {
-    formatVersion: FORMAT_VERSION,
+    formatVersion: layoutVersion,
     clusterId,
     nodeId,
     diskId,
@@ -80,7 +81,7 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
   }
   if (content === undefined) return undefined;
   const fields = asFields(content) ?? {};
-  refuseNewer(fields['formatVersion'], path);
+  refuseNewer(fields['formatVersion'], path, LAYOUT_VERSION_MAX);
   const { clusterId, nodeId, diskId, cleanStop } = fields;
   if (
     content === UNREADABLE ||

@@ -1,5 +1,4 @@
 // Names of files and directories in the data directory, made and parsed. Nothing depends on the host's name.
-import { join } from 'node:path';
 
 export const NODE_FILE = 'node.json';
 export const INDEX_DIRECTORY = 'index';
@@ -60,10 +59,15 @@ export function parseCutFileName(name: string): (SegmentName & { readonly positi
   return segment === undefined ? undefined : { ...segment, position: Number(match![2]) };
 }
 
-export function topicDirectory(dataDirectory: string, topic: string): string {
-  return join(dataDirectory, TOPICS_DIRECTORY, topic);
+/**
+ * `{topic}+{number}`: the directory of a topic whose name differs only in case from another directory. `+` is not legal
+ * in a topic name, and the longest name (249) leaves room for five digits within a 255-byte file name.
+ */
+export function numberedDirectoryName(topic: string, number: number): string {
+  return `${topic}+${number}`;
 }
 
-export function partitionDirectory(dataDirectory: string, topic: string, partition: number): string {
-  return join(topicDirectory(dataDirectory, topic), String(partition));
+/** The topic stored in a directory under `topics/`. */
+export function topicOfDirectoryName(name: string): string {
+  return name.replace(/\+[1-9][0-9]*$/, '');
 }

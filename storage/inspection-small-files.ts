@@ -12,6 +12,7 @@ import {
   TOPIC_FILE,
 } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
+import { FORMAT_VERSION } from './frame.ts';
 import type { Findings } from './inspection-findings.ts';
 import type { CheckedSegment } from './inspection-segment.ts';
 import { type EpochStart, epochStarts } from './leader-epochs.ts';
@@ -24,6 +25,7 @@ import {
 } from './manifest.ts';
 import { Segment, SegmentList } from './segment.ts';
 import { asFields, isOffset, readJsonFile } from './small-file.ts';
+import { LAYOUT_VERSION_MAX } from './topic-layout.ts';
 
 export interface LogBounds {
   /** In order. */
@@ -176,7 +178,7 @@ export async function checkNodeFile(
   findings: Findings,
 ): Promise<void> {
   const path = join(dataDirectory, NODE_FILE);
-  await checkVersioned(fileSystem, path, findings, (fields) =>
+  await checkVersioned(fileSystem, path, LAYOUT_VERSION_MAX, findings, (fields) =>
     typeof fields['clusterId'] === 'string' &&
     typeof fields['diskId'] === 'string' &&
     typeof fields['nodeId'] === 'number' &&
@@ -194,7 +196,7 @@ export async function checkTopicFile(
   findings: Findings,
 ): Promise<void> {
   const path = join(topicDirectory, TOPIC_FILE);
-  await checkVersioned(fileSystem, path, findings, ({ topicId }) => {
+  await checkVersioned(fileSystem, path, FORMAT_VERSION, findings, ({ topicId }) => {
     if (typeof topicId !== 'string') return 'it does not say which incarnation of the topic this is';
     if (expectedId === undefined || topicId === expectedId) return undefined;
     return `this is incarnation ${topicId} of the topic, and the one that is known is ${expectedId}`;
@@ -204,6 +206,7 @@ export async function checkTopicFile(
 async function checkVersioned(
   fileSystem: FileSystem,
   path: string,
+  supportedVersion: number,
   findings: Findings,
   problemOf: (fields: Readonly<Record<string, unknown>>) => string | undefined,
 ): Promise<void> {
@@ -211,7 +214,7 @@ async function checkVersioned(
   if (content === undefined) return;
   await parsed(path, findings, async () => {
     const fields = asFields(content);
-    refuseNewer(fields?.['formatVersion'], path);
+    refuseNewer(fields?.['formatVersion'], path, supportedVersion);
     if (fields === undefined) return undefined;
     const problem = problemOf(fields);
     if (problem !== undefined) findings.error('small-file', { path }, problem);

@@ -9,8 +9,10 @@ import {
   parseSegmentFileName,
   TOPIC_FILE,
   TOPICS_DIRECTORY,
+  topicOfDirectoryName,
 } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
+import { findTopicsOnDisk } from './inspection-topics.ts';
 
 export interface InspectionTarget {
   readonly kind: 'data' | 'topic' | 'partition' | 'file';
@@ -65,11 +67,29 @@ export async function findInspectionTarget(
           dataDirectory: await dataDirectoryOf(fileSystem, dirname(whole)),
           logs: [],
         } as const);
+    await refuseWrongCase(fileSystem, target);
     return selection === undefined ? target : await selected(fileSystem, target, selection);
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') throw new StorageError('data-directory', `${path} is not there`);
     throw storageErrorOf(error, `looking at ${path}`);
   }
+}
+
+/** On a case-insensitive file system `topics/Plant` resolves to `topics/plant`, which is a different topic. */
+async function refuseWrongCase(
+  fileSystem: FileSystem,
+  { kind, path, dataDirectory }: InspectionTarget,
+): Promise<void> {
+  if (kind === 'data' || dataDirectory === undefined) return;
+  const topics = join(dataDirectory, TOPICS_DIRECTORY);
+  const [typed = ''] = relative(topics, path).split('/');
+  const names = await fileSystem.readdir(topics);
+  const actual = names.find((name) => name.toLowerCase() === typed.toLowerCase());
+  if (actual === undefined || names.includes(typed)) return;
+  throw new StorageError(
+    'data-directory',
+    `${path} belongs to topic "${topicOfDirectoryName(actual)}". Topic names are case-sensitive; use the directory name as listed in ${topics}.`,
+  );
 }
 
 async function directoryTarget(fileSystem: FileSystem, path: string): Promise<InspectionTarget> {
@@ -86,7 +106,7 @@ async function directoryTarget(fileSystem: FileSystem, path: string): Promise<In
   }
   if (names.includes(MANIFEST_FILE) || names.some((name) => parseSegmentFileName(name) !== undefined)) {
     const dataDirectory = await dataDirectoryOf(fileSystem, path);
-    const log = { directory: path, topic: basename(dirname(path)), partition: partitionOf(basename(path)) };
+    const log = logAt(path);
     return { kind: 'partition', path, dataDirectory, logs: [log] };
   }
   if (names.includes(TOPIC_FILE) || names.some((name) => PARTITION_NAME.test(name))) {
@@ -96,7 +116,7 @@ async function directoryTarget(fileSystem: FileSystem, path: string): Promise<In
   // A hub that never had a topic, or a partition that was never written to.
   if (names.includes(NODE_FILE)) return { kind: 'data', path, dataDirectory: path, logs: [] };
   if (names.length === 0 && partitionOf(basename(path)) !== undefined) {
-    const log = { directory: path, topic: basename(dirname(path)), partition: partitionOf(basename(path)) };
+    const log = logAt(path);
     return {
       kind: 'partition',
       path,
@@ -115,11 +135,12 @@ async function logsOfTopic(fileSystem: FileSystem, directory: string): Promise<I
   return partitions
     .map(Number)
     .sort((a, b) => a - b)
-    .map((partition) => ({
-      directory: join(directory, String(partition)),
-      topic: basename(directory),
-      partition,
-    }));
+    .map((partition) => logAt(join(directory, String(partition))));
+}
+
+function logAt(directory: string): InspectedLog {
+  const topic = topicOfDirectoryName(basename(dirname(directory)));
+  return { directory, topic, partition: partitionOf(basename(directory)) };
 }
 
 async function selected(
@@ -130,19 +151,19 @@ async function selected(
   if (target.kind !== 'data') {
     throw new StorageError('data-directory', `${target.path} is no data directory, to choose a topic from`);
   }
-  const directory = join(target.path, TOPICS_DIRECTORY, topic);
   const logs = target.logs.filter(
     (log) => log.topic === topic && (partition === undefined || log.partition === partition),
   );
-  if (logs.length > 0) {
+  const [first] = logs;
+  if (first !== undefined) {
     const kind = partition === undefined ? 'topic' : 'partition';
-    const path = partition === undefined ? directory : join(directory, String(partition));
+    const path = partition === undefined ? dirname(first.directory) : first.directory;
     return { kind, path, dataDirectory: target.path, logs };
   }
-  await fileSystem.stat(directory).catch((error: unknown) => {
-    if (errorCodeOf(error) !== 'ENOENT') throw error;
+  const topics = await findTopicsOnDisk(fileSystem, target.path);
+  if (!topics.some(({ name }) => name === topic)) {
     throw new StorageError('data-directory', `${target.path} has no topic ${topic}`);
-  });
+  }
   throw new StorageError('data-directory', `${topic} has no partition ${partition ?? ''} in ${target.path}`);
 }
 

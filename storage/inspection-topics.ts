@@ -2,7 +2,7 @@
 // tools; makes nothing.
 import { join } from 'node:path';
 import { errorCodeOf, storageErrorOf } from './errors.ts';
-import { TOPIC_FILE, TOPICS_DIRECTORY } from './file-names.ts';
+import { TOPIC_FILE, TOPICS_DIRECTORY, topicOfDirectoryName } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
 import { asFields, readJsonFile } from './small-file.ts';
 
@@ -31,7 +31,7 @@ export async function findTopicsOnDisk(
         .map(Number);
       const topicId = asFields(await readJsonFile(fileSystem, join(topic, TOPIC_FILE)))?.['topicId'];
       topics.push({
-        name,
+        name: topicOfDirectoryName(name),
         topicId: typeof topicId === 'string' ? topicId : undefined,
         partitions: Math.max(-1, ...numbers) + 1,
       });

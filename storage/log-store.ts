@@ -7,7 +7,7 @@ import { identify, type NodeIdentity, prepareDirectory, writeIdentity } from './
 import { withinDescriptors } from './descriptor-budget.ts';
 import { DiskSpace } from './disk-space.ts';
 import { assert, StorageError, storageErrorOf } from './errors.ts';
-import { INDEX_DIRECTORY, MANIFEST_FILE, partitionDirectory } from './file-names.ts';
+import { INDEX_DIRECTORY, MANIFEST_FILE } from './file-names.ts';
 import { nodeFileSystem } from './file-system.ts';
 import { Gate, nextTurn } from './gate.ts';
 import { IndexCache } from './index-cache.ts';
@@ -72,7 +72,9 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const counters = newCounters();
     const identity = await identify(fileSystem, directory, options.nodeId, options.random);
     options.onOwned?.();
-    const topics = new TopicDirectories(fileSystem, directory, log);
+    const topics = new TopicDirectories(fileSystem, directory, log, (version) =>
+      writeIdentity(fileSystem, directory, identity, false, version),
+    );
     const disk = new DiskSpace({
       fileSystem,
       directory,
@@ -82,7 +84,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       unwrittenBytes: () => counters.unflushedBytes,
     });
     const overwriting = fileSystem.overwritesInPlace(directory).catch(() => false);
-    const opening = [writeIdentity(fileSystem, directory, identity, false), topics.open(), disk.open()];
+    const opening = [topics.open(), disk.open()];
     await Promise.allSettled(opening); // when one has failed, none is under way any more
     await Promise.all(opening);
     const overwritesInPlace = await overwriting;
@@ -236,7 +238,7 @@ export class LogStore {
    */
   async openPartition(options: PartitionOptions): Promise<PartitionLog> {
     if (this.#closing !== undefined) throw new StorageError('closed', 'the store is closed');
-    const directory = partitionDirectory(this.#directory, options.topic, options.partition);
+    const directory = this.#topics.partitionDirectory(options.topic, options.partition);
     assert(!this.#partitions.has(directory), `${directory} is opened once`);
     const log = this.#open(directory, options).then(
       (opened) => {
@@ -256,7 +258,7 @@ export class LogStore {
 
   /** Flushes and closes one partition, which may then be opened again. */
   async closePartition(log: PartitionLog): Promise<void> {
-    const directory = partitionDirectory(this.#directory, log.topic, log.partition);
+    const directory = this.#topics.partitionDirectory(log.topic, log.partition);
     const open = this.#partitions.get(directory);
     if (open === undefined || (await open.log) !== log) return;
     try {
@@ -275,7 +277,7 @@ export class LogStore {
    * spared the same look at its directory. @throws StorageError format, io
    */
   async diskLeaderEpoch(topic: string, topicId: string, partition: number): Promise<number> {
-    const directory = partitionDirectory(this.#directory, topic, partition);
+    const directory = this.#topics.partitionDirectory(topic, partition);
     try {
       if (!(await this.#topics.has(topic, topicId))) return 0;
       // Of a log that has failed a file may still come back.
@@ -338,6 +340,7 @@ export class LogStore {
     const { topic, topicId, logId, leaderEpoch } = options;
     const { fileSystem } = this.#parts;
     const surveyedAhead = this.#surveys.take(directory, topicId);
+    // No await since `directory` was chosen: this call reserves it.
     await this.#topics.ensure(topic, topicId);
     const survey = surveyedAhead ?? (await this.#surveys.make(directory));
     if (survey === undefined) await fileSystem.mkdir(directory);
@@ -377,7 +380,7 @@ export class LogStore {
     const failed = closed.find((each) => each.status === 'rejected');
     try {
       const clean = failed === undefined && logs.every((log) => log.failed === undefined);
-      await writeIdentity(fileSystem, this.#directory, this.identity, clean);
+      await writeIdentity(fileSystem, this.#directory, this.identity, clean, this.#topics.layoutVersion);
     } catch (error) {
       throw storageErrorOf(error, `closing ${this.#directory}`);
     } finally {

@@ -77,10 +77,10 @@ export function writeCheckpoint(
 }
 
 /** @throws StorageError format */
-export function refuseNewer(formatVersion: unknown, path: string): void {
-  if (typeof formatVersion !== 'number' || formatVersion <= FORMAT_VERSION) return;
+export function refuseNewer(formatVersion: unknown, path: string, supported = FORMAT_VERSION): void {
+  if (typeof formatVersion !== 'number' || formatVersion <= supported) return;
   throw new StorageError(
     'format',
-    `${path} was written in format ${formatVersion}; this version reads up to ${FORMAT_VERSION}: use a newer one`,
+    `${path} was written in format ${formatVersion}; this version reads up to ${supported}: use a newer one`,
   );
 }

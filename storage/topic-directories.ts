@@ -10,7 +10,7 @@ import {
   SET_ASIDE_DIRECTORY,
   TOPIC_FILE,
   TOPICS_DIRECTORY,
-  topicDirectory,
+  topicOfDirectoryName,
 } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
 import { FORMAT_VERSION } from './frame.ts';
@@ -18,11 +18,14 @@ import { Gate } from './gate.ts';
 import { RENAMES_MAX } from './limits.ts';
 import { refuseNewer } from './manifest.ts';
 import { asFields, makeDirectory, readJsonFile, writeJsonFile } from './small-file.ts';
+import { TopicLayout } from './topic-layout.ts';
 
 export class TopicDirectories {
   readonly #fileSystem: FileSystem;
   readonly #data: string;
   readonly #log: Log;
+  readonly #layout: TopicLayout;
+  readonly #versionWrite: CoalescedWork;
   /** Topics that were looked at or are being made, by id: once for all their partitions. */
   readonly #made = new Map<string, Promise<void>>();
   /** Thousands of topics may come and go at once, and share the flushes of their names. */
@@ -35,10 +38,18 @@ export class TopicDirectories {
   #removing: Promise<void> = Promise.resolve();
   #asideCount = 0;
 
-  constructor(fileSystem: FileSystem, dataDirectory: string, log: Log) {
+  /** @param writeLayoutVersion records the layout version in `node.json`, durably */
+  constructor(
+    fileSystem: FileSystem,
+    dataDirectory: string,
+    log: Log,
+    writeLayoutVersion: (version: number) => Promise<void>,
+  ) {
     this.#fileSystem = fileSystem;
     this.#data = dataDirectory;
     this.#log = log;
+    this.#layout = new TopicLayout(join(dataDirectory, TOPICS_DIRECTORY));
+    this.#versionWrite = new CoalescedWork(() => writeLayoutVersion(this.layoutVersion));
     this.#topicsSync = new CoalescedWork(() =>
       fileSystem.syncDirectory(join(dataDirectory, TOPICS_DIRECTORY)),
     );
@@ -47,7 +58,7 @@ export class TopicDirectories {
     );
   }
 
-  /** Makes the directories that are always there, and goes on removing what an earlier run had deleted. */
+  /** Makes the directories that are always there, writes `node.json`, and goes on removing what an earlier run had deleted. */
   async open(): Promise<void> {
     for (const name of [TOPICS_DIRECTORY, DELETED_DIRECTORY]) {
       await makeDirectory(this.#fileSystem, join(this.#data, name));
@@ -56,11 +67,22 @@ export class TopicDirectories {
     // A process that was killed may have left names that are in memory only: what is seen from now on is on disk.
     const directories = [this.#data, join(this.#data, TOPICS_DIRECTORY), deleted];
     await Promise.all(directories.map((directory) => this.#fileSystem.syncDirectory(directory)));
+    this.#layout.load(await this.#fileSystem.readdir(join(this.#data, TOPICS_DIRECTORY)));
+    await this.#versionWrite.run();
     for (const name of await this.#fileSystem.readdir(deleted)) this.#remove(join(deleted, name));
   }
 
-  names(): Promise<readonly string[]> {
-    return this.#fileSystem.readdir(join(this.#data, TOPICS_DIRECTORY));
+  get layoutVersion(): number {
+    return this.#layout.version;
+  }
+
+  async names(): Promise<readonly string[]> {
+    return (await this.#fileSystem.readdir(join(this.#data, TOPICS_DIRECTORY))).map(topicOfDirectoryName);
+  }
+
+  /** The partition's directory. For a new topic the path is only reserved once {@link ensure} is called. */
+  partitionDirectory(topic: string, partition: number): string {
+    return join(this.#layout.pathOf(topic), String(partition));
   }
 
   /** The directory of this incarnation, made if it is missing. What lies there of another one is set aside. */
@@ -87,7 +109,8 @@ export class TopicDirectories {
   }
 
   async #look(topic: string, topicId: string): Promise<boolean> {
-    const directory = topicDirectory(this.#data, topic);
+    if (!this.#layout.has(topic)) return false;
+    const directory = this.#layout.pathOf(topic);
     const id = await this.#idOf(directory);
     return id === undefined ? await this.#isThere(directory) : id === topicId;
   }
@@ -102,6 +125,7 @@ export class TopicDirectories {
     await this.#topicsSync.run();
     await this.#deletedSync.run();
     if (away !== undefined) this.#remove(away);
+    if (!(await this.#isThere(this.#layout.pathOf(topic)))) this.#layout.release(topic, topicId);
   }
 
   /** Returns where it is now. A rename of which a crash kept one half has left the usual place taken. */
@@ -109,7 +133,7 @@ export class TopicDirectories {
     for (let name = topicId; ; name = `${topicId}-${++this.#asideCount}`) {
       const away = join(this.#data, DELETED_DIRECTORY, name);
       try {
-        await this.#fileSystem.rename(topicDirectory(this.#data, topic), away);
+        await this.#fileSystem.rename(this.#layout.pathOf(topic), away);
         return away;
       } catch (error) {
         const code = errorCodeOf(error);
@@ -124,7 +148,10 @@ export class TopicDirectories {
   }
 
   async #make(topic: string, topicId: string): Promise<void> {
-    const directory = topicDirectory(this.#data, topic);
+    this.#layout.reserve(topic, topicId);
+    const directory = this.#layout.pathOf(topic);
+    // Before the directory exists: a release that only knows layout 1 must never open it.
+    if (this.#layout.isNumbered(topic)) await this.#versionWrite.run();
     if (!(await makeDirectory(this.#fileSystem, directory))) {
       const id = await this.#idOf(directory);
       if (id === topicId) return;

@@ -137,18 +137,19 @@ function checkPresence(
   topics: KnownTopics,
   findings: Findings,
 ): void {
-  const onDisk = new Set(logs.map(({ topic, partition }) => `${topic}:${partition}`));
+  const onDisk = new Map(logs.map(({ topic, partition, directory }) => [`${topic}:${partition}`, directory]));
+  const directories = new Map(logs.map(({ topic, directory }) => [topic, path.dirname(directory)]));
   for (const [name, { logIds }] of topics) {
+    const directory = directories.get(name) ?? path.join(data, 'topics', name);
     for (const partition of logIds.keys()) {
       if (onDisk.delete(`${name}:${partition}`)) continue;
       const made = `meta/ knows ${name}:${partition}, and it is not there; the next start makes it, empty`;
-      findings.warning('records-missing', { path: path.join(data, 'topics', name, `${partition}`) }, made);
+      findings.warning('records-missing', { path: path.join(directory, `${partition}`) }, made);
     }
   }
-  for (const log of onDisk) {
-    const [name = '', partition = ''] = log.split(':');
+  for (const [log, directory] of onDisk) {
     const unknown = `meta/ does not know ${log}; nobody serves it`;
-    findings.warning('left-over', { path: path.join(data, 'topics', name, partition) }, unknown);
+    findings.warning('left-over', { path: directory }, unknown);
   }
 }
 

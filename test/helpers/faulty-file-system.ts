@@ -66,6 +66,8 @@ export class FaultyFileSystem {
   hasSynchronousFiles = true;
   /** Logs make room ahead in their files. */
   overwritesInPlace = false;
+  /** Names keep their case but are matched without it, as on a default macOS volume. */
+  ignoresCase = false;
   /** For the times of files. */
   now: () => number = () => 0;
   /** Bytes of all files together that the disk has room for. */
@@ -328,8 +330,13 @@ export class FaultyFileSystem {
 
   #find(path: string): Inode | undefined {
     let inode: Inode | undefined = this.#root;
-    for (const name of namesOf(path)) inode = inode?.entries.get(name);
+    for (const name of namesOf(path)) inode = inode?.entries.get(this.#storedName(inode, name));
     return inode;
+  }
+
+  #storedName(directory: Inode, name: string): string {
+    if (!this.ignoresCase) return name;
+    return [...directory.entries.keys()].find((each) => each.toLowerCase() === name.toLowerCase()) ?? name;
   }
 
   #get(path: string): Inode {
@@ -346,7 +353,8 @@ export class FaultyFileSystem {
 
   #parentOf(path: string): { readonly directory: Inode; readonly name: string } {
     const slash = path.lastIndexOf('/');
-    return { directory: this.#getDirectory(path.slice(0, slash)), name: path.slice(slash + 1) };
+    const directory = this.#getDirectory(path.slice(0, slash));
+    return { directory, name: this.#storedName(directory, path.slice(slash + 1)) };
   }
 
   #take<Kind extends Fault['kind']>(path: string, kind: Kind): Extract<Fault, { kind: Kind }> | undefined {

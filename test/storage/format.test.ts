@@ -361,9 +361,13 @@ describe('a newer format is refused with a sentence', () => {
     }
   };
   const sentence =
-    /written in (format 2; this version reads up to 1: use a newer one|a newer format than this version reads)$/;
+    /written in ((format 2; this version reads up to 1|format 3; this version reads up to 2): use a newer one|a newer format than this version reads)$/;
 
-  it.each(['node.json', 'topic.json', 'manifest.json'])('%s', (file) =>
+  it.each([
+    ['node.json', 3],
+    ['topic.json', 2],
+    ['manifest.json', 2],
+  ])('%s', (file, formatVersion) =>
     withDirectory(async (directory) => {
       await writeEverything(directory);
       const path = join(directory, placeOf(file));
@@ -372,11 +376,11 @@ describe('a newer format is refused with a sentence', () => {
       const { checksum, ...fields } = JSON.parse(content) as Record<string, unknown>;
       expect(content).toBe(jsonFileOf(fields));
       expect(content).toContain(`,"checksum":"${String(checksum)}"}`);
-      writeFileSync(path, jsonFileOf({ ...fields, formatVersion: frame.FORMAT_VERSION + 1 }));
+      writeFileSync(path, jsonFileOf({ ...fields, formatVersion }));
       const opening = open(directory);
       expect(await codeOf(opening)).toBe('format');
       await expect(opening).rejects.toThrow(sentence);
-      expect(readFileSync(path, 'utf8')).toContain('"formatVersion":2');
+      expect(readFileSync(path, 'utf8')).toContain(`"formatVersion":${formatVersion}`);
     }),
   );
 

@@ -555,9 +555,9 @@ describe('versions', () => {
     await machine.stoppedAfterSix();
     machine.change(path, (bytes) => {
       const { checksum: _, ...fields } = JSON.parse(bytes.toString());
-      return Buffer.from(jsonFileOf({ ...fields, formatVersion: 2 }));
+      return Buffer.from(jsonFileOf({ ...fields, formatVersion: 3 }));
     });
-    await expect(machine.open()).rejects.toMatchObject({ code: 'format', message: /format 2/ });
+    await expect(machine.open()).rejects.toMatchObject({ code: 'format', message: /format 3/ });
   });
 });
 

@@ -238,7 +238,7 @@ describe('polylog log verify', () => {
     }));
 
   it.each<[string, string, (content: string) => string]>([
-    ['node.json', 'format', (content) => content.replace('"formatVersion":1', '"formatVersion":2')],
+    ['node.json', 'format', (content) => content.replace('"formatVersion":1', '"formatVersion":3')],
     ['node.json', 'small-file', () => '{}'],
     [
       'topics/orders/topic.json',
