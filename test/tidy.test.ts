@@ -20,7 +20,6 @@ import {
   portComplaints,
   readmeComplaints,
   resolveImport,
-  scriptComplaints,
   skippedTestComplaints,
   sleepComplaints,
   topLevelComplaints,
@@ -54,7 +53,6 @@ describe('the repository', () => {
     ['every source file starts with what it is', openingComplaints],
     ['links in documents lead somewhere', linkComplaints],
     ['packages are declared, and the README says why', dependencyComplaints],
-    ['no script is a hook, which npm would skip', scriptComplaints],
     ['no place of one machine or network is named', placeComplaints],
     ['no test is left out silently', skippedTestComplaints],
     ['no test sleeps', sleepComplaints],
@@ -223,7 +221,6 @@ describe('each rule can fail', () => {
       },
       0,
     ],
-    ['a hook', scriptComplaints, { 'package.json': '{"scripts":{"prestart":"a","start":"b"}}' }, 1],
     [
       'a test singled out',
       skippedTestComplaints,

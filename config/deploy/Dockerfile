@@ -2,18 +2,18 @@
 #   docker build -f config/deploy/Dockerfile -t polylog .
 # The image starts with container.toml beside this file; mount another over /etc/polylog/polylog.toml.
 
-FROM node:20-bookworm-slim AS build
+FROM node:24-bookworm-slim AS build
 WORKDIR /build
 COPY package.json package-lock.json .npmrc ./
-RUN npm ci
+RUN npm ci --ignore-scripts
 COPY tsconfig.json tsconfig.build.json esbuild.config.mjs ./
 COPY protocols protocols
 COPY storage storage
 COPY src src
 COPY config config
-RUN npm run build && npm prune --omit=dev
+RUN npm run build && npm prune --omit=dev --ignore-scripts
 
-FROM node:20-bookworm-slim
+FROM node:24-bookworm-slim
 ENV NODE_ENV=production
 WORKDIR /opt/polylog
 COPY --from=build /build/package.json ./

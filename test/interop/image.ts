@@ -71,7 +71,7 @@ async function build(directory: string): Promise<{ root: string; lines: [string,
 
 function stageOf(directory: string, given: string, index: number): Stage {
   const [, base, name] = /^(\S+)(?: AS (\S+))?$/.exec(given) ?? [];
-  equal(base, 'node:20-bookworm-slim');
+  equal(base, 'node:24-bookworm-slim');
   const root = join(directory, `stage-${index}`);
   // What the base image has of what is written to.
   mkdirSync(join(root, 'usr/local/bin'), { recursive: true });

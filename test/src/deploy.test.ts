@@ -102,7 +102,7 @@ describe('the image', () => {
       files: string[];
     };
     expect(copied).toEqual(
-      expect.arrayContaining(files.filter((each) => each !== 'dist' && !each.startsWith('!'))),
+      expect.arrayContaining(files.filter((each) => each !== 'dist' && existsSync(each))),
     );
   });
 
