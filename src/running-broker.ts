@@ -16,8 +16,11 @@ import type {
 } from '../protocols/port.ts';
 import {
   type FileSystem,
+  findTopicsOnDisk,
   type LogStore,
+  levelDatabaseExists,
   type MetaStore,
+  nodeFileSystem,
   openLogStore,
   openMetaStore,
   type StoreCounters,
@@ -26,6 +29,7 @@ import type { BrokerConfig, ListenerConfig } from './config/broker-config.ts';
 import { type AdminServer, BrokerError, type FrontEndFactory, FrontEnds } from './front-ends.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from './hub/clock.ts';
 import { type LocalHub, openHub } from './hub/hub.ts';
+import { refuseLostMeta } from './hub/topic-store.ts';
 import type { Recovery } from './recovery.ts';
 import { settledWithin } from './settled-within.ts';
 
@@ -124,8 +128,7 @@ class RunningBroker implements Broker {
   #reconfiguring: Promise<unknown> = Promise.resolve();
   #state: 'starting' | 'started' | 'stopping' = 'starting';
   #store: LogStore | undefined;
-  /** On its way from the moment on at which the data directory is known to be ours. */
-  #metaStore: Promise<MetaStore> | undefined;
+  #metaStore: MetaStore | undefined;
   #hub: LocalHub | undefined;
   #recovery: Recovery | undefined;
   #stopping: Promise<void> | undefined;
@@ -235,22 +238,19 @@ class RunningBroker implements Broker {
     // The log store first: it holds the lock on the data directory and knows whether it is ours.
     const store = await openLogStore({
       directory: dataDirectory,
-      onOwned: () => {
-        this.#metaStore = openMetaStore(path.join(dataDirectory, 'meta'));
-        this.#metaStore.catch(() => undefined); // told below
-      },
+      onOwned: () => this.#openMetaStore(dataDirectory),
       nodeId,
       ...surroundings,
       ...storage,
       ...(fileSystem === undefined ? {} : { fileSystem }),
     }).catch(async (error: unknown) => {
-      await this.#closeMetaStore();
+      await this.#metaStore?.close();
       throw error;
     });
     this.#closings.push({ what: 'log store', work: () => store.close() });
-    this.#closings.push({ what: 'meta store', work: () => this.#closeMetaStore() });
+    const metaStore = this.#metaStore!; // set by onOwned
+    this.#closings.push({ what: 'meta store', work: () => metaStore.close() });
     this.#releaseSmallWrites = store.holdSmallWrites();
-    const metaStore = await this.#metaStore!; // the log store is open, so it was owned
     const advertised = advertisedBy(this.#config.listeners);
     const hub = await openHub({
       store,
@@ -274,10 +274,14 @@ class RunningBroker implements Broker {
     };
   }
 
-  /** One that could not be opened has nothing to close. */
-  async #closeMetaStore(): Promise<void> {
-    const metaStore = await this.#metaStore?.catch(() => undefined);
-    await metaStore?.close();
+  /** Refuses missing or damaged metadata before anything in the data directory is changed. */
+  async #openMetaStore(dataDirectory: string): Promise<void> {
+    const directory = path.join(dataDirectory, 'meta');
+    if (!(await levelDatabaseExists(nodeFileSystem, directory))) {
+      const names = (await findTopicsOnDisk(nodeFileSystem, dataDirectory)).map(({ name }) => name);
+      refuseLostMeta(dataDirectory, names);
+    }
+    this.#metaStore = await openMetaStore(directory);
   }
 
   // ------------------------------------------------------------------------------------------- changing

@@ -4,6 +4,7 @@ export type { BatchOptions } from './batch-frame.ts';
 export type { BatchWriter } from './batch-writer.ts';
 export type { Append, Commit } from './commit-group.ts';
 export type { NodeIdentity } from './data-directory.ts';
+export { type DirectoryLock, lockDirectory } from './directory-lock.ts';
 export type { Clock, Log, Random, Timer } from './environment.ts';
 export { StorageError, type StorageErrorCode } from './errors.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './file-system.ts';
@@ -29,6 +30,7 @@ export {
 } from './inspection-targets.ts';
 export { findTopicsOnDisk, type TopicOnDisk } from './inspection-topics.ts';
 export { verifyLog } from './inspection-verify.ts';
+export { levelDatabaseExists } from './level-verify.ts';
 export { DEFAULT_LOG_CONFIG, type LogConfig } from './log-config.ts';
 export type { BatchPosition, SegmentView } from './log-reads.ts';
 export {

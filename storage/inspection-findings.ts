@@ -23,6 +23,8 @@ export type FindingCode =
   | 'small-file'
   /** A row of the index that leads nowhere or astray; the hub would notice and make it anew. */
   | 'index'
+  /** The metadata in `meta/` is damaged or unreadable; the hub refuses to start. */
+  | 'meta'
   /** Something that is left over and of no use. */
   | 'left-over'
   /** The file system failed. */

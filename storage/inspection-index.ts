@@ -236,8 +236,8 @@ function keyBefore(key: Buffer): Buffer {
 }
 
 /**
- * Opens the index of a data directory, and with it takes the directory's lock; undefined when there is none: then no
- * hub is running either. @throws StorageError locked, corrupt, io
+ * Opens the index of a data directory; undefined when there is none. The caller holds the directory lock.
+ * @throws StorageError locked, corrupt, io
  */
 export async function openInspectedIndex(
   fileSystem: FileSystem,

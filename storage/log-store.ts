@@ -5,6 +5,7 @@ import { CommitScheduler } from './commit-scheduler.ts';
 import { Compaction, type CompactionOptions } from './compaction.ts';
 import { identify, type NodeIdentity, prepareDirectory, writeIdentity } from './data-directory.ts';
 import { withinDescriptors } from './descriptor-budget.ts';
+import { type DirectoryLock, lockDirectory } from './directory-lock.ts';
 import { DiskSpace } from './disk-space.ts';
 import { assert, StorageError, storageErrorOf } from './errors.ts';
 import { INDEX_DIRECTORY, MANIFEST_FILE } from './file-names.ts';
@@ -64,14 +65,17 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   const rawFileSystem = options.fileSystem ?? nodeFileSystem;
   const fileSystem = withinDescriptors(rawFileSystem, SMALL_FILES_OPEN_MAX);
   await prepareDirectory(fileSystem, directory);
-  const index = options.index ?? (await openCheckedIndex(join(directory, INDEX_DIRECTORY), log));
+  const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;
+  let { index } = options;
   try {
     const pool = new BufferPool(POOL_BYTES_MAX);
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const cache = new TailCache(options.tailCacheBytes ?? STORE_DEFAULTS.tailCacheBytes, pool);
     const counters = newCounters();
     const identity = await identify(fileSystem, directory, options.nodeId, options.random);
-    options.onOwned?.();
+    await options.onOwned?.();
+    // Opening the index rewrites its files, so it follows every check that can refuse the directory.
+    index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
     const topics = new TopicDirectories(fileSystem, directory, log, (version) =>
       writeIdentity(fileSystem, directory, identity, false, version),
     );
@@ -94,7 +98,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
       bytesPerSecond: options.compactionBytesPerSecond ?? STORE_DEFAULTS.compactionBytesPerSecond,
     };
-    return new LogStore(directory, identity, topics, upkeep, {
+    return new LogStore(directory, lock, identity, topics, upkeep, {
       fileSystem,
       disk,
       index,
@@ -128,7 +132,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         : Number.POSITIVE_INFINITY,
     });
   } catch (error) {
-    await index.close();
+    await index?.close();
+    await lock?.close();
     throw storageErrorOf(error, `opening ${directory}`);
   }
 }
@@ -137,6 +142,7 @@ export class LogStore {
   /** From `node.json`, made at the first start. */
   readonly identity: NodeIdentity;
   readonly #directory: string;
+  readonly #lock: DirectoryLock | undefined;
   readonly #topics: TopicDirectories;
   readonly #parts: StoreParts;
   readonly #partitions = new OpenPartitions();
@@ -151,12 +157,14 @@ export class LogStore {
 
   constructor(
     directory: string,
+    lock: DirectoryLock | undefined,
     identity: NodeIdentity,
     topics: TopicDirectories,
     upkeep: CompactionOptions & { readonly checkIntervalMs: number },
     parts: StoreParts,
   ) {
     this.#directory = directory;
+    this.#lock = lock;
     this.identity = identity;
     this.#topics = topics;
     this.#parts = parts;
@@ -384,7 +392,7 @@ export class LogStore {
     } catch (error) {
       throw storageErrorOf(error, `closing ${this.#directory}`);
     } finally {
-      await index.close();
+      await index.close().finally(() => this.#lock?.close());
     }
     if (failed !== undefined) throw storageErrorOf(failed.reason, `closing ${this.#directory}`);
   }

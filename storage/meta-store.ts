@@ -7,10 +7,8 @@
 //
 //   e/<key>     { "revision": number, "value": any }        an entry, as JSON
 //   s/revision  number                                      the counter
-import { dirname } from 'node:path';
-import { ClassicLevel } from 'classic-level';
-import { assert, errorCodeOf, StorageError, storageErrorOf } from './errors.ts';
-import { nodeFileSystem } from './file-system.ts';
+import { assert, StorageError, storageErrorOf } from './errors.ts';
+import { type MetaDatabase, type MetaOperation, openMetaDatabase, REVISION_KEY } from './meta-database.ts';
 
 export interface MetaEntry {
   readonly key: string;
@@ -87,23 +85,7 @@ export const counterKeyOf = (counter: string): string => COUNTER_PREFIX + counte
 const HISTORY_TRANSACTIONS_MAX = 1024;
 const KEY_LENGTH_MAX = 512;
 const ENTRY_PREFIX = 'e/';
-const REVISION_KEY = 's/revision';
 const COUNTER_PREFIX = 'counter/';
-
-/** What the MetaStore needs from a database of sorted keys; tests put a faulty one in its place. */
-export interface MetaDatabase {
-  get(key: string): Promise<unknown>;
-  getMany(keys: string[]): Promise<unknown[]>;
-  /** Keys from `gte` to before `lt`, in order. */
-  entries(gte: string, lt: string): Promise<[string, unknown][]>;
-  /** All or nothing, and on disk when the promise resolves. */
-  write(operations: readonly MetaOperation[]): Promise<void>;
-  close(): Promise<void>;
-}
-
-export type MetaOperation =
-  | { readonly type: 'put'; readonly key: string; readonly value: unknown }
-  | { readonly type: 'del'; readonly key: string };
 
 /** Opens `directory`, making it when it is missing. Throws StorageError: `locked`, `corrupt`, `io`. */
 export async function openMetaStore(directory: string): Promise<MetaStore> {
@@ -112,37 +94,18 @@ export async function openMetaStore(directory: string): Promise<MetaStore> {
     return await metaStoreOver(database);
   } catch (error) {
     await database.close();
-    throw error instanceof StorageError ? error : openError(error, directory);
+    throw error;
   }
 }
 
 /** The MetaStore over an open database, which it closes. */
 export async function metaStoreOver(database: MetaDatabase): Promise<MetaStore> {
-  return new LevelMetaStore(database, await readRevision(database));
-}
-
-export async function openMetaDatabase(directory: string): Promise<MetaDatabase> {
-  const level = new ClassicLevel<string, unknown>(directory, { valueEncoding: 'json' });
-  try {
-    await level.open();
-    // LevelDB flushes the names in its directory, but not its directory's.
-    await nodeFileSystem.syncDirectory(dirname(directory));
-  } catch (error) {
-    throw openError(error, directory);
-  }
-  return {
-    get: (key) => level.get(key),
-    getMany: (keys) => level.getMany(keys),
-    entries: (gte, lt) => level.iterator({ gte, lt }).all(),
-    write: (operations) => level.batch<string, unknown>([...operations], { sync: true }),
-    close: () => level.close(),
-  };
+  return new LevelMetaStore(database, readRevision(database));
 }
 
 class LevelMetaStore implements MetaStore {
   readonly #database: MetaDatabase;
-  /** Undefined after a write of unknown outcome: read again before the next one. */
-  #revision: number | undefined;
+  #revision: number;
   /** Watchers from here on can be served; the start of the process at the earliest. */
   #historyFrom: number;
   readonly #history: (readonly MetaChange[])[] = [];
@@ -158,19 +121,19 @@ class LevelMetaStore implements MetaStore {
   }
 
   revision(): Promise<number> {
-    return this.#inTurn(() => this.#currentRevision());
+    return this.#inTurn(async () => this.#revision);
   }
 
   async get(key: string): Promise<MetaEntry | undefined> {
     assertKey(key);
-    const stored = await this.#reading(() => this.#database.get(ENTRY_PREFIX + key));
+    const stored = this.#openDatabase.get(ENTRY_PREFIX + key);
     return stored === undefined ? undefined : entryOf(key, stored);
   }
 
   async list(prefix: string): Promise<readonly MetaEntry[]> {
     // DEL (0x7F) follows every character that a key may have.
     const from = ENTRY_PREFIX + prefix;
-    const found = await this.#reading(() => this.#database.entries(from, `${from}\x7f`));
+    const found = this.#openDatabase.entries(from, `${from}\x7f`);
     return found.map(([key, stored]) => entryOf(key.slice(ENTRY_PREFIX.length), stored));
   }
 
@@ -225,12 +188,10 @@ class LevelMetaStore implements MetaStore {
   }
 
   async #apply(transaction: MetaTransaction): Promise<TransactResult> {
-    let revision: number;
+    const revision = this.#revision + 1;
     try {
-      const failedKey = await this.#failedCondition(transaction.if ?? []);
+      const failedKey = this.#failedCondition(transaction.if ?? []);
       if (failedKey !== undefined) return { outcome: 'refused', key: failedKey };
-      revision = (await this.#currentRevision()) + 1;
-      this.#revision = undefined;
       await this.#write(transaction, revision);
       this.#revision = revision;
     } catch (error) {
@@ -240,43 +201,27 @@ class LevelMetaStore implements MetaStore {
     return { outcome: 'applied', revision };
   }
 
-  async #failedCondition(conditions: readonly MetaCondition[]): Promise<string | undefined> {
-    if (conditions.length === 0) return undefined;
-    const stored = await this.#reading(() =>
-      this.#database.getMany(conditions.map((condition) => ENTRY_PREFIX + condition.key)),
-    );
-    const failed = conditions.findIndex((condition, index) => {
-      const found = stored[index];
+  #failedCondition(conditions: readonly MetaCondition[]): string | undefined {
+    const failed = conditions.find((condition) => {
+      const found = this.#openDatabase.get(ENTRY_PREFIX + condition.key);
       if ('absent' in condition) return found !== undefined;
       return found === undefined || entryOf(condition.key, found).revision !== condition.revision;
     });
-    return conditions[failed]?.key;
+    return failed?.key;
   }
 
   async #write(transaction: MetaTransaction, revision: number): Promise<void> {
-    if (this.#closed) throw closedError();
     const operations: MetaOperation[] = [{ type: 'put', key: REVISION_KEY, value: revision }];
     for (const { key, value } of transaction.put ?? []) {
       operations.push({ type: 'put', key: ENTRY_PREFIX + key, value: { revision, value } });
     }
     for (const key of transaction.delete ?? []) operations.push({ type: 'del', key: ENTRY_PREFIX + key });
-    await this.#database.write(operations);
+    await this.#openDatabase.write(operations);
   }
 
-  async #currentRevision(): Promise<number> {
-    this.#revision ??= await this.#reading(() => readRevision(this.#database));
-    return this.#revision;
-  }
-
-  async #reading<T>(read: () => Promise<T>): Promise<T> {
-    if (this.#closed) throw closedError();
-    try {
-      return await read();
-    } catch (error) {
-      const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
-      if (isDamage(error) || isDamage(cause)) throw new StorageError('corrupt', 'meta is damaged', error);
-      throw storageErrorOf(error, 'read meta');
-    }
+  get #openDatabase(): MetaDatabase {
+    if (this.#closed) throw new StorageError('closed', 'the meta store is closed');
+    return this.#database;
   }
 
   #announce(changes: readonly MetaChange[]): void {
@@ -321,30 +266,9 @@ function entryOf(key: string, stored: unknown): MetaEntry {
   throw new StorageError('format', `meta entry ${key} is not an entry`);
 }
 
-async function readRevision(database: MetaDatabase): Promise<number> {
-  const stored = await database.get(REVISION_KEY);
+function readRevision(database: MetaDatabase): number {
+  const stored = database.get(REVISION_KEY);
   if (stored === undefined) return 0;
   if (typeof stored !== 'number') throw new StorageError('format', 'the meta revision is not a number');
   return stored;
-}
-
-function closedError(): StorageError {
-  return new StorageError('closed', 'the meta store is closed');
-}
-
-/** classic-level wraps why it could not open: LEVEL_LOCKED, LEVEL_CORRUPTION, LEVEL_IO_ERROR, … */
-function openError(error: unknown, directory: string): StorageError {
-  const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
-  const code = errorCodeOf(cause);
-  if (code === 'LEVEL_LOCKED') return new StorageError('locked', `${directory} is in use`, cause);
-  if (isDamage(cause)) return new StorageError('corrupt', `${directory} is damaged`, cause);
-  return storageErrorOf(cause, `open ${directory}`);
-}
-
-/** A file of the database that is not there, or ends too early, is told as an error of input and output. */
-function isDamage(error: unknown): boolean {
-  const code = errorCodeOf(error);
-  if (code === 'LEVEL_CORRUPTION') return true;
-  if (code !== 'LEVEL_IO_ERROR' || !(error instanceof Error)) return false;
-  return /: (?:No such file or directory|Invalid argument)$/.test(error.message);
 }

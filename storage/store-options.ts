@@ -10,11 +10,11 @@ export interface LogStoreOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Called when the directory is locked and known to be this node's: what else lies in it can be opened beside. */
-  readonly onOwned?: () => void;
+  /** Called once the directory is locked and known to be this node's, before any write. A rejection aborts the open. */
+  readonly onOwned?: () => Promise<void>;
   /** Node's own unless a test gives another. */
   readonly fileSystem?: FileSystem;
-  /** LevelDB in `index/`, which also locks the directory, unless a test gives another. */
+  /** Replaces LevelDB in `index/`, for tests. The directory is then not locked. */
   readonly index?: IndexDatabase;
   /** Log bytes per index entry. Default 4 KiB. */
   readonly indexIntervalBytes?: number;

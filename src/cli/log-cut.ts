@@ -3,7 +3,9 @@ import path from 'node:path';
 import {
   type CutPlan,
   cutLog,
+  type IndexDatabase,
   type InspectedLog,
+  lockDirectory,
   nodeFileSystem,
   openInspectedIndex,
   planCut,
@@ -26,9 +28,10 @@ export function cut(place: LogPlace, options: CutOptions, surroundings: Surround
       surroundings.err(`polylog: ${where} is not one partition: name its directory, or TOPIC:PARTITION\n`);
       return EXIT.wrongUsage;
     }
-    const index =
-      dataDirectory === undefined ? undefined : await openInspectedIndex(nodeFileSystem, dataDirectory);
+    const lock = dataDirectory === undefined ? undefined : await lockDirectory(dataDirectory, 'tool');
+    let index: IndexDatabase | undefined;
     try {
+      if (dataDirectory !== undefined) index = await openInspectedIndex(nodeFileSystem, dataDirectory);
       const plan = await planCut(nodeFileSystem, log.directory, options.at);
       const rows =
         index === undefined || dataDirectory === undefined
@@ -42,6 +45,7 @@ export function cut(place: LogPlace, options: CutOptions, surroundings: Surround
       tellCut(plan, options, surroundings);
     } finally {
       await index?.close();
+      await lock?.close();
     }
     return EXIT.done;
   });

@@ -6,6 +6,8 @@ import { rename } from 'node:fs/promises';
 import path from 'node:path';
 import {
   findTopicsOnDisk,
+  type IndexDatabase,
+  lockDirectory,
   type MetaStore,
   nodeFileSystem,
   openInspectedIndex,
@@ -34,8 +36,10 @@ export function rebuildMeta(
         surroundings.err(`polylog: ${directory} is not a data directory\n`);
         return EXIT.wrongUsage;
       }
-      const index = await openInspectedIndex(nodeFileSystem, directory);
+      const lock = await lockDirectory(directory, 'tool');
+      let index: IndexDatabase | undefined;
       try {
+        index = await openInspectedIndex(nodeFileSystem, directory);
         const topics = await topicsIn(directory);
         const metaStore = await openLost(path.join(directory, 'meta'), dryRun, surroundings);
         try {
@@ -50,6 +54,7 @@ export function rebuildMeta(
         tell(topics, dryRun, surroundings);
       } finally {
         await index?.close();
+        await lock.close();
       }
       return EXIT.done;
     },

@@ -4,12 +4,14 @@ import path from 'node:path';
 import {
   checkNodeFile,
   checkTopicFile,
+  type DirectoryLock,
   type Finding,
   Findings,
   type IndexDatabase,
   type InspectedLog,
   type InspectionTarget,
   type InspectionTotals,
+  lockDirectory,
   nodeFileSystem,
   noTotals,
   openInspectedIndex,
@@ -40,12 +42,13 @@ export function verify(place: LogPlace, options: VerifyOptions, surroundings: Su
       tell(finding, options, surroundings);
     });
     const totals = noTotals();
-    const { index, topics } = await openBeside(target, options, findings, surroundings);
+    const { lock, index, topics } = await openBeside(target, options, findings, surroundings);
     try {
       await verifyTarget(target, { index, topics, progress }, findings, totals);
     } finally {
       progress.clear();
       await index?.close();
+      await lock?.close();
     }
     summarize(findings, totals, index !== undefined, options, surroundings);
     return findings.errors === 0 ? EXIT.done : EXIT.failed;
@@ -62,33 +65,40 @@ interface Judging extends Beside {
   readonly progress: LogProgress;
 }
 
-/** A damaged index is a finding; a directory that a hub has open ends the command. */
+/** A damaged index or MetaStore is a finding; a directory that a hub has open ends the command. */
 async function openBeside(
   { dataDirectory }: InspectionTarget,
   options: VerifyOptions,
   findings: Findings,
   surroundings: Surroundings,
-): Promise<Beside> {
+): Promise<Beside & { readonly lock?: DirectoryLock | undefined }> {
   const nothing = { index: undefined, topics: undefined };
   if (!options.index || dataDirectory === undefined) return nothing;
+  const reportAs = (code: Finding['code'], where: string) => (error: unknown) => {
+    if (!(error instanceof StorageError) || error.code === 'locked') throw error;
+    findings.error(code, { path: where }, error.message);
+    return undefined;
+  };
+  let lock: DirectoryLock | undefined;
   let index: IndexDatabase | undefined;
   try {
-    index = await openInspectedIndex(nodeFileSystem, dataDirectory);
-    const topics = await readKnownTopics(dataDirectory);
+    lock = await lockDirectory(dataDirectory, 'tool').catch(reportAs('io', dataDirectory));
+    if (lock === undefined) return nothing;
+    index = await openInspectedIndex(nodeFileSystem, dataDirectory).catch(reportAs('index', dataDirectory));
+    const topics = await readKnownTopics(dataDirectory).catch(
+      reportAs('meta', path.join(dataDirectory, 'meta')),
+    );
     if (index !== undefined && topics === undefined) {
       surroundings.err(
         'polylog: the index is not checked: without meta/ nobody knows whose rows are whose\n',
       );
     }
-    return { index, topics };
+    return { lock, index, topics };
   } catch (error) {
     await index?.close();
+    await lock?.close();
     if (!(error instanceof StorageError)) throw error;
-    if (error.code === 'locked') {
-      throw new StorageError('locked', `${error.message}: stop the hub, or leave the index out (--no-index)`);
-    }
-    findings.error('index', { path: dataDirectory }, error.message);
-    return nothing;
+    throw new StorageError('locked', `${error.message}: stop the hub, or leave the index out (--no-index)`);
   }
 }
 

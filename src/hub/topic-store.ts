@@ -50,7 +50,10 @@ export class TopicStore {
    */
   async load(): Promise<readonly HubTopic[]> {
     const stored = (await this.#options.metaStore.list(TOPIC_PREFIX)).map(readTopicEntry);
-    if (stored.length === 0) await this.#refuseLostMeta();
+    if (stored.length === 0) {
+      const { store } = this.#options;
+      refuseLostMeta(store.directory, await store.topicsOnDisk());
+    }
     const deleting = stored.filter(({ record }) => record.state === 'deleting');
     await mapConcurrently(deleting, OPENING_MAX, async ({ name, record }) => {
       await this.finishDeletion(name, record);
@@ -219,22 +222,6 @@ export class TopicStore {
     return raised.map(epochOf);
   }
 
-  /**
-   * It has no topic: then there is none on disk either, since a topic is deleted there first. Topics made anew under the
-   * old names would push the records of the old ones aside, and their groups' offsets.
-   */
-  async #refuseLostMeta(): Promise<void> {
-    const { store } = this.#options;
-    const topics = (await store.topicsOnDisk()).toSorted();
-    if (topics.length === 0) return;
-    const some = topics.length > 3 ? `${topics.slice(0, 3).join(', ')}, …` : topics.join(', ');
-    throw new StorageError(
-      'data-directory',
-      `meta/ in ${store.directory} was lost: it has no topics, and there are ${topics.length} topics on disk (${some}). ` +
-        'Put back its copy, or let `polylog log rebuild-meta` make it anew from what the topics say',
-    );
-  }
-
   async #reportStrangers(known: ReadonlySet<string>): Promise<void> {
     const { store, log } = this.#options;
     for (const topic of await store.topicsOnDisk()) {
@@ -339,4 +326,19 @@ function topicErrorOf(result: Exclude<TransactResult, { outcome: 'applied' }>, d
     return { error: 'conflict', message: `could not ${doing}: it was changed at the same time` };
   }
   return { error: 'unknown-outcome', message: `could not ${doing}: ${result.cause.message}` };
+}
+
+/**
+ * Call when the MetaStore has no topics: throws if there are topics on disk. Files are deleted before their metadata, so
+ * the metadata was lost, and creating the topics again would displace their records.
+ */
+export function refuseLostMeta(dataDirectory: string, topicsOnDisk: readonly string[]): void {
+  const topics = topicsOnDisk.toSorted();
+  if (topics.length === 0) return;
+  const some = topics.length > 3 ? `${topics.slice(0, 3).join(', ')}, …` : topics.join(', ');
+  throw new StorageError(
+    'data-directory',
+    `meta/ in ${dataDirectory} was lost: it has no topics, and there are ${topics.length} topics on disk (${some}). ` +
+      'Put back its copy, or let `polylog log rebuild-meta` make it anew from what the topics say',
+  );
 }

@@ -8,7 +8,8 @@ import { BatchCursor } from '../../storage/batch-cursor.ts';
 import { BatchWriter } from '../../storage/batch-writer.ts';
 import * as fileNames from '../../storage/file-names.ts';
 import * as frame from '../../storage/frame.ts';
-import { openMetaDatabase, openMetaStore } from '../../storage/meta-store.ts';
+import { openMetaDatabase } from '../../storage/meta-database.ts';
+import { openMetaStore } from '../../storage/meta-store.ts';
 import { SPACE_OFFSETS, SPACE_SUMMARIES, SPACE_TIMES } from '../../storage/offset-index.ts';
 import { jsonFileOf } from '../../storage/small-file.ts';
 import { Chunk } from '../../storage/tail-cache.ts';
@@ -316,7 +317,7 @@ describe('the tables', () => {
       await meta.allocate('log-id', 1);
       await meta.close();
       const database = await openMetaDatabase(path);
-      const entries = await database.entries('', '\x7f');
+      const entries = database.entries('', '\x7f');
       await database.close();
       const kinds = tableOf('## MetaStore', 'key').map(([key = '']) =>
         key.replaceAll('`', '').replace('<key>', ''),

@@ -2,15 +2,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
-import {
-  type MetaChange,
-  type MetaDatabase,
-  type MetaStore,
-  metaStoreOver,
-  openMetaDatabase,
-  openMetaStore,
-} from '../../storage/meta-store.ts';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { openMetaDatabase } from '../../storage/meta-database.ts';
+import { type MetaChange, type MetaStore, metaStoreOver, openMetaStore } from '../../storage/meta-store.ts';
 
 let directory: string;
 let store: MetaStore;
@@ -127,12 +121,8 @@ test('a second opening of the directory is locked out', async () => {
 test('a failed write is unknown, allocates nothing and leaves the revisions right', async () => {
   await store.close();
   const database = await openMetaDatabase(directory);
-  let failures = 0;
-  const write: MetaDatabase['write'] = (operations) =>
-    failures-- > 0 ? Promise.reject(new Error('no')) : database.write(operations);
-  const faulty = { ...database, write };
-  store = await metaStoreOver(faulty);
-  failures = 2;
+  vi.spyOn(database, 'write').mockRejectedValueOnce(new Error('no')).mockRejectedValueOnce(new Error('no'));
+  store = await metaStoreOver(database);
   const result = await store.transact({ put: [{ key: 'a', value: 1 }] });
   expect(result).toMatchObject({ outcome: 'unknown', cause: { code: 'io' } });
   await expect(store.allocate('ids', 10)).rejects.toMatchObject({ code: 'io' });

@@ -1,5 +1,5 @@
 // A data directory whose meta/ was lost or damaged: no hub starts on it, and `polylog log rebuild-meta` makes it anew.
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
 import { rebuildTopics } from '../../../src/hub/topic-rebuilding.ts';
@@ -148,4 +148,54 @@ it('is for data directories alone', async () => {
   const directory = temporaryDirectory();
   await (await start(directory)).stop();
   expect(await runLog(['rebuild-meta', 'elsewhere'], directory)).toMatchObject({ exitCode: 1, out: '' });
+});
+
+function contentsOf(directory: string): Record<string, string> {
+  const files = readdirSync(directory, { recursive: true }).map((name) => path.join(directory, String(name)));
+  return Object.fromEntries(
+    files.map((file) => [file, statSync(file).isFile() ? readFileSync(file, 'hex') : 'directory']),
+  );
+}
+
+function flipBit(file: string): void {
+  const bytes = readFileSync(file);
+  bytes[40]! ^= 1;
+  writeFileSync(file, bytes);
+}
+
+it.each([
+  ['a flipped bit in a table', /ldb$/, flipBit],
+  ['a missing table', /ldb$/, rmSync],
+  ['a missing CURRENT', /^CURRENT/, rmSync],
+  ['a missing log', /log$/, rmSync],
+])('%s is reported by verify, and the refused start changes nothing', async (_what, pattern, damage) => {
+  const directory = temporaryDirectory();
+  await filled(directory);
+  const meta = path.join(directory, 'data', 'meta');
+  const name = readdirSync(meta).find((each) => pattern.test(each))!;
+  damage(path.join(meta, name));
+  const [before, metaBefore] = [contentsOf(directory), contentsOf(meta)];
+  await expect(start(directory)).rejects.toMatchObject({
+    code: 'corrupt',
+    message: expect.stringContaining(name),
+  });
+  expect(contentsOf(directory)).toEqual(before);
+  expect(await runLog(['verify', 'data'], directory)).toMatchObject({
+    exitCode: 1,
+    out: expect.stringMatching(new RegExp(`^error meta: data/meta: .*${name}`)),
+  });
+  expect(contentsOf(meta)).toEqual(metaBefore);
+});
+
+it('a start refused for a wrong node ID or a missing meta/ changes nothing', async () => {
+  const directory = temporaryDirectory();
+  await filled(directory);
+  const data = path.join(directory, 'data');
+  rmSync(path.join(data, 'meta'), { recursive: true });
+  const before = contentsOf(data);
+  await expect(runBroker({ ...configOf(data, []), nodeId: 8 }, new TestLog(), [])).rejects.toThrow(
+    'belongs to node 7',
+  );
+  await expect(start(directory)).rejects.toThrow('was lost');
+  expect(contentsOf(data)).toEqual(before);
 });
