@@ -247,7 +247,7 @@ export class KafkaFrontEnd implements FrontEnd {
       onClosed: (closed) => {
         connections.delete(closed);
         if (connections.size === 0) listener.onQuiet?.();
-        if (this.#connections().length === 0) this.#onQuiet?.();
+        if (this.#listeners.every((each) => each.connections.size === 0)) this.#onQuiet?.();
       },
     });
     connections.add(connection);
