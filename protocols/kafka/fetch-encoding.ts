@@ -5,6 +5,7 @@ import type { KafkaContext } from './api.ts';
 import type { EncodedStretch } from './encoded-stretches.ts';
 import type { FetchItem } from './fetch-reading.ts';
 import { type EncodeOptions, encodeBatches } from './record-mapping.ts';
+import { PRODUCER_ID_AT } from './records/record-batch.ts';
 
 /** What was read, behind what was encoded before. Its bytes are the encoder's until that is reset. */
 export function encodeRanges(
@@ -20,14 +21,17 @@ export function encodeRanges(
     if (range.nextOffset <= encodedUpTo) continue;
     const ownBytes = encoder.length - start;
     const options = {
-      fromOffset: encodedUpTo,
+      fromOffset: nextOffset,
       bytesMax: limits.bytesMax - ownBytes,
       atLeastOne: limits.atLeastOne && ownBytes === 0,
     };
     const encoded = encodeBatches(encoder, cursor, range, options);
     ({ nextOffset } = encoded);
     records += encoded.records;
-    addAborted(aborted, range.aborted, nextOffset);
+    // The range may begin before the output. A client told of an abort whose marker it never receives would discard
+    // that producer's committed records.
+    const overlapping = range.aborted?.filter(({ lastOffset }) => lastOffset >= encodedUpTo);
+    addAborted(aborted, overlapping, nextOffset);
     if (nextOffset < range.nextOffset) break;
   }
   const bytes = encoder.slice(start);
@@ -47,4 +51,21 @@ export function addAborted(
     aborted.push(each);
   }
   aborted.sort((a, b) => a.firstOffset - b.firstOffset);
+}
+
+/**
+ * Moves the aborted transaction that the first of `batches` continues to the front of the list. The protocol defines no
+ * order, but kafkajs consumes one entry per record, and would otherwise deliver aborted records after each split.
+ */
+export function listContinuedAbortFirst(
+  aborted: AbortedTransaction[],
+  batches: Buffer,
+  fetchOffset: number,
+): void {
+  if (aborted.length < 2 || batches.length === 0) return;
+  const producerId = Number(batches.readBigInt64BE(PRODUCER_ID_AT));
+  const index = aborted.findIndex(
+    (each) => each.producerId === producerId && each.firstOffset <= fetchOffset,
+  );
+  if (index > 0) aborted.unshift(...aborted.splice(index, 1));
 }

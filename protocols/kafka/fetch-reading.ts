@@ -1,5 +1,5 @@
 // What a Fetch reads of its partitions: stored ranges up to the limits of the request and of the partition, the first batch
-// with records whole, however large (KIP-74).
+// with records whole, however large (KIP-74). The encoder splits that batch if it exceeds the limits.
 //
 // A stretch of offsets without records, as compaction leaves it, is passed over: an answer that has no record at all does
 // not count towards the bytes that a Fetch waits for, and moves its reader on.
@@ -10,6 +10,7 @@ import type { EncodedStretches, LastingStretch } from './encoded-stretches.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from './error-codes.ts';
 import type { FetchedPartition } from './fetch-session.ts';
 import { mayHaveMore, readableUpTo } from './readable-end.ts';
+import { SPLIT_BYTES_MIN } from './record-mapping.ts';
 
 /** A partition that is fetched, and what was read of it. */
 export interface FetchItem extends FetchedPartition {
@@ -86,7 +87,6 @@ export async function readItem(
       letGo(item);
       return 0;
     }
-    // The store gives its first batch whole; only the first of the answer may be larger than the limits.
     const rangeBytes = range.end - range.start;
     if (rangeBytes === 0) break;
     if (item.ranges.length === 0 && !hasRecordFrom(fetch.cursor, range, item.encodedUpTo)) {
@@ -95,7 +95,9 @@ export async function readItem(
       item.emptyUpTo = offset;
       continue;
     }
-    if (!isFirst && bytes + rangeBytes > maxBytes) {
+    // An oversized batch counts in full towards the request's limit, which bounds the memory that one fetch holds.
+    const maySplit = isFirst || (bytes === 0 && maxBytes >= SPLIT_BYTES_MIN);
+    if (!maySplit && bytes + rangeBytes > maxBytes) {
       range.release?.();
       break;
     }

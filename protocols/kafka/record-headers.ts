@@ -5,16 +5,20 @@ import { type BatchEncoder, headerByteLength } from './records/batch-encoder.ts'
 /** Source attributes whose names begin so are their source's own affair. */
 const PRIVATE_NAME_PREFIX = 0x5f; // '_'
 
-/** A record's length precedes it, so its headers are stepped through twice: for their size, and to write them. */
+/**
+ * A record's length precedes it, so its headers are stepped through twice: for their size, and to write them.
+ * @returns false, with nothing written, if the record would take the encoder's length above `lengthMax`
+ */
 export function encodeRecordWithHeaders(
   encoder: BatchEncoder,
   cursor: RecordCursor,
   before: HeadersBefore,
-): void {
+  lengthMax: number,
+): boolean {
   if (before.areOf(cursor)) {
-    encoder.record(cursor, before.count, before.byteLength);
+    if (!encoder.record(cursor, before.count, before.byteLength, lengthMax)) return false;
     encoder.repeat(before.at, before.byteLength);
-    return;
+    return true;
   }
   let headerCount = cursor.headerCount;
   let headersByteLength = 0;
@@ -24,7 +28,7 @@ export function encodeRecordWithHeaders(
     headerCount++;
     headersByteLength += itemByteLength(cursor);
   }
-  encoder.record(cursor, headerCount, headersByteLength);
+  if (!encoder.record(cursor, headerCount, headersByteLength, lengthMax)) return false;
   if (cursor.headerCount === 0) before.note(cursor, encoder.length, headersByteLength, headerCount);
   cursor.rewindHeaders();
   while (cursor.nextHeader()) encodeItem(encoder, cursor);
@@ -32,6 +36,7 @@ export function encodeRecordWithHeaders(
   while (cursor.nextAttribute()) {
     if (!isPrivate(cursor)) encodeItem(encoder, cursor);
   }
+  return true;
 }
 
 /**

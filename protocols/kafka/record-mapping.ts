@@ -174,13 +174,22 @@ export function writeRecords(
 /** Batches without a producer's identity are merged up to this size of the result. */
 const MERGED_BYTES_MAX = 256 * 1024;
 const OFFSET_DELTA_MAX = 0x7fff_ffff;
+/** Producer sequence numbers wrap to 0 after the largest int32. */
+const SEQUENCE_MODULUS = 2 ** 31;
+const UNLIMITED = Number.POSITIVE_INFINITY;
+
+/**
+ * Smallest limit at which a batch is split; equal to the Java producer's default `batch.size`. Every part costs a read of
+ * the whole stored batch, so a tiny fetch limit must not result in one fetch per record.
+ */
+export const SPLIT_BYTES_MIN = 16 * 1024;
 
 export interface EncodeOptions {
-  /** Records below it are left out, except from batches with a producer's identity, which stay whole. */
+  /** Records below this offset are omitted. */
   readonly fromOffset: number;
-  /** Stored batches that would take the result beyond this are left for the next fetch. */
+  /** Output limit. The first stored batch is split if it does not fit; a later one is left for the next fetch. */
   readonly bytesMax: number;
-  /** Whether the first batch comes whole even above `bytesMax`. */
+  /** Guarantees progress (KIP-74): the first batch may exceed `bytesMax`, up to SPLIT_BYTES_MIN or a single record. */
   readonly atLeastOne: boolean;
 }
 
@@ -197,6 +206,9 @@ export interface EncodedBatches {
  * Encodes a range of stored batches as uncompressed v2 batches, appended to the encoder's output. Offsets and
  * holes stay as they are. One batch comes out for each stored one with a producer's identity, so that sequences
  * stay right; others are merged. Source attributes are shown as headers behind the record's own.
+ *
+ * A batch that was produced compressed can be far larger than a consumer accepts, so it is split across fetches. Each part
+ * keeps the producer id, epoch and transactional flag, and each record keeps its sequence number.
  */
 export function encodeBatches(
   encoder: BatchEncoder,
@@ -204,7 +216,7 @@ export function encodeBatches(
   range: RecordRange,
   options: EncodeOptions,
 ): EncodedBatches {
-  const { fromOffset, bytesMax } = options;
+  const { fromOffset, bytesMax, atLeastOne } = options;
   const outputStart = encoder.length;
   let nextOffset = fromOffset;
   let emptyFrom = -1;
@@ -212,10 +224,13 @@ export function encodeBatches(
   const open = new OpenBatch(encoder);
   const before = new HeadersBefore();
   cursor.reset(range);
-  encoder.stage(range.bytes, range.start, range.end);
+  const splitBytes = Math.max(bytesMax, SPLIT_BYTES_MIN);
+  const maySplit = atLeastOne || bytesMax >= SPLIT_BYTES_MIN;
+  if (range.end - range.start > 2 * splitBytes) encoder.borrow(range.bytes);
+  else encoder.stage(range.bytes, range.start, range.end);
   while (cursor.nextBatch()) {
     if (cursor.batchLastOffset < fromOffset) continue;
-    if (cursor.batchRecordCount === 0) {
+    if (!seekRecord(cursor, fromOffset)) {
       // Compaction keeps it for the store's sake. Readers see a hole.
       if (emptyFrom < 0) emptyFrom = Math.max(fromOffset, cursor.batchBaseOffset);
       open.extend(cursor.batchLastOffset);
@@ -224,13 +239,31 @@ export function encodeBatches(
     }
     const byteLength = encoder.length - outputStart;
     const fits = byteLength + cursor.batchByteLength <= bytesMax;
-    if (!fits && (byteLength > 0 || !options.atLeastOne)) break;
+    if (!fits && (byteLength > 0 || !maySplit)) break;
     open.take(cursor, fromOffset);
     if (cursor.batchIsControl) {
-      encodeControl(encoder, cursor);
+      encoder.controlRecord(
+        cursor.offset,
+        cursor.timestampMs,
+        cursor.batchAborts,
+        cursor.controlCoordinatorEpoch,
+      );
     } else {
-      encodeRecords(encoder, cursor, open.isAlone ? 0 : fromOffset, before);
-      records += cursor.batchRecordCount;
+      const lengthMax = fits ? UNLIMITED : outputStart + splitBytes;
+      if (!encodeRecord(encoder, cursor, before, atLeastOne ? UNLIMITED : lengthMax)) {
+        open.discard();
+        break;
+      }
+      let hasMore: boolean;
+      do {
+        records++;
+        nextOffset = cursor.offset + 1;
+        hasMore = cursor.nextRecord();
+      } while (hasMore && encodeRecord(encoder, cursor, before, lengthMax));
+      if (hasMore) {
+        open.close(nextOffset - 1);
+        break;
+      }
     }
     nextOffset = cursor.batchLastOffset + 1;
   }
@@ -268,7 +301,7 @@ class OpenBatch {
       this.close();
       this.#isOpen = true;
       this.#start = this.#encoder.length;
-      this.#baseOffset = isAlone ? cursor.batchBaseOffset : Math.max(cursor.batchBaseOffset, fromOffset);
+      this.#baseOffset = Math.max(cursor.batchBaseOffset, fromOffset);
       this.#logAppendTimeMs = cursor.batchMaxTimestampMs;
       this.isAlone = isAlone;
       this.leaderEpoch = cursor.batchLeaderEpoch;
@@ -277,7 +310,9 @@ class OpenBatch {
       this.isControl = cursor.batchIsControl;
       this.producerId = cursor.batchProducerId;
       this.producerEpoch = cursor.batchProducerEpoch;
-      this.baseSequence = cursor.batchBaseSequence;
+      const skipped = this.#baseOffset - cursor.batchBaseOffset;
+      this.baseSequence =
+        cursor.batchBaseSequence < 0 ? -1 : (cursor.batchBaseSequence + skipped) % SEQUENCE_MODULUS;
       this.#encoder.startBatch(this.#baseOffset);
     }
     this.#lastOffset = cursor.batchLastOffset;
@@ -290,8 +325,13 @@ class OpenBatch {
     }
   }
 
-  close(): void {
-    if (this.#isOpen) this.#encoder.endBatch(this.#lastOffset, this);
+  close(lastOffset = this.#lastOffset): void {
+    if (this.#isOpen) this.#encoder.endBatch(lastOffset, this);
+    this.#isOpen = false;
+  }
+
+  discard(): void {
+    this.#encoder.discardBatch();
     this.#isOpen = false;
   }
 
@@ -308,23 +348,22 @@ class OpenBatch {
   }
 }
 
-/** How a transaction ended is stored in the hub's own form. */
-function encodeControl(encoder: BatchEncoder, cursor: RecordCursor): void {
-  const { batchAborts, controlCoordinatorEpoch } = cursor;
-  while (cursor.nextRecord())
-    encoder.controlRecord(cursor.offset, cursor.timestampMs, batchAborts, controlCoordinatorEpoch);
+/** Advances to the current batch's first record at or above `offset`. Returns false if there is none. */
+function seekRecord(cursor: RecordCursor, offset: number): boolean {
+  while (cursor.nextRecord()) {
+    if (cursor.offset >= offset) return true;
+  }
+  return false;
 }
 
-function encodeRecords(
+/** Encodes the current record. Returns false if it would take the encoder's length above `lengthMax`. */
+function encodeRecord(
   encoder: BatchEncoder,
   cursor: RecordCursor,
-  fromOffset: number,
   before: HeadersBefore,
-): void {
-  while (cursor.nextRecord()) {
-    if (cursor.offset < fromOffset) continue;
-    if (cursor.headerCount === 0 && cursor.attributeCount === 0) {
-      encoder.record(cursor, 0, 0);
-    } else encodeRecordWithHeaders(encoder, cursor, before);
-  }
+  lengthMax: number,
+): boolean {
+  return cursor.headerCount === 0 && cursor.attributeCount === 0
+    ? encoder.record(cursor, 0, 0, lengthMax)
+    : encodeRecordWithHeaders(encoder, cursor, before, lengthMax);
 }

@@ -11,7 +11,7 @@ import { allows, type Call, defineApi, Later } from '../api.ts';
 import { encodeEmptyStretch } from '../empty-stretch.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { encodeAhead, type NextStretch, nextStretch } from '../fetch-ahead.ts';
-import { addAborted, encodeRanges } from '../fetch-encoding.ts';
+import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch-encoding.ts';
 import {
   dropUnfit,
   type FetchItem,
@@ -284,6 +284,7 @@ function encodeItem(
     counters.recordsFetched += stretch.records;
     addAborted(aborted, stretch.aborted, stretch.nextOffset);
   }
+  listContinuedAbortFirst(aborted, (item.encoded[0] ?? encoded).bytes, item.request.fetchOffset);
   const pieces = new RecordPieces(
     lasting.map((each) => each.lasting),
     passing,

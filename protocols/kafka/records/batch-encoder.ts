@@ -79,6 +79,8 @@ export class BatchEncoder {
   #stagedStart = ARENA_BYTES;
   /** Position in the arena of position 0 of the source. */
   #shift = 0;
+  /** The source, if it is read in place instead of staged. */
+  #borrowed: Buffer | undefined;
 
   #batchStart = 0;
   #baseOffset = 0;
@@ -90,6 +92,7 @@ export class BatchEncoder {
   reset(): void {
     if (this.#arena.length > ARENA_BYTES_KEPT) this.#arena = Buffer.allocUnsafeSlow(ARENA_BYTES);
     this.#at = 0;
+    this.#borrowed = undefined;
     this.#stagedStart = this.#arena.length;
   }
 
@@ -106,6 +109,7 @@ export class BatchEncoder {
   /** Makes `bytes[start, end)` the source; positions given from now on are positions in `bytes`. */
   stage(bytes: Buffer, start: number, end: number): void {
     const byteLength = end - start;
+    this.#borrowed = undefined;
     this.#stagedStart = this.#arena.length;
     // An encoded batch is about as long as its source.
     if (this.#at + 2 * byteLength > this.#arena.length) {
@@ -114,6 +118,12 @@ export class BatchEncoder {
     this.#stagedStart = this.#arena.length - byteLength;
     this.#arena.set(bytes.subarray(start, end), this.#stagedStart);
     this.#shift = this.#stagedStart - start;
+  }
+
+  /** Makes `bytes` the source without copying it. Cheaper than {@link stage} when only a small part is encoded. */
+  borrow(bytes: Buffer): void {
+    this.#borrowed = bytes;
+    this.#stagedStart = this.#arena.length;
   }
 
   startBatch(baseOffset: number): void {
@@ -129,11 +139,16 @@ export class BatchEncoder {
   /**
    * One record. `header` must follow `headerCount` times, and the headers must take `headersByteLength` bytes, see
    * {@link headerByteLength}.
+   * @returns false, with nothing written, if the record would take {@link length} above `lengthMax`
    */
-  record(slices: RecordSlices, headerCount: number, headersByteLength: number): void {
+  record(
+    slices: RecordSlices,
+    headerCount: number,
+    headersByteLength: number,
+    lengthMax = Number.POSITIVE_INFINITY,
+  ): boolean {
     const { timestampMs, keyStart, valueStart } = slices;
-    if (this.#recordCount++ === 0) this.#baseTimestampMs = timestampMs;
-    if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
+    if (this.#recordCount === 0) this.#baseTimestampMs = timestampMs;
     const timestampDelta = timestampMs - this.#baseTimestampMs;
     const offsetDelta = slices.offset - this.#baseOffset;
     const keyBytes = keyStart < 0 ? 0 : slices.keyEnd - keyStart;
@@ -150,6 +165,9 @@ export class BatchEncoder {
       valueBytes +
       varintByteLength(headerCount) +
       headersByteLength;
+    if (this.#at + varintByteLength(byteLength) + byteLength > lengthMax) return false;
+    this.#recordCount++;
+    if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
     this.#ensure(byteLength + VARINT_BYTES_MAX);
 
     const arena = this.#arena;
@@ -158,10 +176,11 @@ export class BatchEncoder {
     at = writeVarlong(arena, at, timestampDelta);
     at = writeVarint(arena, at, offsetDelta);
     at = writeVarint(arena, at, keyLength);
-    if (keyBytes > 0) at = move(arena, at, keyStart + this.#shift, keyBytes);
+    if (keyBytes > 0) at = this.#copySource(at, keyStart, keyBytes);
     at = writeVarint(arena, at, valueLength);
-    if (valueBytes > 0) at = move(arena, at, valueStart + this.#shift, valueBytes);
+    if (valueBytes > 0) at = this.#copySource(at, valueStart, valueBytes);
     this.#at = writeVarint(arena, at, headerCount);
+    return true;
   }
 
   /** The one record of a control batch, as Kafka's brokers write it (KIP-98). */
@@ -190,13 +209,13 @@ export class BatchEncoder {
     const arena = this.#arena;
     const nameBytes = nameEnd - nameStart;
     let at = writeVarint(arena, this.#at, nameBytes);
-    at = move(arena, at, nameStart + this.#shift, nameBytes);
+    at = this.#copySource(at, nameStart, nameBytes);
     if (valueStart < 0) {
       this.#at = writeVarint(arena, at, -1);
     } else {
       const valueBytes = valueEnd - valueStart;
       at = writeVarint(arena, at, valueBytes);
-      this.#at = move(arena, at, valueStart + this.#shift, valueBytes);
+      this.#at = this.#copySource(at, valueStart, valueBytes);
     }
   }
 
@@ -222,6 +241,16 @@ export class BatchEncoder {
     putInt32(arena, start + BASE_SEQUENCE_AT, attributes.baseSequence);
     putInt32(arena, start + RECORD_COUNT_AT, this.#recordCount);
     putInt32(arena, start + CRC_AT, crc32c(arena, start + ATTRIBUTES_AT, this.#at));
+  }
+
+  /** Removes the batch begun by the last {@link startBatch} from the output. */
+  discardBatch(): void {
+    this.#at = this.#batchStart;
+  }
+
+  #copySource(at: number, start: number, byteLength: number): number {
+    if (this.#borrowed === undefined) return move(this.#arena, at, start + this.#shift, byteLength);
+    return at + this.#borrowed.copy(this.#arena, at, start, start + byteLength);
   }
 
   #ensure(byteLength: number): void {
