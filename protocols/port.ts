@@ -318,6 +318,8 @@ export interface Partition {
    * read. Nothing is known of what was in the log when it was opened: it may all be marked.
    */
   readonly markedEnd: number;
+  /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
+  readonly compactionCount: number;
   readonly deleted: boolean;
 
   /**
@@ -408,7 +410,7 @@ export interface TopicConfig {
   /** How far the timestamps that producers give may be from the clock; Infinity = however far. */
   readonly messageTimestampBeforeMaxMs: number;
   readonly messageTimestampAfterMaxMs: number;
-  /** Copies that whoever asks for all of them wants at least. There is one node, so one copy. */
+  /** `min.insync.replicas`, capped at the replica count as in Kafka. */
   readonly minInsyncReplicas: number;
 }
 
@@ -518,7 +520,7 @@ export interface TopicConfigEntry {
   readonly source: 'topic' | 'hub' | 'default';
   readonly type: 'boolean' | 'string' | 'int' | 'long' | 'double' | 'list';
   readonly documentation: string;
-  /** False: only the default, or what says what happens anyway, is accepted: another value would change nothing. */
+  /** False if the value is stored but does not change the hub's behaviour. */
   readonly hasEffect: boolean;
   /** What the hub's configuration says, when that is not the default. */
   readonly hubValue: string | undefined;

@@ -76,6 +76,8 @@ export class LogReader {
     const chunk = this.#options.tail.find(offset);
     if (chunk === undefined) return undefined;
     const segment = chunk.segment!; // set with the chunk's first finished batch
+    // Chunks of a compacted segment stay cached until its replacement has been renamed.
+    if (segment.gone) return undefined;
     const { view } = chunk;
     let at = 0;
     this.#ends ??= new ReadEnds();

@@ -151,6 +151,11 @@ export class PartitionLog {
     return this.#body.segments.byteSize;
   }
 
+  /** Increases whenever compaction replaces segments. Starts at 0 when the log is opened. */
+  get compactionCount(): number {
+    return this.#body.segments.rewriteCount;
+  }
+
   get segmentCount(): number {
     return this.#body.segments.length;
   }

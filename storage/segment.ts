@@ -57,9 +57,15 @@ export interface RangePlace {
 /** Segments in offset order. Each change makes another array, so that who holds one may step through it at leisure. */
 export class SegmentList {
   #segments: readonly Segment[];
+  #rewriteCount = 0;
 
   constructor(segments: readonly Segment[]) {
     this.#segments = segments;
+  }
+
+  /** Number of times that segments were replaced by others. Removal alone does not count. */
+  get rewriteCount(): number {
+    return this.#rewriteCount;
   }
 
   /** As they are now. */
@@ -99,6 +105,7 @@ export class SegmentList {
     this.#segments = this.#segments.toSpliced(from, replaced.length, ...next);
     for (const segment of replaced) segment.gone = true;
     for (const segment of next) segment.gone = false;
+    if (next.length > 0) this.#rewriteCount++;
   }
 
   /** Index of the last segment whose base is at or below `offset`; 0 when `offset` is below all. */

@@ -3,8 +3,8 @@
 //
 // Where one reader is, nothing is kept: a stretch is worth keeping once two have begun at the same place lately. Readers
 // that follow each other do, because an answer that begins with a stretch ends with one (readItem in fetch-reading.ts).
-// What lies in a stretch never changes under its offsets but by compaction, and a reader may have come before that: by no
-// more than a stretch's age.
+// An entry is valid only for the Partition object, leader epoch and compaction count that its records were read under.
+// Retention and DeleteRecords need no invalidation: takeEncoded checks the log start offset before each lookup.
 //
 // A stretch that was encoded ahead of a reader (fetch-ahead.ts) is for that one, and is gone when it has come.
 import type { AbortedTransaction, Clock, Partition, Timer, Visibility } from '../port.ts';
@@ -30,7 +30,10 @@ const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 /** So many answers that go on from one another are one reader's. */
 const RUN_MIN = 2;
 
-export interface EncodedStretch {
+/** Changes whenever the records at existing offsets may have changed. Captured before the records are read. */
+type LogVersion = Pick<Partition, 'leaderEpoch' | 'compactionCount'>;
+
+export interface EncodedStretch extends LogVersion {
   readonly firstOffset: number;
   /** Where the next one goes on. */
   readonly nextOffset: number;
@@ -39,8 +42,6 @@ export interface EncodedStretch {
   readonly records: number;
   /** Those that overlap it, by their first offset. */
   readonly aborted: readonly AbortedTransaction[];
-  /** Of the partition when its records were read. */
-  readonly leaderEpoch: number;
 }
 
 /** One whose bytes stay as they are for as long as they are held. */
@@ -141,11 +142,11 @@ export class EncodedStretches {
    * @returns it with bytes that stay as they are, held by the caller; undefined = it is not kept
    */
   offer(partition: Partition, upTo: Visibility, stretch: EncodedStretch): LastingStretch | undefined {
-    const { firstOffset, bytes, leaderEpoch } = stretch;
+    const { firstOffset, bytes } = stretch;
     const { length } = bytes;
     if (length < STRETCH_BYTES_MIN || length > Math.min(STRETCH_BYTES_MAX, this.bytesMax)) return undefined;
     const readers = this.#readersOf(partition, upTo);
-    if (!isShared(readers, firstOffset) || leaderEpoch !== partition.leaderEpoch) return undefined;
+    if (!isShared(readers, firstOffset) || !isSameVersion(stretch, partition)) return undefined;
     const before = readers.kept.get(firstOffset);
     if (before !== undefined) {
       if (before.stretch.bytes.length >= length && this.#isOfUse(before, partition)) return undefined;
@@ -182,6 +183,7 @@ export class EncodedStretches {
     const kept = readers.kept.get(offset);
     const isThere = readers.ahead.has(offset) || (kept !== undefined && this.#isOfUse(kept, partition));
     if (isThere || this.#aheadBytes + bytesMax > Math.min(AHEAD_BYTES_MAX, this.bytesMax)) return false;
+    if (kept !== undefined) this.#forget(kept);
     readers.ahead.add(offset);
     this.#aheadBytes += bytesMax;
     return true;
@@ -197,7 +199,7 @@ export class EncodedStretches {
     this.#aheadBytes -= bytesMax;
     const readers = this.#readersOf(partition, upTo);
     readers.ahead.delete(offset);
-    if (stretch === undefined || stretch.leaderEpoch !== partition.leaderEpoch) return;
+    if (stretch === undefined || !isSameVersion(stretch, partition)) return;
     const { firstOffset, bytes } = stretch;
     if (bytes.length < STRETCH_BYTES_MIN || bytes.length > bytesMax || readers.kept.has(firstOffset)) return;
     // Where several read, all of them come for it.
@@ -250,8 +252,8 @@ export class EncodedStretches {
   }
 
   /** Another log may be behind the partition by now. */
-  #isOfUse(kept: Kept, { leaderEpoch }: Partition): boolean {
-    return kept.stretch.leaderEpoch === leaderEpoch && !this.#isOld(kept);
+  #isOfUse(kept: Kept, partition: Partition): boolean {
+    return isSameVersion(kept.stretch, partition) && !this.#isOld(kept);
   }
 
   #isOld({ keptAtMs }: Kept): boolean {
@@ -274,6 +276,10 @@ export class EncodedStretches {
     this.#onKept(-stretch.bytes.length);
     stretch.lasting.letGo();
   }
+}
+
+function isSameVersion(a: LogVersion, b: LogVersion): boolean {
+  return a.leaderEpoch === b.leaderEpoch && a.compactionCount === b.compactionCount;
 }
 
 /** Whether somebody else began there, or stretches of the partition were used by more than one. Notes that it begins there. */

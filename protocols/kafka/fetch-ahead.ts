@@ -75,6 +75,6 @@ function itemOf({ item, offset, bytesMax }: NextStretch): FetchItem {
     ...item,
     request: { ...item.request, fetchOffset: offset, partitionMaxBytes: bytesMax },
     ...{ errorCode: ERROR_CODES.NONE, diverging: undefined },
-    ...{ encoded: [], encodedUpTo: offset, ranges: [], leaderEpoch: -1, emptyUpTo: -1 },
+    ...{ encoded: [], encodedUpTo: offset, ranges: [], leaderEpoch: -1, compactionCount: -1, emptyUpTo: -1 },
   };
 }

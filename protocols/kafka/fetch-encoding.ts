@@ -10,7 +10,7 @@ import { PRODUCER_ID_AT } from './records/record-batch.ts';
 /** What was read, behind what was encoded before. Its bytes are the encoder's until that is reset. */
 export function encodeRanges(
   { encoder, cursor }: Pick<KafkaContext, 'encoder' | 'cursor'>,
-  { ranges, encodedUpTo, leaderEpoch }: FetchItem,
+  { ranges, encodedUpTo, leaderEpoch, compactionCount }: FetchItem,
   limits: Pick<EncodeOptions, 'bytesMax' | 'atLeastOne'>,
 ): EncodedStretch {
   const start = encoder.length;
@@ -35,7 +35,7 @@ export function encodeRanges(
     if (nextOffset < range.nextOffset) break;
   }
   const bytes = encoder.slice(start);
-  return { firstOffset: encodedUpTo, nextOffset, bytes, records, aborted, leaderEpoch };
+  return { firstOffset: encodedUpTo, nextOffset, bytes, records, aborted, leaderEpoch, compactionCount };
 }
 
 /** In the order of their first offsets. One that an earlier range overlaps too is there already. */

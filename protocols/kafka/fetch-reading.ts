@@ -29,6 +29,7 @@ export interface FetchItem extends FetchedPartition {
   ranges: RecordRange[];
   /** Of the partition, before the ranges were read. */
   leaderEpoch: number;
+  compactionCount: number;
   /** From the offset asked for up to here there is no record. */
   emptyUpTo: number;
 }
@@ -72,6 +73,7 @@ export async function readItem(
   }
   const maxBytes = Math.min(request.partitionMaxBytes, bytesLeft);
   item.leaderEpoch = partition.leaderEpoch;
+  item.compactionCount = partition.compactionCount;
   let bytes = takeEncoded(fetch, item, partition, maxBytes);
   let offset = item.encodedUpTo;
   // The end of a stretch is where others are likely to go on too.

@@ -156,6 +156,10 @@ export class HubPartition implements Partition {
     return this.#log?.byteSize ?? 0;
   }
 
+  get compactionCount(): number {
+    return this.#log?.compactionCount ?? 0;
+  }
+
   get segmentCount(): number {
     return this.#log?.segmentCount ?? 0;
   }

@@ -85,6 +85,7 @@ export class FakePartition implements Partition {
   byteSize = 0;
   segmentCount = 1;
   markedEnd = 0;
+  readonly compactionCount = 0;
   /** Why publishing is refused from now on. */
   refusal: Refused | undefined;
   reads = 0;

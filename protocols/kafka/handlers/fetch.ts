@@ -148,6 +148,7 @@ function itemOf(asked: FetchedPartition, { replicaId, replicaState }: FetchReque
     encodedUpTo: request.fetchOffset,
     ranges: [],
     leaderEpoch: -1,
+    compactionCount: -1,
     emptyUpTo: -1,
   };
   if (name === undefined) item.errorCode = unknownIdFault(topic, call);

@@ -18,7 +18,7 @@ const NO_TIMER: Timer = { cancel() {} };
 
 describe('kept', () => {
   let stretches: EncodedStretches;
-  let partition: { leaderEpoch: number };
+  let partition: { leaderEpoch: number; compactionCount: number };
   let end: number;
   let nowMs: number;
   beforeEach(() => {
@@ -27,7 +27,7 @@ describe('kept', () => {
       { monotonic: () => nowMs, setTimer: () => NO_TIMER },
       KEPT_MAX * STRETCH_BYTES,
     );
-    partition = { leaderEpoch: 1 };
+    partition = { leaderEpoch: 1, compactionCount: 0 };
     end = 1000;
   });
 
@@ -42,6 +42,7 @@ describe('kept', () => {
       records: 10,
       aborted: [],
       leaderEpoch,
+      compactionCount: 0,
     };
     return stretches.offer(asPartition(), 'highWatermark', stretch);
   }
@@ -148,9 +149,17 @@ test('what is kept goes when it is old, though nobody asks for anything', () => 
   const stretches = new EncodedStretches(clock, undefined, (bytes) => {
     keptBytes += bytes;
   });
-  const partition = { leaderEpoch: 1 } as unknown as Partition; // what is looked at is there
+  const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition; // what is looked at is there
   const bytes = Buffer.alloc(STRETCH_BYTES);
-  const stretch = { firstOffset: 0, nextOffset: 10, bytes, records: 10, aborted: [], leaderEpoch: 1 };
+  const stretch = {
+    firstOffset: 0,
+    nextOffset: 10,
+    bytes,
+    records: 10,
+    aborted: [],
+    leaderEpoch: 1,
+    compactionCount: 0,
+  };
   for (const _reader of [1, 2]) stretches.offer(partition, 'highWatermark', stretch);
   clock.advance(60_000);
   expect([stretches.byteLength, keptBytes]).toEqual([STRETCH_BYTES, STRETCH_BYTES]);
@@ -162,7 +171,7 @@ describe('ahead of a reader', () => {
   const AHEAD_MAX = 8;
   const bytesMax = STRETCH_BYTES;
   let stretches: EncodedStretches;
-  const partition = { leaderEpoch: 1 } as unknown as Partition; // what is looked at is there
+  const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition; // what is looked at is there
   beforeEach(() => {
     stretches = new EncodedStretches(
       { monotonic: () => 0, setTimer: () => NO_TIMER },
@@ -181,6 +190,7 @@ describe('ahead of a reader', () => {
       records: 10,
       aborted: [],
       leaderEpoch,
+      compactionCount: 0,
     };
     stretches.endAhead(partition, 'highWatermark', { offset, bytesMax }, stretch);
   }
@@ -226,7 +236,14 @@ describe('ahead of a reader', () => {
   });
 
   test('a stretch stays for others where there are several readers', () => {
-    const shared = { firstOffset: 0, nextOffset: 10, records: 10, aborted: [], leaderEpoch: 1 };
+    const shared = {
+      firstOffset: 0,
+      nextOffset: 10,
+      records: 10,
+      aborted: [],
+      leaderEpoch: 1,
+      compactionCount: 0,
+    };
     for (const _reader of [1, 2])
       stretches.offer(partition, 'highWatermark', { ...shared, bytes: Buffer.alloc(STRETCH_BYTES) });
     begin(10);

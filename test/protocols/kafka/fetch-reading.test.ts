@@ -28,7 +28,14 @@ const cursor = {
 function fetchOf(read: (range: ReadResult) => ReadResult) {
   let released = 0;
   const partition = {
-    ...{ deleted: false, leaderEpoch: 1, logStartOffset: 0, logEndOffset: 100, highWatermark: 100 },
+    ...{
+      deleted: false,
+      leaderEpoch: 1,
+      compactionCount: 0,
+      logStartOffset: 0,
+      logEndOffset: 100,
+      highWatermark: 100,
+    },
     read: async ({ offset }: { offset: number }) =>
       read({
         ...{ bytes: Buffer.alloc(RANGE_BYTES), start: 0, end: RANGE_BYTES },
@@ -45,14 +52,14 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     asked,
     partition: partition as unknown as Partition, // as below
     ...{ errorCode: 0, diverging: undefined, encoded: [], encodedUpTo: 0 },
-    ...{ ranges: [], leaderEpoch: -1, emptyUpTo: -1 },
+    ...{ ranges: [], leaderEpoch: -1, compactionCount: -1, emptyUpTo: -1 },
   };
   const fetch: FetchReading = {
     ...{ items: [item], upTo: 'highWatermark', bytesMax: 1e6, isById: false, cursor },
     stretches: new EncodedStretches({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
   };
   // What is looked at is there, and may be changed.
-  const known = partition as unknown as Partition & { leaderEpoch: number };
+  const known = partition as unknown as Partition;
   return { fetch, item, partition: known, released: () => released };
 }
 
@@ -60,7 +67,15 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
 function share({ stretches }: FetchReading, partition: Partition, firstOffset: number): void {
   const nextOffset = firstOffset + RANGE_OFFSETS;
   const bytes = Buffer.alloc(STRETCH_BYTES);
-  const stretch = { firstOffset, nextOffset, bytes, records: RANGE_OFFSETS, aborted: [], leaderEpoch: 1 };
+  const stretch = {
+    firstOffset,
+    nextOffset,
+    bytes,
+    records: RANGE_OFFSETS,
+    aborted: [],
+    leaderEpoch: 1,
+    compactionCount: 0,
+  };
   for (const _reader of [1, 2]) stretches.offer(partition, 'highWatermark', stretch);
 }
 
@@ -74,13 +89,13 @@ test('a partition that is refused in the middle lets go of what was read of it',
   expect(released()).toBe(2);
 });
 
-test('what was read belongs to the leader epoch of its reading', async () => {
+test('what was read belongs to the leader epoch and compaction count of its reading', async () => {
   const { fetch, item, partition } = fetchOf((range) => {
-    partition.leaderEpoch = 2;
+    Object.assign(partition, { leaderEpoch: 2, compactionCount: 1 });
     return range;
   });
   expect(await readItems(fetch)).toBe(10 * RANGE_BYTES);
-  expect(item.leaderEpoch).toBe(1);
+  expect(item).toMatchObject({ leaderEpoch: 1, compactionCount: 0 });
 });
 
 test('what was encoded before, and what was read behind it, is left out where it does not fit any more', async () => {
