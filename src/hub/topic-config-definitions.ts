@@ -1,5 +1,5 @@
 // Every topic config that Kafka 4.4 knows: type, default, range, whether it has an effect here, and what it says. A
-// value that would have no effect is refused, so that what is accepted is what happens.
+// config without effect is still validated and stored, because applications set such configs when they start.
 import type { TopicConfigEntry } from '../../protocols/port.ts';
 
 export interface ConfigDefinition {
@@ -8,7 +8,7 @@ export interface ConfigDefinition {
   readonly default: string;
   /** Undefined when the value is one of the type, else what it should have been. */
   readonly check: (value: string) => string | undefined;
-  /** Every legal value has its effect. Otherwise only the default and `alsoTrue` are accepted. */
+  /** False if the value is stored but does not change the hub's behaviour. */
   readonly honoured: boolean;
   /** Values besides the default that say what happens anyway. */
   readonly alsoTrue: readonly string[];
@@ -33,7 +33,7 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
     'What becomes of old records: "delete" removes whole segments by age and size, "compact" keeps the latest record of',
     'each key, both do both, and an empty list keeps everything.',
   ]),
-  ignored('compression.gzip.level', int(-1n, 9n), '-1', ['How hard gzip tries.']),
+  ignored('compression.gzip.level', gzipLevel(), '-1', ['How hard gzip tries.']),
   ignored('compression.lz4.level', int(1n, 17n), '9', ['How hard lz4 tries.']),
   ignored(
     'compression.type',
@@ -63,11 +63,15 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
   honoured('flush.ms', long(0n, LONG_MAX), '1000', [
     'How long a record waits for its flush at most, where flush.messages lets it wait.',
   ]),
-  ignored('follower.replication.throttled.replicas', anyList(), '', ['Replicas whose copying is throttled.']),
+  ignored('follower.replication.throttled.replicas', replicaList(), '', [
+    'Replicas whose copying is throttled.',
+  ]),
   ignored('index.interval.bytes', int(0n, INT_MAX), '4096', [
     'Log bytes between two entries of the offset index. The hub has one setting for all topics.',
   ]),
-  ignored('leader.replication.throttled.replicas', anyList(), '', ['Replicas whose copying is throttled.']),
+  ignored('leader.replication.throttled.replicas', replicaList(), '', [
+    'Replicas whose copying is throttled.',
+  ]),
   ignored('local.retention.bytes', long(-2n, LONG_MAX), '-2', [
     'Bytes kept locally of a log with tiered storage, which there is not.',
   ]),
@@ -78,7 +82,7 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
     'How long a record waits for compaction at most.',
   ]),
   ignored('max.decompressed.message.bytes', int(1n, JVM_ARRAY_MAX), String(JVM_ARRAY_MAX), [
-    'Bytes of a batch after decompression. The hub has one bound for all topics.',
+    'Size limit after decompression. The hub applies kafka.decompressed_size_max to all topics instead.',
   ]),
   honoured('max.message.bytes', int(0n, INT_MAX), '1048588', [
     'The largest batch, as its producer sends it, that is taken.',
@@ -99,8 +103,7 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
     'How long a record is safe from compaction at least.',
   ]),
   honoured('min.insync.replicas', int(1n, INT_MAX), '1', [
-    'Copies that must have a record before a producer with acks=all is answered. Above the number of nodes every such',
-    'produce request is refused.',
+    'Replicas that must have a record before a write with acks=all is acknowledged. Capped at the replica count, which is 1.',
   ]),
   ignored('preallocate', boolean(), 'false', [
     'Whether a file takes its whole size from the disk when it is made.',
@@ -109,7 +112,7 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
   ignored('remote.copy.lag.ms', long(-1n, LONG_MAX), '0', ['Of tiered storage, which there is not.']),
   ignored('remote.log.copy.disable', boolean(), 'false', ['Of tiered storage, which there is not.']),
   ignored('remote.log.delete.on.disable', boolean(), 'false', ['Of tiered storage, which there is not.']),
-  ignored('remote.storage.enable', boolean(), 'false', [
+  ignored('remote.storage.enable', alwaysFalse('tiered storage is not supported'), 'false', [
     'Whether the log has tiered storage, which there is not.',
   ]),
   honoured('retention.bytes', long(-LONG_MAX - 1n, LONG_MAX), '-1', [
@@ -135,8 +138,15 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
   ]),
 ];
 
+/** Configs that Kafka accepts but describes only for topics that set them. */
+export const HIDDEN_DEFINITIONS: readonly ConfigDefinition[] = [
+  ignored('internal.segment.bytes', int(-INT_MAX - 1n, INT_MAX), '', [
+    "Kafka's override for small segments in tests. Use segment.bytes, which accepts values from 1024.",
+  ]),
+];
+
 export const DEFINITION_BY_NAME: ReadonlyMap<string, ConfigDefinition> = new Map(
-  DEFINITIONS.map((each) => [each.name, each]),
+  [...DEFINITIONS, ...HIDDEN_DEFINITIONS].map((each) => [each.name, each]),
 );
 
 // ------------------------------------------------------------------------------------------------ types
@@ -155,8 +165,7 @@ function ignored(
   documentation: string[],
   ...alsoTrue: string[]
 ): ConfigDefinition {
-  const accepted = alsoTrue.length === 0 ? 'the default is' : `the default and ${alsoTrue.join(', ')} are`;
-  const text = `${documentation.join(' ')} It has no effect here: only ${accepted} accepted.`;
+  const text = `${documentation.join(' ')} This config has no effect in Polylog.`;
   return { name, ...type, default: byDefault, honoured: false, alsoTrue, documentation: text };
 }
 
@@ -195,8 +204,31 @@ function list(...values: string[]): Type {
   };
 }
 
-function anyList(): Type {
-  return { type: 'list', check: () => undefined };
+function replicaList(): Type {
+  return {
+    type: 'list',
+    check: (value) =>
+      value.trim() === '*' || itemsOf(value).every((item) => /^(\d+:\d+)?$/.test(item))
+        ? undefined
+        : '"*" or a list of partition:broker pairs',
+  };
+}
+
+function gzipLevel(): Type {
+  const check = integer(-1n, 9n);
+  return {
+    type: 'int',
+    check: (value) =>
+      check(value) === undefined && Number(value) !== 0 ? undefined : '-1 or an integer from 1 to 9',
+  };
+}
+
+/** A switch for a feature that Kafka also refuses to enable unless the broker provides it. */
+function alwaysFalse(reason: string): Type {
+  return {
+    type: 'boolean',
+    check: (value) => (/^false$/i.test(value.trim()) ? undefined : `false (${reason})`),
+  };
 }
 
 /** The items of a list as it is written; an empty text is an empty list. */

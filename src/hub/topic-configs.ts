@@ -1,11 +1,12 @@
 // The configuration of a topic: checked, changed, and put into effect. A name that Kafka does not know is refused, a
-// value out of range too, and so is a value that would have no effect (topic-config-definitions.ts).
+// value out of range too. A value that has no effect is accepted (topic-config-definitions.ts).
 import type { TopicConfig, TopicConfigChange, TopicConfigEntry } from '../../protocols/port.ts';
 import type { LogConfig } from '../../storage/index.ts';
 import {
   type ConfigDefinition,
   DEFINITION_BY_NAME,
   DEFINITIONS,
+  HIDDEN_DEFINITIONS,
   itemsOf,
   LONG_MAX_NUMBER,
 } from './topic-config-definitions.ts';
@@ -13,12 +14,15 @@ import {
 /** Kafka's names and values. */
 export type ConfigValues = Readonly<Record<string, string>>;
 
+/** A single node holds one replica of each partition. */
+const REPLICA_COUNT = 1;
+
 /** Names whose values have an effect, sorted. */
 export const HONOURED_NAMES: readonly string[] = DEFINITIONS.filter((each) => each.honoured).map(
   (each) => each.name,
 );
 
-/** Undefined when every entry can be honoured, else a sentence about the first one that cannot. */
+/** Undefined when every entry is valid, else a sentence about the first one that is not. */
 export function checkTopicConfig(config: ConfigValues): string | undefined {
   for (const [name, value] of Object.entries(config)) {
     const problem = checkEntry(name, value);
@@ -31,9 +35,14 @@ function checkEntry(name: string, value: string): string | undefined {
   const definition = DEFINITION_BY_NAME.get(name);
   if (definition === undefined) return `unknown topic config "${name}"`;
   const wanted = definition.check(value);
-  if (wanted !== undefined) return `topic config "${name}" must be ${wanted}, not "${value}"`;
-  if (definition.honoured || saysTheSame(definition, value)) return undefined;
-  return `topic config "${name}" has no effect here; only its default "${definition.default}" is accepted, not "${value}"`;
+  return wanted === undefined ? undefined : `topic config "${name}" must be ${wanted}, not "${value}"`;
+}
+
+/** Whether a valid entry asks for behaviour that the hub does not provide. */
+export function isWithoutEffect(name: string, value: string): boolean {
+  if (name === 'min.insync.replicas') return Number(value) > REPLICA_COUNT;
+  const definition = DEFINITION_BY_NAME.get(name);
+  return definition !== undefined && !definition.honoured && !saysTheSame(definition, value);
 }
 
 function saysTheSame({ type, default: byDefault, alsoTrue }: ConfigDefinition, value: string): boolean {
@@ -92,7 +101,8 @@ function subtracted(items: readonly string[], less: readonly string[]): readonly
 
 /** Every config with what is in effect of it, by name. */
 export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfigEntry[] {
-  return DEFINITIONS.map(({ name, type, default: defaultValue, documentation, honoured }) => {
+  const hidden = HIDDEN_DEFINITIONS.filter(({ name }) => Object.hasOwn(topic, name));
+  return [...DEFINITIONS, ...hidden].map(({ name, type, default: defaultValue, documentation, honoured }) => {
     // The shipped configuration spells out the defaults; that does not make them somebody's choice.
     const written = Object.hasOwn(defaults, name) ? defaults[name]?.trim() : undefined;
     const hubValue = written === defaultValue ? undefined : written;
@@ -119,7 +129,7 @@ export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues
       inEffect('message.timestamp.type') === 'LogAppendTime' ? 'LogAppendTime' : 'CreateTime',
     messageTimestampBeforeMaxMs: limitOf(inEffect('message.timestamp.before.max.ms')),
     messageTimestampAfterMaxMs: limitOf(inEffect('message.timestamp.after.max.ms')),
-    minInsyncReplicas: Number(inEffect('min.insync.replicas')),
+    minInsyncReplicas: Math.min(Number(inEffect('min.insync.replicas')), REPLICA_COUNT),
   };
 }
 

@@ -22,6 +22,7 @@ import {
   reconfiguredTopic,
   type TopicSurroundings,
 } from './topic.ts';
+import { warnAboutConfigsWithoutEffect } from './topic-config-warnings.ts';
 import { changedConfig, checkTogether, checkTopicConfig, describeTopicConfig } from './topic-configs.ts';
 import { type TopicChange, TopicDirectory } from './topic-directory.ts';
 import { collisionKeyOf, illegalTopicName, isReservedTopicName } from './topic-names.ts';
@@ -63,6 +64,7 @@ export class HubTopics implements Topics {
   constructor(options: TopicsOptions, loaded: readonly HubTopic[]) {
     this.#options = options;
     this.#directory = new TopicDirectory(loaded, options.log);
+    warnAboutConfigsWithoutEffect(this, options.log);
   }
 
   get(name: string): HubTopic | undefined {

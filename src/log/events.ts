@@ -119,6 +119,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     stopped: 'The hub has stopped.',
     'stopped-at-once': 'A second signal ends the process at once.',
     stopping: 'A signal stops the hub.',
+    'topic-config-without-effect':
+      'A topic config was stored but has no effect. Logged once per config name.',
     'topic-configured': "A topic's configuration has changed.",
     'topic-created': 'A topic was made.',
     'topic-deleted': 'A topic was deleted.',

@@ -60,8 +60,8 @@ const topicsAndConfigs: InteropCase = {
     const all = configsIn(await tool(CONFIGS, '--describe', ...entity, '--all'));
     equal(Object.keys(all).length, 37);
     equal(all['retention.ms'], '604800000');
-    const unhonoured = ['--add-config', 'preallocate=true'];
-    await rejects(tool(CONFIGS, '--alter', ...entity, ...unhonoured), /has no effect here/);
+    const unhonoured = ['--add-config', 'remote.storage.enable=true'];
+    await rejects(tool(CONFIGS, '--alter', ...entity, ...unhonoured), /tiered storage is not supported/);
   },
 };
 

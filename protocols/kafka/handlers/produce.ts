@@ -53,9 +53,6 @@ const ACKS: ReadonlyMap<number, Acks> = new Map([
   [0, 'flushed'],
   [1, 'written'],
 ]);
-const ALL_ACKS = -1;
-/** There is one node, and so one copy of each partition. */
-const COPIES = 1;
 /** Clients that speak less do not know zstd (KIP-110). */
 const ZSTD_VERSION_MIN = 7;
 const IDS_SINCE_VERSION = 13;
@@ -257,9 +254,7 @@ function itemFault(
   if (!allows(work.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic?.internal === true) return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
   if (topic === undefined || partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-  return work.request.acks === ALL_ACKS && topic.config.minInsyncReplicas > COPIES
-    ? ERROR_CODES.NOT_ENOUGH_REPLICAS
-    : ERROR_CODES.NONE;
+  return ERROR_CODES.NONE;
 }
 
 /** Throws RecordsError when the records do not decode; then nothing is appended. */

@@ -194,7 +194,7 @@ describe('kafkajs', () => {
     expect(await configValueOf('retention.ms')).toEqual(['7000']);
     // AlterConfigs takes back what it does not name.
     expect(await configValueOf('segment.ms')).toEqual(['604800000']);
-    const unhonoured = [{ name: 'preallocate', value: 'true' }];
+    const unhonoured = [{ name: 'remote.storage.enable', value: 'true' }];
     await expect(
       admin.alterConfigs({
         validateOnly: false,

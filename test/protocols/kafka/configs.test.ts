@@ -176,7 +176,7 @@ describe('IncrementalAlterConfigs', () => {
   test.each<[string, readonly Operation[], number]>([
     ['an unknown name', [['no.such', SET, '1']], ERROR_CODES.INVALID_CONFIG],
     ['a value out of range', [['retention.ms', SET, 'soon']], ERROR_CODES.INVALID_CONFIG],
-    ['a value without effect', [['preallocate', SET, 'true']], ERROR_CODES.INVALID_CONFIG],
+    ['tiered storage', [['remote.storage.enable', SET, 'true']], ERROR_CODES.INVALID_CONFIG],
     ['an addition to a number', [['retention.ms', APPEND, '5']], ERROR_CODES.INVALID_CONFIG],
     ['no value', [['retention.ms', SET, null]], ERROR_CODES.INVALID_REQUEST],
     ['an unknown operation', [['retention.ms', 9, '5']], ERROR_CODES.INVALID_REQUEST],
@@ -288,10 +288,25 @@ describe('a config in effect', () => {
     expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 10 });
   });
 
-  test('min.insync.replicas above 1: acks=all is refused, acks=1 is not', async () => {
+  test('a config without effect is stored and logged once', async () => {
+    const { name, client } = await topicOf({ 'compression.type': 'lz4', preallocate: 'false' });
+    await alter(client, TOPIC, name, [
+      ['compression.type', SET, 'zstd'],
+      ['segment.jitter.ms', SET, '5'],
+    ]);
+    expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 0 });
+    expect(kafka.hub.topics.describeConfig(name)).toContainEqual(
+      expect.objectContaining({ name: 'compression.type', value: 'zstd', source: 'topic', hasEffect: false }),
+    );
+    expect(kafka.log.entries.filter(({ event }) => event === 'topic-config-without-effect')).toMatchObject([
+      { level: 'warn', fields: { topic: name, config: 'compression.type', value: 'lz4' } },
+      { level: 'warn', fields: { topic: name, config: 'segment.jitter.ms', value: '5' } },
+    ]);
+  });
+
+  test('min.insync.replicas is capped at the replica count, so acks=all succeeds', async () => {
     const { name, client } = await topicOf({ 'min.insync.replicas': '2' });
-    expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 19 });
-    expect(await produceCode(client, name, 1)).toMatchObject({ errorCode: 0, baseOffset: 0 });
+    expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 0, baseOffset: 0 });
   });
 
   test('message.timestamp.before.max.ms and after.max.ms bound what producers say (KIP-937)', async () => {

@@ -157,7 +157,7 @@ describe('CreateTopics', () => {
   test('the log says why a topic was refused, and nothing of one that exists', async () => {
     const client = await kafka.connect();
     const name = newName();
-    const configs = [{ name: 'compression.type', value: 'zstd' }];
+    const configs = [{ name: 'compression.type', value: 'brotli' }];
     const { errorMessage } = await create(client, { name, configs });
     await create(client, { name });
     await create(client, { name });

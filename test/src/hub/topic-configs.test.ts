@@ -4,6 +4,7 @@ import {
   changedConfig,
   checkTopicConfig,
   effectiveTopicConfig,
+  isWithoutEffect,
   logConfigOf,
   valueInEffect,
 } from '../../../src/hub/topic-configs.ts';
@@ -16,7 +17,7 @@ test.each([
   ['cleanup.policy', 'compact'],
   ['cleanup.policy', 'compact, delete'],
   ['cleanup.policy', ''],
-  ['min.insync.replicas', '2'],
+  ['min.insync.replicas', '1'],
   ['retention.ms', '1000'],
   ['retention.ms', '-1'],
   ['retention.bytes', '-1'],
@@ -24,6 +25,7 @@ test.each([
   ['min.cleanable.dirty.ratio', '0.1'],
 ])('%s=%s is honoured, so it is accepted', (name, value) => {
   expect(checkTopicConfig({ [name]: value })).toBeUndefined();
+  expect(isWithoutEffect(name, value)).toBe(false);
 });
 
 test.each([
@@ -33,16 +35,33 @@ test.each([
   ['file.delete.delay.ms', '0'],
 ])('%s=%s says what happens anyway, so it is accepted', (name, value) => {
   expect(checkTopicConfig({ [name]: value })).toBeUndefined();
+  expect(isWithoutEffect(name, value)).toBe(false);
 });
 
 test.each([
   ['compression.type', 'zstd'],
   ['preallocate', 'true'],
-])('%s=%s would have no effect, so it is refused', (name, value) => {
-  expect(checkTopicConfig({ [name]: value })).toContain('has no effect here');
+  ['segment.jitter.ms', '1000'],
+  ['index.interval.bytes', '0'],
+  ['file.delete.delay.ms', '1000'],
+  ['local.retention.ms', '1000'],
+  ['unclean.leader.election.enable', 'true'],
+  ['leader.replication.throttled.replicas', '*'],
+  ['follower.replication.throttled.replicas', '0:1, 1:2'],
+  ['internal.segment.bytes', '100'],
+  ['min.insync.replicas', '2'],
+])('%s=%s is accepted and changes nothing', (name, value) => {
+  const config = { [name]: value };
+  expect(checkTopicConfig(config)).toBeUndefined();
+  expect(isWithoutEffect(name, value)).toBe(true);
+  expect(effectiveTopicConfig(config, {})).toEqual(effectiveTopicConfig({}, {}));
+  expect(logConfigOf(config, {})).toEqual(logConfigOf({}, {}));
 });
 
 test.each([
+  ['remote.storage.enable', 'true', 'false (tiered storage is not supported)'],
+  ['compression.gzip.level', '0', '-1 or an integer from 1 to 9'],
+  ['leader.replication.throttled.replicas', 'all', '"*" or a list'],
   ['retention.ms', 'abc', 'an integer from -1'],
   ['retention.ms', '-2', 'an integer'],
   ['retention.ms', '9223372036854775808', 'an integer'],

@@ -52,7 +52,7 @@ describe('creating', () => {
     ['invalid-replication-factor', request('t', { replicationFactor: 3 })],
     ['invalid-replication-factor', request('t', { replicationFactor: 0 })],
     ['invalid-config', request('t', { config: { 'no.such.config': '1' } })],
-    ['invalid-config', request('t', { config: { preallocate: 'true' } })],
+    ['invalid-config', request('t', { config: { preallocate: 'maybe' } })],
     ['internal-topic', request('__consumer_offsets')],
   ])('%s: %o', async (error, refused) => {
     const { hub } = await openTestHub(temporaryDirectory());
@@ -336,7 +336,7 @@ describe('changing', () => {
 
   test.each([
     ['invalid-config', 't', set('retention.ms', 'soon')],
-    ['invalid-config', 't', set('preallocate', 'true')],
+    ['invalid-config', 't', set('preallocate', 'maybe')],
     ['unknown-topic', 'nope', set('retention.ms', '5')],
     ['internal-topic', '__state', set('retention.ms', '5')],
   ] as const)('%s: %s %o', async (error, name, changes) => {
@@ -413,7 +413,7 @@ describe('starting', () => {
   });
 
   test('fails with a sentence when a declared topic cannot be made', async () => {
-    const declaredTopics = [{ name: 'a', partitions: 1, config: { preallocate: 'true' } }];
+    const declaredTopics = [{ name: 'a', partitions: 1, config: { preallocate: 'maybe' } }];
     await expect(openTestHub(temporaryDirectory(), { declaredTopics })).rejects.toMatchObject({
       code: 'declared-topic',
       message: expect.stringContaining('[[topic]] "a": topic config "preallocate"'),
