@@ -21,7 +21,7 @@ export interface KafkaOptions {
   readonly heldBytesMax?: number;
   /** A connection without traffic and without a request under way is closed after this; 0 = never. */
   readonly idleTimeoutMs?: number;
-  /** Record data in one Fetch answer, whatever the client asks for; the first batch may be larger. */
+  /** Record data in one Fetch answer, whatever the client asks for. Larger batches are split. */
   readonly fetchBytesMax?: number;
   /** Longest that a Fetch may wait. */
   readonly fetchMaxWaitMs?: number;

@@ -88,6 +88,8 @@ export interface KafkaConfig {
   readonly connectionsPerAddressMax: number;
   readonly fetchMaxWaitMs: number;
   readonly fetchBytesMax: number;
+  /** Largest size of a compressed batch after decompression. Defaults to 64 MiB. */
+  readonly decompressedBytesMax?: number;
   readonly fetchSessionsMax: number;
   /** A connection that says nothing and waits for nothing is closed after this; 0 = never. */
   readonly idleTimeoutMs: number;

@@ -15,8 +15,14 @@ export const kafkaSchema = z
     }),
     fetch_size_max: size(1024, GIB).prefault('16MiB').meta({
       description:
-        'Records in one answer to a fetch, whatever the client asks for; the first batch may be larger.',
+        'Records in one answer to a fetch, whatever the client asks for. Larger batches are split.',
     }),
+    decompressed_size_max: size(MIB, 256 * MIB)
+      .prefault('64MiB')
+      .meta({
+        description:
+          'Largest size of a compressed batch after decompression. A larger batch is rejected with MESSAGE_TOO_LARGE.',
+      }),
     fetch_sessions_max: z.int().min(0).max(1_000_000).prefault(1_000).meta({
       description:
         'Clients of which is remembered what they fetch, so that they need not say it each time; those of one address have half of the places.',

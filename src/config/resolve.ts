@@ -59,6 +59,7 @@ export function resolveBroker(
       connectionsPerAddressMax: kafka.connections_per_address_max,
       fetchMaxWaitMs: kafka.fetch_max_wait,
       fetchBytesMax: kafka.fetch_size_max,
+      decompressedBytesMax: kafka.decompressed_size_max,
       fetchSessionsMax: kafka.fetch_sessions_max,
       idleTimeoutMs: kafka.idle_timeout,
       groupsMax: kafka.groups_max,

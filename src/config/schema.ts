@@ -101,7 +101,7 @@ export const topicConfigSchema = z.strictObject({
   }),
   'min.insync.replicas': z.int().min(1).max(INT32_MAX).optional().meta({
     description:
-      'Copies that Kafka producers with acks=all ask for at least. There is one: above 1 they are refused.',
+      'Replicas that must have a record before acks=all succeeds. Capped at the replica count, which is 1.',
   }),
 });
 

@@ -7,7 +7,9 @@ export const SYNC_OUTPUT_BYTES_MAX = 128 * 1024;
 
 export function checkOutputBytes(outputBytes: number, outputBytesMax: number): void {
   if (outputBytes > outputBytesMax) {
-    throw tooLarge(`records decompress to up to ${outputBytes} bytes, ${outputBytesMax} are allowed`);
+    throw tooLarge(
+      `records decompress to up to ${outputBytes} bytes, ${outputBytesMax} are allowed (kafka.decompressed_size_max)`,
+    );
   }
 }
 

@@ -21,7 +21,9 @@ export function decompressGzip(section: Buffer, outputBytesMax: number): Buffer 
       }
     }
     return gunzipAsync(section, { maxOutputLength: outputBytesMax }).catch((error: unknown) => {
-      throw isOverflow(error) ? tooLarge(`records decompress to more than ${outputBytesMax} bytes`) : error;
+      throw isOverflow(error)
+        ? tooLarge(`records decompress to more than ${outputBytesMax} bytes (kafka.decompressed_size_max)`)
+        : error;
     });
   });
 }
