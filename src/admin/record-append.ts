@@ -66,7 +66,9 @@ function placed(hub: Hub, topic: TopicView, inputs: readonly RecordInput[]): Map
   const byPartition = new Map<Partition, Placed[]>();
   for (const [index, input] of inputs.entries()) {
     const byKey = input.key === null ? anyPartition : hub.partitionFor(input.key, length);
-    const partition = knownPartition(topic, input.partition ?? byKey);
+    const wanted = input.partition ?? byKey;
+    // Wrapping keeps the records of each source partition together and in order.
+    const partition = knownPartition(topic, input.isCopy ? wanted % length : wanted);
     const byteLength = byteLengthOf(input);
     if (byteLength + BATCH_BYTES > topic.config.maxMessageBytes) {
       const field = inputs.length === 1 ? 'value' : `records.${index}.value`;

@@ -1,7 +1,8 @@
 // Records as somebody sends them in JSON, one or a line each. All of a body is read and checked before anything of it is
 // appended. A key or value that is JSON is stored as the text it was sent in.
-import { isUtf8 } from 'node:buffer';
+
 import * as z from 'zod';
+import { decodeBody } from './body-text.ts';
 import { bytesOf } from './byte-text.ts';
 import { AdminError } from './errors.ts';
 import { jsonLine, memberTexts } from './json-text.ts';
@@ -44,7 +45,10 @@ export const recordInputShape = z
       .int()
       .min(0)
       .optional()
-      .meta({ description: "Absent: that of the key, as Kafka's clients choose it; without a key any." }),
+      .meta({
+        description:
+          "Absent: that of the key, as Kafka's clients choose it; without a key any. For a copied record (one with `topic` and `offset`) it is taken modulo the partition count.",
+      }),
     timestampMs: z.int().min(-1).optional().meta({ description: "The hub's time if absent, or -1." }),
     ...AS_SHOWN,
   })
@@ -69,13 +73,14 @@ export interface RecordInput {
   readonly value: Buffer | null;
   readonly headers: readonly HeaderInput[];
   readonly partition: number | undefined;
+  /** The record was read from a topic (it has `topic` and `offset`), so `partition` refers to that topic. */
+  readonly isCopy: boolean;
   readonly timestampMs: number | undefined;
 }
 
 /** @param isLines one record a line, else one in all. Rejects with an AdminError that names the record and its field */
 export async function readRecords(body: Buffer, isLines: boolean): Promise<RecordInput[]> {
-  if (!isUtf8(body)) throw new AdminError('invalid_request', 'the body is not UTF-8', { field: 'body' });
-  const text = body.toString('utf8');
+  const text = decodeBody(body);
   if (!isLines) return [readRecord(text, '')];
   const records: RecordInput[] = [];
   for (let start = 0; start < text.length; ) {
@@ -102,11 +107,19 @@ function readRecord(text: string, at: string): RecordInput {
   const input = checkedInput(text, at);
   const isRaw = [input.key, input.value].some((each) => each !== undefined && each !== null);
   const texts = isRaw ? memberTexts(text) : new Map<string, string>();
+  const isCopy = input.topic !== undefined && input.offset !== undefined;
+  const bytesOfMember = (name: 'key' | 'value'): Buffer | null => {
+    const encoding = input[`${name}Encoding`];
+    // A read shows a tombstone with a null encoding, so this is the JSON text `null`.
+    if (isCopy && input[name] === null && encoding === 'json') return Buffer.from('null');
+    return bytesOfInput(input[name], encoding, texts.get(name), fieldOf(at, name));
+  };
   return {
-    key: bytesOfInput(input.key, input.keyEncoding, texts.get('key'), fieldOf(at, 'key')),
-    value: bytesOfInput(input.value, input.valueEncoding, texts.get('value'), fieldOf(at, 'value')),
+    key: bytesOfMember('key'),
+    value: bytesOfMember('value'),
     headers: (input.headers ?? []).map((header, index) => headerOf(header, fieldOf(at, `headers.${index}`))),
     partition: input.partition,
+    isCopy,
     timestampMs: input.timestampMs === -1 ? undefined : input.timestampMs,
   };
 }

@@ -5,6 +5,7 @@ import fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 import type { ZodTypeProvider } from 'fastify-type-provider-zod';
 import type { Log } from '../../protocols/port.ts';
 import { type Authorize, anonymous, letEveryoneIn } from './access.ts';
+import { decodeBody } from './body-text.ts';
 import { AdminError, errorBody, knownError, parserError } from './errors.ts';
 import { type HttpCounters, watchRequests } from './http-counters.ts';
 import { compileWithZod, type HttpServer } from './http-server.ts';
@@ -182,8 +183,14 @@ function takeBodies(server: HttpServer): void {
   const parseJson = server.getDefaultJsonParser('error', 'error');
   server.removeContentTypeParser(['application/json', 'text/plain']);
   server.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body: Buffer, done) => {
-    if (request.routeOptions.config.rawBody === true) done(null, body);
-    else parseJson(request, body.toString('utf8'), done);
+    if (request.routeOptions.config.rawBody === true) return done(null, body);
+    let text: string;
+    try {
+      text = decodeBody(body);
+    } catch (error) {
+      return done(error as AdminError);
+    }
+    parseJson(request, text, done);
   });
   server.addContentTypeParser('application/x-ndjson', { parseAs: 'buffer' }, (request, body, done) => {
     if (request.routeOptions.config.rawBody === true) done(null, body);
