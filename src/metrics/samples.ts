@@ -1,6 +1,8 @@
 // What is collected for one answer: numbers by name and labels. A name or label that nobody has defined is a fault of
 // the one who counts, and thrown.
+
 import type { Histogram, MetricLabels, MetricSink } from '../../protocols/port.ts';
+import { escapeControlCharacters } from '../control-characters.ts';
 import type { MetricDefinition } from './definitions.ts';
 
 export interface Sample {
@@ -22,7 +24,8 @@ export class Samples implements MetricSink {
     this.#prefix = prefix;
   }
 
-  add(name: string, value: number, labels: MetricLabels = {}): void {
+  add(name: string, value: number, rawLabels: MetricLabels = {}): void {
+    const labels = escapeLabels(rawLabels);
     this.#check(name, labels, false);
     const samples = this.#numbers.get(name) ?? new Map<string, Sample>();
     this.#numbers.set(name, samples);
@@ -33,7 +36,8 @@ export class Samples implements MetricSink {
   }
 
   /** As Prometheus has them: how many were at most so large, how many there were, and their sum. */
-  addHistogram(name: string, histogram: Histogram, labels: MetricLabels = {}): void {
+  addHistogram(name: string, histogram: Histogram, rawLabels: MetricLabels = {}): void {
+    const labels = escapeLabels(rawLabels);
     this.#check(name, labels, true);
     const samples = this.#histograms.get(name) ?? [];
     this.#histograms.set(name, samples);
@@ -65,4 +69,11 @@ export class Samples implements MetricSink {
     )
       throw new TypeError(`${name} has the labels ${definition.labels}, not ${given}`);
   }
+}
+
+/** prom-client escapes only backslash, quote and line feed. Clients choose some label values, such as group IDs. */
+function escapeLabels(labels: MetricLabels): MetricLabels {
+  return Object.fromEntries(
+    Object.entries(labels).map(([name, value]) => [name, escapeControlCharacters(value, '\n')]),
+  );
 }
