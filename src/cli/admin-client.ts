@@ -13,12 +13,23 @@ const PAGE_ITEMS = 1_000;
 
 export function addAdminOptions(command: Command): Command {
   return command
-    .option('--admin <url>', `the hub's admin API (default: POLYLOG_ADMIN, else ${DEFAULT_URL})`)
+    .option(
+      '--admin <url>',
+      `the hub's admin API, as a URL or host:port (default: POLYLOG_ADMIN, else ${DEFAULT_URL})`,
+    )
     .addOption(
-      new Option('--output <form>', 'for people or for programs').choices(['table', 'json']).default('table'),
+      new Option('-o, --output <form>', 'for people or for programs')
+        .choices(['table', 'json'])
+        .default('table'),
     )
     .showHelpAfterError(`(${pathOf(command)} --help shows what there is)`)
     .exitOverride();
+}
+
+/** Parses a URL, or `host:port` with `defaultScheme`. Returns undefined for anything else. */
+export function parseAddress(text: string, defaultScheme: string): URL | undefined {
+  const url = /^[^/]+:\d+\/?$/.test(text) ? `${defaultScheme}://${text}` : text;
+  return URL.canParse(url) ? new URL(url) : undefined;
 }
 
 /** As it is typed: `polylog topics list`. */
@@ -75,7 +86,7 @@ export class AdminClient {
 
   constructor({ admin }: AdminOptions, { environment }: Pick<Surroundings, 'environment'>) {
     const told = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_URL;
-    const url = URL.canParse(told) ? new URL(told) : undefined;
+    const url = parseAddress(told, 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))
       throw new AdminFailure(`${told} is no URL such as ${DEFAULT_URL}`, EXIT.wrongUsage);
     this.#base = url;
@@ -86,8 +97,15 @@ export class AdminClient {
   async ask<Body>(method: Method, path: string, request: Request = {}): Promise<Body> {
     const answer = await this.#send(method, path, request);
     const text = await answer.text().catch((error) => this.#lost(error));
-    // The schema that the hub checks its answers against.
-    return (text === '' ? undefined : JSON.parse(text)) as Body;
+    try {
+      // The schema that the hub checks its answers against.
+      return (answer.status === 204 ? undefined : JSON.parse(text)) as Body;
+    } catch {
+      throw new AdminFailure(
+        `${this.#base.origin} did not answer with JSON. Check that it is the hub's admin API.`,
+        EXIT.notReachable,
+      );
+    }
   }
 
   /** The answer as it comes, line by line, without its line ends. */

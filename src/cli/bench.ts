@@ -37,9 +37,9 @@ export function addBenchCommands(line: CommandLine): void {
       .option('--records <count>', 'how many', between(1, RECORDS_MAX), 100_000)
       .option('--size <bytes>', 'of a value', between(SIZE_MIN, SIZE_MAX), 100)
       .option('--rate <records>', 'a second; default: as fast as it goes', between(1, RATE_MAX))
-      .option('--topic <topic>', 'where to', 'bench')
+      .option('-t, --topic <topic>', 'where to', 'bench')
       .addOption(
-        new Option('--output <form>', 'for people or for programs')
+        new Option('-o, --output <form>', 'for people or for programs')
           .choices(['table', 'json'])
           .default('table'),
       );

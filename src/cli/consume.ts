@@ -7,9 +7,12 @@ import { Progress } from './progress.ts';
 import { parseRange, type Range } from './range.ts';
 import { recordPrinter } from './record-printer.ts';
 import { EXIT, type Surroundings } from './surroundings.ts';
-import { countNumber } from './topics.ts';
+import { countNumber, wholeNumber } from './topics.ts';
 
 interface ConsumeOptions extends AdminOptions {
+  readonly partition?: number;
+  readonly offset?: Range;
+  readonly fromBeginning?: boolean;
   readonly group?: string;
   readonly follow?: boolean;
   readonly limit?: number;
@@ -56,7 +59,9 @@ One JSON object a line. In --format: %t topic, %p partition, %o offset, %T times
 export function addConsumeCommand(line: CommandLine): void {
   const command = addVerb(line.program, 'consume', 'records of a topic, a line each', EXAMPLES);
   // Taken, as everywhere, but there is one form: lines of JSON, unless --format says another.
-  command.options.find(({ long }) => long === '--output')?.hideHelp();
+  const output = command.options.find(({ long }) => long === '--output')?.hideHelp();
+  // Here -o is the offset, as in kcat.
+  delete output?.short;
   command
     .argument('<topic[:partition]>')
     .addArgument(
@@ -64,9 +69,14 @@ export function addConsumeCommand(line: CommandLine): void {
         .argParser(range)
         .default({ from: 'start' }, 'start'),
     )
-    .option('--group <group>', 'go on where it is, and commit what was printed; it must have no members')
+    .option('-p, --partition <number>', 'alternative to topic:partition', wholeNumber)
+    .option('-o, --offset <range>', 'alternative to the range argument; also takes "beginning"', offsetOption)
+    .addOption(
+      new Option('--from-beginning', 'start at the earliest record (the default)').conflicts('offset'),
+    )
+    .option('-g, --group <group>', 'go on where it is, and commit what was printed; it must have no members')
     .option('--follow', 'go on with what comes')
-    .option('--limit <records>', 'stop after so many', countNumber)
+    .option('-c, --limit <records>', 'stop after so many', countNumber)
     .option('--match <key>', 'only records with exactly this key')
     .option('--contains <text>', 'only records with this text in key or value')
     .option('--uncommitted', 'records of open and aborted transactions too')
@@ -75,8 +85,15 @@ export function addConsumeCommand(line: CommandLine): void {
     .option('--format <text>', 'another line than JSON')
     .action(
       asks(line, async (admin, options: ConsumeOptions, place: string, from: Range) => {
+        if (command.args.length > 1 && (options.offset ?? options.fromBeginning) !== undefined)
+          throw new AdminFailure('Give only one of a range, --offset and --from-beginning.', EXIT.wrongUsage);
+        if (options.partition !== undefined && place.includes(':'))
+          throw new AdminFailure(
+            `"${place}" already names a partition. Leave out --partition.`,
+            EXIT.wrongUsage,
+          );
         const consumer = new Consumer(admin, options, place, line.surroundings);
-        await consumer.run(from).catch(inWordsOfCommand);
+        await consumer.run(options.offset ?? from).catch(inWordsOfCommand);
       }),
     );
 }
@@ -94,13 +111,19 @@ function range(text: string): Range {
   return parsed;
 }
 
+function offsetOption(text: string): Range {
+  if (text === 'json')
+    throw new InvalidArgumentError('For consume, -o is the offset. The output is already JSON.');
+  return range(text === 'beginning' ? 'start' : text);
+}
+
 class Consumer {
   readonly #admin: AdminClient;
   readonly #options: ConsumeOptions;
   readonly #surroundings: Surroundings;
   readonly #topic: string;
   readonly #partition: string | undefined;
-  readonly #print: (line: string) => string;
+  readonly #print: (line: string) => string | Buffer;
   readonly #progress: Progress;
   #left: number;
   #printed = 0;
@@ -112,7 +135,7 @@ class Consumer {
     this.#options = options;
     this.#surroundings = surroundings;
     this.#topic = colon < 0 ? place : place.slice(0, colon);
-    this.#partition = colon < 0 ? undefined : place.slice(colon + 1);
+    this.#partition = colon < 0 ? options.partition?.toString() : place.slice(colon + 1);
     this.#print = recordPrinter(options);
     // On a terminal the records themselves show how far it is.
     this.#progress = new Progress(surroundings.columns === undefined ? surroundings : {});
@@ -143,13 +166,18 @@ class Consumer {
       throw new AdminFailure('--group reads to the end and stops: leave out --follow', EXIT.wrongUsage);
     const committed = await this.#committedBy(group);
     for (const partition of await this.#partitions()) {
-      if (this.#left <= 0 || !this.#isRead || this.#isInterrupted) return;
+      if (this.#left <= 0 || this.#isInterrupted) return;
       const place = committed.get(partition);
       const begin = place === undefined ? from : String(place);
       const next = await this.#read(String(partition), { from: begin, ...(to === undefined ? {} : { to }) });
+      // After a failed write it is unknown which buffered records arrived. Committing could skip some.
+      if (!this.#isRead || (await this.#surroundings.taken?.()) === false) {
+        throw new AdminFailure(
+          `The output closed early, so partition ${partition} was not committed. Use --limit to read part of a topic.`,
+          EXIT.failed,
+        );
+      }
       if (next === undefined || next === place) continue;
-      // What a full disk did not take was not printed.
-      if (this.#isRead && (await this.#surroundings.taken?.()) === false) return;
       await this.#commit(group, partition, next);
     }
   }
@@ -223,9 +251,11 @@ class Consumer {
         const data = text.slice('data: '.length);
         if (event === 'record') {
           if (!(await this.#surroundings.outMuch(this.#print(data))) || --this.#left <= 0) return;
-        } else if (event !== 'start' && event !== 'position') this.#surroundings.err(`${event}: ${data}\n`);
+        } else if (event === 'end') throw new AdminFailure(`${event}: ${data}`, EXIT.failed);
+        else if (event !== 'start' && event !== 'position') this.#surroundings.err(`${event}: ${data}\n`);
       }
     }
+    if (!this.#isInterrupted) throw new AdminFailure('the connection was lost', EXIT.notReachable);
   }
 
   #lines(path: string): AsyncGenerator<string> {

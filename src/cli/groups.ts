@@ -118,7 +118,7 @@ export function addGroupCommands(line: CommandLine): void {
     .argument('<group>')
     .requiredOption('--to <place>', 'earliest, latest, offset:N, time:T or shift:N')
     .option(
-      '--topic <topic>',
+      '-t, --topic <topic>',
       'all partitions of it; may be repeated (default: what it has committed)',
       addTo,
     )

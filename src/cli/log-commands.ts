@@ -107,7 +107,7 @@ export function addLogCommands(
     .argument('[topic[:partition]]', 'only that of a data directory')
     .option('--no-index', 'leave the index out; then a hub may be running')
     .addOption(
-      new Option('--output <form>', 'lines to read, or a JSON object a line')
+      new Option('-o, --output <form>', 'lines to read, or a JSON object a line')
         .choices(['text', 'json'])
         .default('text'),
     )

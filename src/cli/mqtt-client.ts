@@ -3,15 +3,17 @@ import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import type { IClientOptions, IPublishPacket, MqttClient } from 'mqtt';
+import type { IClientOptions, IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
+import { parseAddress } from './admin-client.ts';
 import { addTo } from './groups.ts';
+import { inputLines } from './input-lines.ts';
 import type { CommandLine } from './noun.ts';
 import { EXIT, type Surroundings } from './surroundings.ts';
-import { textLines } from './text-lines.ts';
 import { countNumber } from './topics.ts';
 
 interface MqttOptions {
   readonly url?: string;
+  readonly port?: number;
   readonly qos: 0 | 1 | 2;
   readonly id?: string;
   readonly username?: string;
@@ -34,6 +36,8 @@ interface PubOptions extends MqttOptions {
 
 const DEFAULT_URL = 'mqtt://127.0.0.1:1883';
 const CONNECT_MS = 10_000;
+/** The protocol's limit (MQTT 5 §2.1.4), for a server that announces none. */
+const PACKET_BYTES_MAX = 256 * 1024 * 1024;
 
 const FROM_PLACES = 'earliest, an offset, a time such as 2026-09-01T00:00:00Z, or -1h';
 
@@ -51,6 +55,9 @@ Examples:
   polylog pub plant/7/state -m on --retain
   polylog pub plant/7/image -f picture.jpg
   tail -f readings.txt | polylog pub plant/7/temp --lines
+
+With --qos 1 or 2, exit code 0 means that the hub stored every message. With QoS 0 it means only that the hub received
+them: MQTT does not report a refused QoS 0 message.
 `;
 
 const EXIT_CODES = '\nExit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 the hub cannot be reached.\n';
@@ -60,10 +67,11 @@ export function addMqttClientCommands({ program, surroundings, finish }: Command
     .description('subscribe over MQTT and print what comes')
     .argument('<filter...>', 'topic filters')
     .option('--from <place>', 'history first: earliest, an offset, a time, -1h')
-    .option('--count <messages>', 'stop after so many', countNumber)
+    .addOption(new Option('--from-beginning', 'same as --from earliest').implies({ from: 'earliest' }))
+    .option('-c, --count <messages>', 'stop after so many', countNumber)
     .option('--new-only', 'no retained messages')
     .addOption(
-      new Option('--output <form>', 'topic and text, or JSON').choices(['text', 'json']).default('text'),
+      new Option('-o, --output <form>', 'topic and text, or JSON').choices(['text', 'json']).default('text'),
     )
     .addHelpText('after', SUB_EXAMPLES + EXIT_CODES)
     .action(async (filters: readonly string[], options: SubOptions) =>
@@ -74,8 +82,8 @@ export function addMqttClientCommands({ program, surroundings, finish }: Command
     .argument('<topic>')
     .option('-m, --message <text>', 'the message')
     .option('-f, --file <file>', 'its bytes are the message')
-    .option('--lines', 'each line of the standard input is a message')
-    .option('--retain', 'keep it for those who subscribe later')
+    .option('-l, --lines', 'each line of the standard input is a message')
+    .option('-r, --retain', 'keep it for those who subscribe later')
     .option('--property <name=value>', 'user property; may be repeated', addTo)
     .addHelpText('after', PUB_EXAMPLES + EXIT_CODES)
     .action(async (topic: string, options: PubOptions) =>
@@ -85,12 +93,22 @@ export function addMqttClientCommands({ program, surroundings, finish }: Command
 
 function addOptions(command: Command): Command {
   return command
-    .option('--url <url>', `the hub's MQTT listener (default: POLYLOG_MQTT, else ${DEFAULT_URL})`)
-    .option('--qos <level>', '0, 1 or 2', qosOf, 0)
-    .option('--id <client>', 'client identifier (default: one of the hub)')
-    .option('--username <name>', 'with the password in POLYLOG_MQTT_PASSWORD')
+    .option(
+      '--url <url>',
+      `the hub's MQTT listener, as a URL or host:port (default: POLYLOG_MQTT, else ${DEFAULT_URL})`,
+    )
+    .option('-p, --port <port>', 'replaces the port of the URL', portOf)
+    .option('-q, --qos <level>', '0, 1 or 2', qosOf, 0)
+    .option('-i, --id <client>', 'client identifier (default: one of the hub)')
+    .option('-u, --username <name>', 'with the password in POLYLOG_MQTT_PASSWORD')
     .showHelpAfterError(`(polylog ${command.name()} --help shows what there is)`)
     .exitOverride();
+}
+
+function portOf(text: string): number {
+  const port = countNumber(text);
+  if (port > 65_535) throw new InvalidArgumentError('It must be between 1 and 65535.');
+  return port;
 }
 
 function qosOf(text: string): 0 | 1 | 2 {
@@ -129,8 +147,10 @@ async function withClient(
   let client: MqttClient | undefined;
   try {
     client = await connectMqtt(options, surroundings);
-    await run(client);
-    await client.endAsync();
+    const ended = connectionEnd(client);
+    const failure = await Promise.race([run(client), ended]);
+    if (failure !== undefined) throw failure;
+    await Promise.race([client.endAsync(), ended]);
     return EXIT.done;
   } catch (error) {
     client?.end(true);
@@ -139,13 +159,29 @@ async function withClient(
   }
 }
 
+/** Resolves with the reason when the connection ends. MQTT.js leaves unacknowledged publishes pending forever then. */
+function connectionEnd(client: MqttClient): Promise<MqttFailure> {
+  return new Promise((resolve) => {
+    client.once('disconnect', ({ reasonCode, properties }) => {
+      resolve(new MqttFailure(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
+    });
+    client.on('error', ({ message }) =>
+      resolve(new MqttFailure(`the connection was lost: ${message}`, EXIT.notReachable)),
+    );
+    client.once('close', () => resolve(new MqttFailure('the connection was lost', EXIT.notReachable)));
+  });
+}
+
 export async function connectMqtt(
-  { url, id, username }: Pick<MqttOptions, 'url' | 'id' | 'username'>,
+  { url, port, id, username }: Pick<MqttOptions, 'url' | 'port' | 'id' | 'username'>,
   { environment }: Surroundings,
 ): Promise<MqttClient> {
-  const told = url ?? environment['POLYLOG_MQTT'] ?? DEFAULT_URL;
-  if (!URL.canParse(told) || !/^(?:mqtts?|wss?):$/.test(new URL(told).protocol))
-    throw new MqttFailure(`${told} is no URL such as ${DEFAULT_URL}`, EXIT.wrongUsage);
+  const given = url ?? environment['POLYLOG_MQTT'] ?? DEFAULT_URL;
+  const address = parseAddress(given, 'mqtt');
+  if (address === undefined || !/^(?:mqtts?|wss?):$/.test(address.protocol))
+    throw new MqttFailure(`${given} is no URL such as ${DEFAULT_URL}`, EXIT.wrongUsage);
+  if (port !== undefined) address.port = String(port);
+  const told = `${address.protocol}//${address.host}`;
   const { connectAsync } = await import('mqtt');
   const password = environment['POLYLOG_MQTT_PASSWORD'];
   const settings: IClientOptions = {
@@ -155,11 +191,16 @@ export async function connectMqtt(
     ...(username === undefined || password === undefined ? {} : { password }),
   };
   try {
-    return await connectAsync(told, settings);
+    // With retries allowed, the promise never settles if the server closes the connection before CONNACK.
+    const allowRetries = false;
+    return await connectAsync(address.href, settings, allowRetries);
   } catch (error) {
     const { code, message } = error as { code?: string | number; message: string };
     if (typeof code === 'number') throw new MqttFailure(`${told} refuses: ${message}`);
-    throw new MqttFailure(`${told} cannot be reached: ${message === '' ? code : message}`, EXIT.notReachable);
+    throw new MqttFailure(
+      `${told} cannot be reached: ${message === '' ? code : message}. Check that it is the hub's MQTT listener.`,
+      EXIT.notReachable,
+    );
   }
 }
 
@@ -180,10 +221,6 @@ function subscribe(
           .outMuch(output === 'json' ? jsonOf(packet) : textOf(packet))
           .then((isRead) => (isLast || !isRead ? resolve() : taken()), reject);
       };
-      client.once('disconnect', ({ reasonCode, properties }) => {
-        reject(new MqttFailure(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
-      });
-      client.once('close', () => reject(new MqttFailure('the connection was lost', EXIT.notReachable)));
       surroundings.interrupted?.addEventListener('abort', () => resolve());
     });
     // Whoever waits for it comes later.
@@ -211,7 +248,7 @@ function subscribe(
   });
 }
 
-function publish(
+async function publish(
   topic: string,
   { message, file, lines, retain = false, property = [], ...options }: PubOptions,
   surroundings: Surroundings,
@@ -221,10 +258,15 @@ function publish(
     surroundings.err(
       `${JSON.stringify(topic)} is no topic to publish to: it has no wildcards, and is not empty\n`,
     );
-    return Promise.resolve(EXIT.wrongUsage);
+    return EXIT.wrongUsage;
   }
-  return withClient(options, surroundings, async (client) => {
-    const userProperties: Record<string, string[]> = {};
+  if ([message, file, lines].filter((source) => source !== undefined).length > 1)
+    surroundings.err(
+      `warning: -m, -f and --lines are alternatives; only ${message === undefined ? '-f' : '-m'} is used.\n`,
+    );
+  let sent = 0;
+  const exitCode = await withClient(options, surroundings, async (client) => {
+    const userProperties: Record<string, string[]> = Object.create(null);
     for (const each of property) {
       const at = each.indexOf('=');
       if (at < 1) throw new MqttFailure(`--property ${each}: it must be name=value`, EXIT.wrongUsage);
@@ -232,16 +274,57 @@ function publish(
       userProperties[each.slice(0, at)]?.push(each.slice(at + 1));
     }
     const properties = property.length === 0 ? {} : { properties: { userProperties } };
-    const send = async (payload: string | Buffer): Promise<void> => {
-      const packet = await client.publishAsync(topic, payload, { qos: options.qos, retain, ...properties });
-      const reason = packet !== undefined && 'reasonCode' in packet ? (packet.reasonCode ?? 0) : 0;
-      if (reason >= 0x80) throw new MqttFailure(`the hub refuses: 0x${reason.toString(16)}`);
+    const bytesMax = client.serverProperties?.maximumPacketSize ?? PACKET_BYTES_MAX;
+    const send = async (payload: Buffer): Promise<void> => {
+      // The hub would close the connection during the write, which can lose its DISCONNECT and the reason.
+      if (payload.length > bytesMax) {
+        throw new MqttFailure(
+          `The message has ${payload.length} bytes; the hub accepts packets of up to ${bytesMax} (mqtt.max_packet_size).`,
+        );
+      }
+      await publishMessage(client, topic, payload, { qos: options.qos, retain, ...properties });
+      sent++;
     };
-    if (message !== undefined) await send(message);
+    if (message !== undefined) await send(Buffer.from(message));
     else if (file !== undefined) await send(readFileSync(path.resolve(surroundings.workingDirectory, file)));
-    else if (lines === true)
-      for await (const come of textLines(surroundings)) for (const line of come) await send(line);
+    else if (lines === true) await sendLines(surroundings, bytesMax, send);
     else await send(Buffer.concat(await bytesOf(surroundings)));
+    // QoS 0 has no acknowledgement. Packets are handled in order, so an UNSUBACK proves that all earlier ones arrived.
+    if (options.qos === 0) await client.unsubscribeAsync(topic);
+  });
+  if (exitCode !== EXIT.done && lines === true && sent > 0)
+    surroundings.err(
+      `Lines ${options.qos === 0 ? 'sent without acknowledgement' : 'acknowledged'}: ${sent}.\n`,
+    );
+  return exitCode;
+}
+
+async function sendLines(
+  surroundings: Surroundings,
+  bytesMax: number,
+  send: (line: Buffer) => Promise<void>,
+): Promise<void> {
+  const { interrupted } = surroundings;
+  for await (const lines of inputLines(surroundings, bytesMax)) {
+    for (const line of lines) if (interrupted?.aborted !== true) await send(line);
+  }
+  if (interrupted?.aborted === true) throw new MqttFailure('interrupted before the end of the input');
+}
+
+/** Like `publishAsync`, but keeps the reason string of a negative acknowledgement. */
+function publishMessage(
+  client: MqttClient,
+  topic: string,
+  payload: Buffer,
+  options: IClientPublishOptions,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    client.publish(topic, payload, options, (error, packet) => {
+      if (!error) return resolve();
+      const reason =
+        packet?.cmd === 'puback' || packet?.cmd === 'pubrec' ? packet.properties?.reasonString : undefined;
+      reject(new MqttFailure(reason === undefined ? error.message : `${error.message}: ${reason}`));
+    });
   });
 }
 
@@ -251,8 +334,8 @@ async function bytesOf({ input }: Surroundings): Promise<Uint8Array[]> {
   return pieces;
 }
 
-function textOf({ topic, payload }: IPublishPacket): string {
-  return `${topic} ${payload.toString()}\n`;
+function textOf({ topic, payload }: IPublishPacket): Buffer {
+  return Buffer.concat([Buffer.from(`${topic} `), Buffer.from(payload), Buffer.from('\n')]);
 }
 
 function jsonOf({ topic, payload, qos, retain, properties }: IPublishPacket): string {

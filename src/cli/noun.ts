@@ -1,8 +1,16 @@
 // What the commands of a noun (`polylog topics list`) have in common: how they are added, and how answers are printed.
+
 import type { Command } from 'commander';
-import { type AdminClient, type AdminOptions, addAdminOptions, withAdmin } from './admin-client.ts';
+import {
+  type AdminClient,
+  AdminFailure,
+  type AdminOptions,
+  addAdminOptions,
+  withAdmin,
+} from './admin-client.ts';
 import type { Surroundings } from './surroundings.ts';
 import { type Cell, table } from './table.ts';
+import { mqttTopicHint } from './topic-argument.ts';
 
 export interface CommandLine {
   readonly program: Command;
@@ -40,6 +48,7 @@ export function addVerb(
       ? examples
       : ['\nExamples:', ...examples.map((line) => `  polylog ${line}`), ''].join('\n');
   return addAdminOptions(parent.command(name))
+    .aliases(name === 'list' ? ['ls'] : [])
     .description(description)
     .addHelpText('after', text + EXIT_CODES);
 }
@@ -52,7 +61,19 @@ export function asks<Arguments extends readonly unknown[], Options extends Admin
   return async (...given) => {
     const options = given.at(-2) as Options; // commander gives the command itself last
     const own = given.slice(0, -2) as unknown as Arguments;
-    finish(await withAdmin(options, surroundings, (admin) => run(admin, options, ...own)));
+    const runWithHint = async (admin: AdminClient): Promise<void> => {
+      try {
+        await run(admin, options, ...own);
+      } catch (error) {
+        if (!(error instanceof AdminFailure) || error.field !== 'topic') throw error;
+        const hint = await mqttTopicHint(
+          admin,
+          ['topic' in options ? options.topic : own[0]].flat().map(String),
+        );
+        throw hint === undefined ? error : new AdminFailure(`${error.message}\n${hint}`, error.exitCode);
+      }
+    };
+    finish(await withAdmin(options, surroundings, runWithHint));
   };
 }
 

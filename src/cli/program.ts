@@ -1,4 +1,5 @@
 // The command line: which command, which options, what help says. A command's own code is imported when it runs.
+
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { addBenchCommands } from './bench.ts';
 import type { CheckOptions } from './check.ts';
@@ -15,6 +16,8 @@ import { packageVersion } from './package-files.ts';
 import { addProduceCommand } from './produce.ts';
 import { addReloadCommand } from './reload.ts';
 import { EXIT, type Surroundings } from './surroundings.ts';
+import { withTerminalEscaping } from './terminal.ts';
+import { addTopicOptions } from './topic-argument.ts';
 import { addOffsetsCommand, addTopicCommands } from './topics.ts';
 import { addTransactionCommands } from './transactions.ts';
 
@@ -57,6 +60,15 @@ taken, a full disk, a name that nobody knows) is a warning.
 
 /** Runs one command; gives the exit code. */
 export async function runCommandLine(argv: readonly string[], surroundings: Surroundings): Promise<number> {
+  // Node decodes arguments as UTF-8, so the original bytes are no longer available.
+  if (argv.some((argument) => argument.includes('\ufffd')))
+    surroundings.err(
+      'warning: an argument contains U+FFFD, so it was probably not UTF-8. Pass binary data on standard input.\n',
+    );
+  if (usesHelpAsHost(argv)) {
+    surroundings.err('error: -h prints help. Name the host with --url HOST:PORT.\n');
+    return EXIT.wrongUsage;
+  }
   let exitCode: number = EXIT.done;
   const program = buildProgram(surroundings, (code) => {
     exitCode = code;
@@ -69,6 +81,13 @@ export async function runCommandLine(argv: readonly string[], surroundings: Surr
     // Help and version end by the same way, without being wrong.
     return error.exitCode === 0 ? EXIT.done : EXIT.wrongUsage;
   }
+}
+
+/** Detects mosquitto_pub's `-h HOST -t TOPIC`, which would print help and exit 0 without publishing. */
+function usesHelpAsHost(argv: readonly string[]): boolean {
+  if ((argv[0] !== 'pub' && argv[0] !== 'sub') || !argv.some((argument) => /^-[tmfl]$/.test(argument)))
+    return false;
+  return argv.some((argument, at) => argument === '-h' && /^[^-]/.test(argv[at + 1] ?? ''));
 }
 
 function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => void): Command {
@@ -98,7 +117,9 @@ function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => 
     .option('--print', 'show the effective configuration, each value with its source')
     .addOption(new Option('--schema', 'print the JSON Schema of the file, for editors').conflicts('print'))
     .addOption(
-      new Option('--output <form>', 'for people or for programs').choices(['table', 'json']).default('table'),
+      new Option('-o, --output <form>', 'for people or for programs')
+        .choices(['table', 'json'])
+        .default('table'),
     )
     .addHelpText('after', CHECK_EXAMPLES)
     .action(async (options: CheckOptions) => {
@@ -106,7 +127,7 @@ function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => 
       finish(await check(options, surroundings));
     });
 
-  const line: CommandLine = { program, surroundings, finish };
+  const line: CommandLine = { program, surroundings: withTerminalEscaping(surroundings), finish };
   addHealthCommand(line);
   addReloadCommand(line);
   addTopicCommands(line);
@@ -116,16 +137,21 @@ function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => 
   addProduceCommand(line);
   addMqttCommands(line);
   addMqttClientCommands(line);
-  addLogCommands(program, surroundings, finish);
+  addLogCommands(program, line.surroundings, finish);
   addTransactionCommands(line);
   addBenchCommands(line);
   addCompletionCommand(line);
+  program
+    .command('version')
+    .description('print the version')
+    .action(() => surroundings.out(`${packageVersion()}\n`));
+  addTopicOptions(program);
   return program;
 }
 
 function addConfigOptions(command: Command): Command {
   return command
-    .option('--config <file>', 'configuration file (TOML)')
+    .option('-c, --config <file>', 'configuration file (TOML)')
     .addOption(
       new Option('--set <key=value>', 'override one key, as section.key=value; may be repeated').argParser(
         addSetting,

@@ -16,46 +16,70 @@ interface PrintedRecord {
   keyEncoding: string | null;
   value: unknown;
   valueEncoding: string | null;
-  readonly headers: readonly { readonly name: string; readonly value: string | null }[];
+  readonly headers: readonly {
+    readonly name: string;
+    readonly value: string | null;
+    readonly valueEncoding: string | null;
+  }[];
 }
 
 /** @returns what makes a line to print, with its end, of a line of the API. */
-export function recordPrinter({ key, value, format }: Shown): (line: string) => string {
+export function recordPrinter({ key, value, format }: Shown): (line: string) => string | Buffer {
   const isHex = key === 'hex' || value === 'hex';
   if (!isHex && format === undefined) return (line) => `${line}\n`;
   return (line) => {
     const record = JSON.parse(line) as PrintedRecord; // the API's schema says so
     if (key === 'hex') {
-      record.key = hexOf(record.key);
+      record.key = hexOf(record.key, record.keyEncoding);
       record.keyEncoding = record.key === null ? null : 'hex';
     }
     if (value === 'hex') {
-      record.value = hexOf(record.value);
+      record.value = hexOf(record.value, record.valueEncoding);
       record.valueEncoding = record.value === null ? null : 'hex';
     }
-    return `${format === undefined ? JSON.stringify(record) : formatted(record, format)}\n`;
+    return format === undefined ? `${JSON.stringify(record)}\n` : formatted(record, format, { key, value });
   };
 }
 
-function hexOf(base64: unknown): string | null {
-  return typeof base64 === 'string' ? Buffer.from(base64, 'base64').toString('hex') : null;
+function hexOf(value: unknown, encoding: string | null): string | null {
+  return value === null ? null : bytesOf(value, encoding).toString('hex');
 }
 
-const FIELDS: Readonly<Record<string, (record: PrintedRecord) => string>> = {
-  t: ({ topic }) => topic,
-  p: ({ partition }) => String(partition),
-  o: ({ offset }) => String(offset),
-  T: ({ timestampMs }) => String(timestampMs),
-  k: ({ key }) => textOf(key),
-  v: ({ value }) => textOf(value),
-  h: ({ headers }) => headers.map(({ name, value }) => `${name}=${value ?? ''}`).join(','),
+function bytesOf(value: unknown, encoding: string | null): Buffer {
+  return Buffer.from(textOf(value), encoding === 'base64' ? 'base64' : 'utf8');
+}
+
+const PLACEHOLDERS: Readonly<Record<string, (record: PrintedRecord, shown: Shown) => string | Buffer>> = {
+  '%t': ({ topic }) => topic,
+  '%p': ({ partition }) => String(partition),
+  '%o': ({ offset }) => String(offset),
+  '%T': ({ timestampMs }) => String(timestampMs),
+  '%k': ({ key, keyEncoding }, shown) => (shown.key === 'base64' ? textOf(key) : bytesOf(key, keyEncoding)),
+  '%v': ({ value, valueEncoding }, shown) =>
+    shown.value === 'base64' ? textOf(value) : bytesOf(value, valueEncoding),
+  '%h': ({ headers }) =>
+    concat(
+      headers.flatMap(({ name, value, valueEncoding }, at) => [
+        `${at === 0 ? '' : ','}${name}=`,
+        bytesOf(value, valueEncoding),
+      ]),
+    ),
+  '%%': () => '%',
+  '\\n': () => '\n',
+  '\\t': () => '\t',
 };
 
-function formatted(record: PrintedRecord, format: string): string {
-  return format.replace(/%(.)|\\([nt])/g, (all, field: string | undefined, control: string | undefined) => {
-    if (control !== undefined) return control === 'n' ? '\n' : '\t';
-    return field === '%' ? '%' : (FIELDS[field ?? '']?.(record) ?? all);
-  });
+/** A formatted line cannot say that a value is base64, so binary data is written as its original bytes. */
+function formatted(record: PrintedRecord, format: string, shown: Shown): Buffer {
+  // Splitting on a capture group puts the placeholders at the odd indexes.
+  const parts = `${format}\n`.split(/(%.|\\[nt])/u);
+  return concat(
+    parts.map((part, at) => (at % 2 === 0 ? part : (PLACEHOLDERS[part]?.(record, shown) ?? part))),
+  );
+}
+
+function concat(parts: readonly (string | Buffer)[]): Buffer {
+  return Buffer.concat(parts.map((part) => (typeof part === 'string' ? Buffer.from(part) : part)));
 }
 
 function textOf(value: unknown): string {

@@ -26,8 +26,8 @@ export class StreamOutput {
   }
 
   /** Resolves when there is room for more: true, or false once nothing is taken any more. One call at a time. */
-  async write(text: string): Promise<boolean> {
-    if (!this.#gone && !this.#stream.write(text) && !this.#gone) {
+  async write(data: string | Buffer): Promise<boolean> {
+    if (!this.#gone && !this.#stream.write(data) && !this.#gone) {
       await new Promise<void>((resolve) => {
         this.#waiting = resolve;
       });

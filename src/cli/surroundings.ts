@@ -5,7 +5,7 @@ export interface Surroundings {
   /** Data. */
   out(text: string): void;
   /** Data without end: resolves when there is room for more, with false once nobody reads any more. */
-  outMuch(text: string): Promise<boolean>;
+  outMuch(data: string | Buffer): Promise<boolean>;
   /** Everything else. */
   err(text: string): void;
   /** Of the terminal; absent = the output is no terminal. */

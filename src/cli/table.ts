@@ -1,5 +1,6 @@
 // Rows for people: columns as wide as their widest cell, two spaces between them. On a terminal that is narrower the widest
 // columns give way, with an ellipsis.
+import { escapeControlCharacters } from '../control-characters.ts';
 
 export type Cell = string | number | null;
 
@@ -15,9 +16,14 @@ export function table(
   rows: readonly (readonly Cell[])[],
   columnsMax = Number.POSITIVE_INFINITY,
 ): string {
-  const cells = [headings, ...rows.map((row) => row.map((cell) => (cell === null ? '-' : plain(`${cell}`))))];
+  const cells = [
+    headings,
+    ...rows.map((row) => row.map((cell) => (cell === null ? '-' : escapeControlCharacters(`${cell}`)))),
+  ];
   const widths = fitting(
-    headings.map((_heading, column) => Math.max(...cells.map((row) => row[column]?.length ?? 0))),
+    headings.map((_heading, column) =>
+      cells.reduce((width, row) => Math.max(width, row[column]?.length ?? 0), 0),
+    ),
     columnsMax,
   );
   return cells
@@ -45,9 +51,4 @@ function fitting(widths: number[], columnsMax: number): readonly number[] {
 
 function cut(cell: string, width: number): string {
   return cell.length <= width ? cell.padEnd(width) : `${cell.slice(0, width - 1)}…`;
-}
-
-/** Names come from clients: what would steer a terminal is shown as `?`. */
-function plain(text: string): string {
-  return text.replace(/\p{Cc}/gu, '?');
 }

@@ -1,5 +1,7 @@
 // `polylog topics list·create·describe·alter·delete·add-partitions` and `polylog offsets`.
+
 import { InvalidArgumentError } from 'commander';
+import { DURATION_FORM, parseDuration, parseSize, SIZE_FORM } from '../config/units.ts';
 import { AdminFailure, type AdminOptions } from './admin-client.ts';
 import {
   addList,
@@ -37,8 +39,8 @@ const EXAMPLES = `
 Examples:
   polylog topics list
   polylog topics list --output json | jq -r 'select(.internal | not) | .topic'
-  polylog topics create orders --partitions 12 --config retention.ms=604800000
-  polylog topics alter orders --config retention.ms=86400000 --unset max.message.bytes
+  polylog topics create orders --partitions 12 --config retention.ms=7d
+  polylog topics alter orders --config retention.bytes=10GiB --unset max.message.bytes
   polylog topics add-partitions orders 24
   polylog topics delete orders
 
@@ -58,24 +60,29 @@ export function addTopicCommands(line: CommandLine): void {
     cellsOf,
   });
 
-  addVerb(topics, 'describe', 'one topic with its configuration', [
+  addVerb(topics, 'describe', 'one topic with its partitions and configuration', [
     'topics describe orders',
     'topics describe orders --output json | jq -r \'.config[] | select(.source == "topic").name\'',
   ])
     .argument('<topic>')
     .action(
-      asks(line, async (admin, options: AdminOptions, name: string) =>
-        print(surroundings, options, await admin.ask<Topic>('GET', pathOf(name)), wordingOf),
-      ),
+      asks(line, async (admin, options: AdminOptions, name: string) => {
+        const topic = await admin.ask<Topic>('GET', pathOf(name));
+        print(surroundings, options, topic, wordingOf);
+        if (options.output === 'json') return;
+        const offsets = await admin.ask<Offsets>('GET', `${pathOf(name)}/offsets?at=latest`);
+        const partitions = offsets.partitions.map((partition) => ({ ...partition, at: [] }));
+        surroundings.out(`\n${offsetsTable({ partitions }, surroundings.columns)}`);
+      }),
     );
 
   addVerb(topics, 'create', 'make a topic', [
     'topics create orders',
-    'topics create orders --partitions 12 --config retention.ms=604800000 --config cleanup.policy=compact',
+    'topics create orders --partitions 12 --config retention.ms=7d --config cleanup.policy=compact',
   ])
     .argument('<topic>')
-    .option('--partitions <number>', 'default: what the hub is configured with', wholeNumber)
-    .option('--config <name=value>', "one of Kafka's topic configs; may be repeated", addEntry)
+    .option('-p, --partitions <number>', 'default: what the hub is configured with', wholeNumber)
+    .option('-c, --config <name=value>', "one of Kafka's topic configs; may be repeated", addEntry)
     .action(
       asks(line, async (admin, options: CreateOptions, topic: string) => {
         const { partitions, config = {} } = options;
@@ -86,11 +93,11 @@ export function addTopicCommands(line: CommandLine): void {
     );
 
   addVerb(topics, 'alter', 'change entries of its configuration', [
-    'topics alter orders --config retention.ms=86400000',
+    'topics alter orders --config retention.bytes=10GiB',
     'topics alter orders --unset retention.ms --unset max.message.bytes',
   ])
     .argument('<topic>')
-    .option('--config <name=value>', 'set an entry; may be repeated', addEntry)
+    .option('-c, --config <name=value>', 'set an entry; may be repeated', addEntry)
     .option('--unset <name>', 'let the hub say again; may be repeated', addUnset)
     .action(
       asks(line, async (admin, options: AlterOptions, name: string) => {
@@ -164,7 +171,7 @@ export function addOffsetsCommand(line: CommandLine): void {
   addVerb(line.program, 'offsets', 'ends of the log, and offsets by time', OFFSET_EXAMPLES)
     .argument('<topic>')
     .option('--at <times>', 'earliest, latest, max-timestamp, -1h, RFC 3339, milliseconds; with commas')
-    .option('--partition <numbers>', 'only these, with commas')
+    .option('-p, --partition <numbers>', 'only these, with commas')
     .action(
       asks(line, async (admin, options: AdminOptions & { at?: string; partition?: string }, name: string) => {
         const { at, partition } = options;
@@ -223,7 +230,19 @@ export function wholeNumber(text: string): number {
 function addEntry(text: string, before: Readonly<Record<string, string>> | undefined) {
   const at = text.indexOf('=');
   if (at < 1) throw new InvalidArgumentError('It must be name=value.');
-  return { ...before, [text.slice(0, at)]: text.slice(at + 1) };
+  const name = text.slice(0, at);
+  return { ...before, [name]: expandUnits(name, text.slice(at + 1)) };
+}
+
+/** Converts `7d` for a `*.ms` config and `1GiB` for a `*.bytes` config. The hub validates every other value. */
+function expandUnits(name: string, value: string): string {
+  const isDuration = name.endsWith('.ms');
+  if ((!isDuration && !name.endsWith('.bytes')) || !/^\d.*[a-z]$/i.test(value)) return value;
+  const amount = isDuration ? parseDuration(value) : parseSize(value);
+  if (amount !== undefined) return String(amount);
+  throw new InvalidArgumentError(
+    `Use a whole number or a value such as ${isDuration ? DURATION_FORM : SIZE_FORM}.`,
+  );
 }
 
 function addUnset(name: string, before: Readonly<Record<string, null>> | undefined) {

@@ -2,16 +2,15 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
+import { inputLines } from '../../../src/cli/input-lines.ts';
 import { Progress } from '../../../src/cli/progress.ts';
 import type { Surroundings } from '../../../src/cli/surroundings.ts';
-import { textLines } from '../../../src/cli/text-lines.ts';
 
 type Input = Pick<Surroundings, 'input' | 'interrupted'>;
 
 async function linesOf(given: Input): Promise<(readonly string[])[]> {
   const all: (readonly string[])[] = [];
-  // Nothing else is looked at.
-  for await (const lines of textLines(given as Surroundings)) all.push(lines);
+  for await (const lines of inputLines({ ...given, err() {} }, 16)) all.push(lines.map(String));
   return all;
 }
 
@@ -36,6 +35,22 @@ it.each([
   expect(await linesOf({ input: pieces(...texts) })).toEqual(expected);
 });
 
+it.each([
+  ['UTF-8', Buffer.from('\ufeffĊ😀\r\nü')],
+  ['UTF-16LE', Buffer.from('\ufeffĊ😀\r\nü', 'utf16le')],
+  ['UTF-16BE', Buffer.from('\ufeffĊ😀\r\nü', 'utf16le').swap16()],
+])('reads %s with a byte order mark, one byte at a time', async (_name, bytes) => {
+  expect(await linesOf({ input: pieces(...bytes.toString('latin1')) })).toEqual([['Ċ😀'], ['ü']]);
+});
+
+it.each([
+  ['\xff\xfea\0b', /not valid UTF-16/],
+  ['\xff\xfe\0\0a\0\0\0', /UTF-32/],
+  [`a\n${'b'.repeat(17)}`, /line 2 is longer than the limit of 16B/],
+])('rejects %j and names the problem', async (text, message) => {
+  await expect(linesOf({ input: pieces(text) })).rejects.toThrow(message);
+});
+
 it('keeps a CR within a line', async () => {
   expect(await linesOf({ input: pieces('a\rb\r\r\n') })).toEqual([['a\rb\r']]);
 });
@@ -53,11 +68,11 @@ it('an interrupt ends it while it waits', async () => {
 it('holds no piece whose lines were taken', async () => {
   setFlagsFromString('--expose-gc');
   const collectGarbage = runInNewContext('gc') as () => void; // the flag puts it there
-  const given: WeakRef<Uint8Array>[] = [];
+  const given: WeakRef<ArrayBufferLike>[] = [];
   async function* many(): AsyncGenerator<Uint8Array> {
     for (let index = 0; index < 20; index++) {
       const piece = Buffer.alloc(64 * 1024, 'line\n');
-      given.push(new WeakRef(piece));
+      given.push(new WeakRef(piece.buffer));
       yield piece;
     }
     // What a WeakRef was made of stays until the turn ends.
@@ -67,7 +82,7 @@ it('holds no piece whose lines were taken', async () => {
   }
   const { signal } = new AbortController();
   let count = 0;
-  for await (const lines of textLines({ input: many(), interrupted: signal } as unknown as Surroundings))
+  for await (const lines of inputLines({ input: many(), interrupted: signal, err() {} }, 16))
     count += lines.length;
   expect(count).toBeGreaterThan(20 * 13_000);
 });

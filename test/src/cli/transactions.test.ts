@@ -47,7 +47,7 @@ it('list: a table, in which names cannot steer the terminal', async () => {
     `TRANSACTIONAL ID  STATE    PRODUCER  EPOCH  TIMEOUT  OPEN SINCE                UPDATED`,
     `closed            empty    4         1      60 s     -                         ${since}`,
     `open/1:a ü        ongoing  4         1      60 s     ${since}  ${since}`,
-    `steers?[2J        ongoing  4         1      60 s     ${since}  ${since}`,
+    `steers\\u001b[2J   ongoing  4         1      60 s     ${since}  ${since}`,
     '',
   ]);
 });

@@ -1,0 +1,37 @@
+// The topic argument of a command: its `-t` spelling, and a hint when an MQTT topic is given for a Kafka topic.
+import type { Command } from 'commander';
+import type { AdminClient } from './admin-client.ts';
+
+/**
+ * Adds `-t, --topic` to every command under `command` whose first argument is a topic or a topic filter, as in kcat,
+ * mosquitto_pub and Kafka's scripts. The values become the leading arguments and are validated as such.
+ */
+export function addTopicOptions(command: Command): void {
+  for (const subcommand of command.commands) addTopicOptions(subcommand);
+  if (!/^(?:topic|filter)/.test(command.registeredArguments[0]?.name() ?? '')) return;
+  const topics: string[] = [];
+  command.option('-t, --topic <topic>', 'alternative to the first argument');
+  command.on('option:topic', (topic: string) => topics.push(topic));
+  const parseOptions = command.parseOptions.bind(command);
+  command.parseOptions = (argv) => {
+    const { operands, unknown } = parseOptions(argv);
+    return { operands: [...topics, ...operands], unknown };
+  };
+}
+
+/** Explains where the messages of an MQTT topic are stored. Returns undefined if no name looks like one. */
+export async function mqttTopicHint(
+  admin: AdminClient,
+  names: readonly string[],
+): Promise<string | undefined> {
+  const name = names.find((each) => /[/+#]/.test(each));
+  if (name === undefined) return undefined;
+  // The lookup fails for a filter, or without an MQTT listener. The general hint still applies then.
+  const resolved = await admin
+    .ask<{ readonly topic?: string | null }>('POST', '/api/v1/mappings:resolve', { body: { topic: name } })
+    .catch(() => undefined);
+  const fix = resolved?.topic
+    ? `It maps to the Kafka topic "${resolved.topic}".`
+    : 'Find it with polylog mapping resolve.';
+  return `"${name}" looks like an MQTT topic, but this command takes a Kafka topic. ${fix} For MQTT topics, use polylog sub and polylog pub.`;
+}

@@ -1,0 +1,107 @@
+// No command exits 0 before its work is confirmed.
+import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
+import { type AddressInfo, createServer, type Server } from 'node:net';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import type { AdminFixture } from '../admin/admin-fixture.ts';
+import { openHub, runCommand } from './run-command.ts';
+
+let hub: AdminFixture;
+beforeAll(async () => {
+  hub = await openHub();
+});
+afterAll(() => hub.close());
+
+async function listen(server: Server): Promise<string> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** One line; then calls `action` and stays open. */
+async function* lineThen(action: () => void): AsyncGenerator<Buffer> {
+  yield Buffer.from('first\n');
+  action();
+  await new Promise(() => undefined);
+}
+
+const failure = (exitCode: number, message: RegExp) => ({ exitCode, err: expect.stringMatching(message) });
+
+it.each([0, 1, 2])('pub at QoS %i fails for a message above the packet limit', async (qos) => {
+  expect(await runCommand(hub, `pub big -q ${qos}`, Buffer.alloc(2_000_000))).toMatchObject(
+    failure(1, /2000000 bytes.*max_packet_size/),
+  );
+});
+
+it.each([0, 1, 2])('pub at QoS %i fails when the connection closes after PUBLISH', async (qos) => {
+  const connack = Buffer.from([0x20, 3, 0, 0, 0]);
+  const address = await listen(
+    createServer((socket) =>
+      socket.once('data', () => socket.once('data', () => socket.end()).write(connack)),
+    ),
+  );
+  expect(await runCommand(hub, `pub a -m x -q ${qos} --url ${address}`)).toMatchObject(
+    failure(3, /connection was lost/),
+  );
+});
+
+it.each(['pub a -m x -q 1', 'sub a', 'bench mqtt'])(
+  '%s fails when the server closes before CONNACK',
+  async (command) => {
+    const address = await listen(createServer((socket) => socket.once('data', () => socket.end())));
+    expect(await runCommand(hub, `${command} --url ${address}`)).toMatchObject(failure(3, /MQTT listener/));
+  },
+);
+
+it.each([1, 2])('pub at QoS %i reports why the hub refused a message', async (qos) => {
+  await runCommand(hub, `topics create small${qos} -c max.message.bytes=1KiB`);
+  expect(await runCommand(hub, `pub small${qos} -q ${qos}`, Buffer.alloc(2000))).toMatchObject(
+    failure(1, /Quota exceeded: .+/),
+  );
+});
+
+it('pub --lines fails when the hub stops while the input is open', async () => {
+  const stopping = await openHub();
+  let stopped: Promise<void> | undefined;
+  const input = lineThen(() => {
+    stopped = stopping.close();
+  });
+  const result = await runCommand(stopping, 'pub a -l -q 1', '', { input });
+  await stopped;
+  expect(result).toMatchObject(failure(1, /disconnected.*\nLines acknowledged: 1\./));
+});
+
+it('pub --lines fails when it is interrupted', async () => {
+  const controller = new AbortController();
+  const overrides = { input: lineThen(() => controller.abort()), interrupted: controller.signal };
+  expect(await runCommand(hub, 'pub a -l -q 1', '', overrides)).toMatchObject(failure(1, /interrupted/));
+});
+
+it('consume --follow fails when the hub ends the stream', async () => {
+  await runCommand(hub, 'produce doomed', 'a\n');
+  const outMuch = async () => (await runCommand(hub, 'topics delete doomed')).exitCode === 0;
+  expect(await runCommand(hub, 'consume doomed --follow -c 2', '', { outMuch })).toMatchObject(
+    failure(1, /deleted/),
+  );
+});
+
+it('consume --group does not commit records that may not have been written', async () => {
+  await runCommand(hub, 'produce queue -p 0', 'a\nb\n');
+  let writes = 0;
+  const outMuch = async () => ++writes < 2;
+  expect(await runCommand(hub, 'consume queue -g g', '', { outMuch })).toMatchObject(
+    failure(1, /not committed/),
+  );
+  expect((await runCommand(hub, 'consume queue -g g --format %v')).out).toBe('a\nb\n');
+});
+
+it.each([
+  ['topics delete a', '', 3],
+  ['topics create a -o json', '', 3],
+  ['health', '<html>', 3],
+  ['consume a --follow', '<html>', 3],
+  ['produce a', '{"records":[]}', 1],
+])('%s fails when another web server answers 200 with %j', async (command, body, exitCode) => {
+  const address = await listen(createHttpServer((_request, response) => response.end(body)));
+  expect(await runCommand(hub, `${command} --admin ${address}`, 'x\n')).toMatchObject({ exitCode, out: '' });
+});
