@@ -42,6 +42,13 @@ function interrupted(): AbortSignal {
   return interrupt.signal;
 }
 
+/** Node exits with 0 when its event loop empties, even if the command still awaits a reply. */
+function failUnfinished(): void {
+  tell('polylog: the command ended before its work was confirmed\n');
+  process.exitCode = EXIT.failed;
+}
+process.once('beforeExit', failUnfinished);
+
 // Not awaited here: the built program is a script (esbuild.config.mjs). What is thrown ends the process all the same.
 void runCommandLine(argv, {
   out: (text) => output.put(text),
@@ -61,6 +68,7 @@ void runCommandLine(argv, {
   environment: process.env,
   workingDirectory: process.cwd(),
 }).then((exitCode) => {
+  process.off('beforeExit', failUnfinished);
   process.exitCode = isOutputLost ? EXIT.failed : exitCode;
   // A command that was interrupted waits for no more of it.
   if (isInputTaken) process.stdin.destroy();
