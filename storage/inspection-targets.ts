@@ -99,7 +99,7 @@ async function directoryTarget(fileSystem: FileSystem, path: string): Promise<In
     const logs: InspectedLog[] = [];
     for (const topic of [...(await fileSystem.readdir(topics))].sort()) {
       if ((await fileSystem.stat(join(topics, topic))).isDirectory) {
-        logs.push(...(await logsOfTopic(fileSystem, join(topics, topic))));
+        for (const log of await logsOfTopic(fileSystem, join(topics, topic))) logs.push(log);
       }
     }
     return { kind: 'data', path, dataDirectory: path, logs };

@@ -33,7 +33,7 @@ export async function findTopicsOnDisk(
       topics.push({
         name: topicOfDirectoryName(name),
         topicId: typeof topicId === 'string' ? topicId : undefined,
-        partitions: Math.max(-1, ...numbers) + 1,
+        partitions: numbers.reduce((highest, number) => Math.max(highest, number), -1) + 1,
       });
     }
     return topics;

@@ -56,7 +56,7 @@ export async function surveyLog({ fileSystem }: StoreParts, directory: string): 
 /** Highest leader epoch in the file names and the manifest; 0 when there is none. */
 export function highestEpochOf({ names, manifest }: LogSurvey): number {
   const ofFiles = names.map((name) => parseSegmentFileName(name)?.leaderEpoch ?? 0);
-  return Math.max(manifest?.leaderEpoch ?? 0, ...ofFiles);
+  return ofFiles.reduce((highest, epoch) => Math.max(highest, epoch), manifest?.leaderEpoch ?? 0);
 }
 
 /**
@@ -83,9 +83,9 @@ export async function recoverLog(
   await removeCompacting(parts, directory, names);
   const { files, empty, contradictory } = await segmentFiles(parts, directory, names);
   const newest = files.at(-1);
-  const onDisk = Math.max(
+  const onDisk = [...files, ...empty, ...contradictory].reduce(
+    (highest, file) => Math.max(highest, file.leaderEpoch),
     manifest?.leaderEpoch ?? 0,
-    ...[...files, ...empty, ...contradictory].map((file) => file.leaderEpoch),
   );
   if (leaderEpoch < onDisk) {
     throw new StorageError('fenced-epoch', `${directory} has leader epoch ${onDisk}, above ${leaderEpoch}`);

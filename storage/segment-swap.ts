@@ -37,7 +37,7 @@ export async function replaceSegments(
   });
   if (!isDone) return false;
   const others = replaced.slice(1).map(({ path }) => path);
-  leftovers.push(...others);
+  for (const other of others) leftovers.push(other);
   for (const path of others) parts.files.drop(path);
   log.background.add('indexing', moveIndex(log, replaced, next));
   await parts.fileSystem.syncDirectory(log.directory);

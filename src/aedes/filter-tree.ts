@@ -82,14 +82,14 @@ export class FilterTree<Value> {
     }
     for (const node of nodes) {
       take(found, node.children.get(wildcardSome));
-      found.push(...node.values);
+      for (const value of node.values) found.push(value);
     }
     return found;
   }
 }
 
 function take<Value>(found: Value[], node: Node<Value> | undefined): void {
-  if (node !== undefined) found.push(...node.values);
+  if (node !== undefined) for (const value of node.values) found.push(value);
 }
 
 function newNode<Value>(): Node<Value> {

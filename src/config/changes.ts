@@ -79,16 +79,16 @@ function compareRules(before: readonly Rule[], after: readonly Rule[], lists: Li
       const members = new Set([...Object.keys(one), ...Object.keys(other)]);
       const differing = [...members].filter((key) => !isDeepStrictEqual(one[key], other[key]));
       if (differing.length === 0) lists.unchanged.push(name);
-      changed.push(...differing.map((key) => `${name}.${key}`));
+      for (const key of differing) changed.push(`${name}.${key}`);
     }
   }
-  changed.push(...left.map(nameOf));
+  for (const key of left.map(nameOf)) changed.push(key);
   const wasInOrder = same.every(
     (rule, index) => index === 0 || before.indexOf(same[index - 1]!) < before.indexOf(rule),
   );
   if (!wasInOrder) changed.push('mapping');
   if (before.length + after.length === 0) lists.unchanged.push('mapping');
-  lists.applied.push(...changed);
+  for (const key of changed) lists.applied.push(key);
   return after;
 }
 
@@ -148,8 +148,8 @@ function mergeListener(before: CheckedListener, after: CheckedListener, lists: L
   if (node?.kind !== 'tables') throw new TypeError('the listeners are an array of tables');
   mergeTable(`listener.${after.name}`, node.element, before, after, own);
   const waits = own.needsRestart.length > 0;
-  lists.unchanged.push(...own.unchanged);
-  lists.needsRestart.push(...own.needsRestart);
-  lists[waits ? 'needsRestart' : 'applied'].push(...own.applied);
+  for (const key of own.unchanged) lists.unchanged.push(key);
+  for (const key of own.needsRestart) lists.needsRestart.push(key);
+  for (const key of own.applied) lists[waits ? 'needsRestart' : 'applied'].push(key);
   return waits ? before : after;
 }

@@ -27,7 +27,7 @@ function printBlock(values: readonly EffectiveValue[]): string {
     const shown = source.kind === 'secret' ? '"(a secret)"' : JSON.stringify(value);
     return { text: `${key} = ${shown}`, source: formatSource(source) };
   });
-  const width = Math.max(...lines.map(({ text }) => Math.min(text.length, 48)));
+  const width = lines.reduce((widest, { text }) => Math.max(widest, Math.min(text.length, 48)), 0);
   return [title, ...lines.map(({ text, source }) => `${text.padEnd(width)}  # ${source}`)].join('\n');
 }
 

@@ -53,8 +53,8 @@ export class RecordQueue {
     if (records.length === 0 && undo.length === 0)
       return (queue?.next ?? queue?.writing)?.done ?? Promise.resolve(ERROR_CODES.NONE);
     const batch = queue === undefined ? new Batch() : (queue.next ?? new Batch());
-    batch.records.push(...records);
-    batch.undo.push(...undo);
+    for (const record of records) batch.records.push(record);
+    for (const step of undo) batch.undo.push(step);
     if (queue === undefined) {
       const started: Queue = { writing: batch, next: undefined };
       this.#queues.set(entry, started);

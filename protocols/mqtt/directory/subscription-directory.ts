@@ -76,7 +76,8 @@ export function subscriptionDirectory(context: Context): SubscriptionDirectory {
       const some = looked.slice(at, at + READS_MAX);
       for (const views of await Promise.all(some.map((id) => subscriptionsOf(id, topic, matches)))) {
         const behind = views.filter(({ clientId, filter }) => isBehind({ clientId, filter }, after));
-        items.push(...behind.sort((left, right) => byCodeUnits(left.filter, right.filter)));
+        for (const item of behind.sort((left, right) => byCodeUnits(left.filter, right.filter)))
+          items.push(item);
       }
       if (items.length > limit) return { items: items.slice(0, limit), next: items[limit - 1] };
     }

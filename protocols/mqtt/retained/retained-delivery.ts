@@ -40,7 +40,7 @@ export interface RetainedDeliveryOptions {
 export class RetainedDelivery {
   readonly #options: RetainedDeliveryOptions;
   /** The first is under way. */
-  readonly #work: RetainedWork[] = [];
+  #work: RetainedWork[] = [];
   readonly #message = new MessageView();
   #running: Promise<void> | undefined;
 
@@ -59,7 +59,7 @@ export class RetainedDelivery {
   /** Goes on with what an earlier connection has left, before anything else. */
   resume(left: Promise<readonly RetainedWork[]>): void {
     this.#running = left.then((work) => {
-      this.#work.unshift(...work);
+      this.#work = [...work, ...this.#work];
       this.#running = undefined;
       this.#start();
     });

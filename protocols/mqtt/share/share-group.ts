@@ -78,7 +78,7 @@ export class SharedGroup extends Session implements LendingGroup {
     const member = this.#members.find((each) => each.session === session);
     if (member === undefined) return;
     this.#members = this.#members.filter((each) => each !== member);
-    this.#again.push(...member.membership.takeBack(this));
+    for (const delivery of member.membership.takeBack(this)) this.#again.push(delivery);
     this.#options.onTouched(this);
     void this.#sendAgain(); // never rejects
   }

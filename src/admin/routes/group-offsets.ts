@@ -190,7 +190,8 @@ function chosenOf(
   topics: Topics,
 ): Partition[] {
   const places: GroupPlace[] = [...(body.partitions ?? [])];
-  for (const name of body.topics ?? []) places.push(...knownTopic(topics, name).partitions);
+  for (const name of body.topics ?? [])
+    for (const partition of knownTopic(topics, name).partitions) places.push(partition);
   if (body.partitions === undefined && body.topics === undefined) {
     for (const key of committed.keys()) places.push(placeOf(key));
   }
