@@ -61,21 +61,20 @@ async function* applyByteOrderMark(
 ): AsyncGenerator<Buffer> {
   let head = Buffer.alloc(0);
   let convert: Converter | undefined;
-  const convertHead = (): Buffer => {
+  const next: Converter = (chunk) => {
+    if (convert !== undefined) return convert(chunk);
+    if (chunk !== undefined) {
+      head = Buffer.concat([head, chunk]);
+      // A short first line must not wait for more input.
+      if (head.length < BOM_BYTES_MAX && !head.includes(LF)) return Buffer.alloc(0);
+    }
     convert = converterFor(head, warn);
     return convert(head.toString('hex', 0, 3) === 'efbbbf' ? head.subarray(3) : head);
   };
-  for await (const chunk of chunks) {
-    if (convert !== undefined) {
-      yield convert(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
-      continue;
-    }
-    head = Buffer.concat([head, chunk]);
-    // A short first line must not wait for more input.
-    if (head.length >= BOM_BYTES_MAX || head.includes(LF)) yield convertHead();
-  }
-  if (convert === undefined) yield convertHead();
-  if (convert !== undefined) yield convert();
+  for await (const chunk of chunks) yield next(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
+  // An input shorter than a mark is still in `head`.
+  if (convert === undefined) yield next();
+  yield next();
 }
 
 function converterFor(head: Buffer, warn: (text: string) => void): Converter {
