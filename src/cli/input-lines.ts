@@ -33,8 +33,7 @@ export async function* inputLines(
       pendingBytes = 0;
       start = end + 1;
     }
-    // Copied, because a view would keep the whole chunk alive.
-    pending.push(Buffer.from(chunk.subarray(start)));
+    pending.push(chunk.subarray(start));
     pendingBytes += chunk.length - start;
     count += lines.length;
     if (lines.length > 0) yield lines;

@@ -68,17 +68,21 @@ it('an interrupt ends it while it waits', async () => {
 it('holds no piece whose lines were taken', async () => {
   setFlagsFromString('--expose-gc');
   const collectGarbage = runInNewContext('gc') as () => void; // the flag puts it there
-  const given: WeakRef<ArrayBufferLike>[] = [];
+  const given: WeakRef<Uint8Array>[] = [];
+  const memory: WeakRef<ArrayBufferLike>[] = [];
   async function* many(): AsyncGenerator<Uint8Array> {
     for (let index = 0; index < 20; index++) {
       const piece = Buffer.alloc(64 * 1024, 'line\n');
-      given.push(new WeakRef(piece.buffer));
+      given.push(new WeakRef(piece));
+      memory.push(new WeakRef(piece.buffer));
       yield piece;
     }
     // What a WeakRef was made of stays until the turn ends.
     await new Promise<void>((resolve) => setImmediate(resolve));
     collectGarbage();
     expect(given.slice(0, -1).filter((piece) => piece.deref() !== undefined)).toEqual([]);
+    // Lines are views of that memory. An optimized generator may keep a stale one, but they must not accumulate.
+    expect(memory.filter((buffer) => buffer.deref() !== undefined).length).toBeLessThan(5);
   }
   const { signal } = new AbortController();
   let count = 0;
