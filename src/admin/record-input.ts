@@ -41,14 +41,10 @@ export const recordInputShape = z
       )
       .max(HEADERS_MAX)
       .optional(),
-    partition: z
-      .int()
-      .min(0)
-      .optional()
-      .meta({
-        description:
-          "Absent: that of the key, as Kafka's clients choose it; without a key any. For a copied record (one with `topic` and `offset`) it is taken modulo the partition count.",
-      }),
+    partition: z.int().min(0).optional().meta({
+      description:
+        "Absent: that of the key, as Kafka's clients choose it; without a key any. For a copied record (one with `topic` and `offset`) it is taken modulo the partition count.",
+    }),
     timestampMs: z.int().min(-1).optional().meta({ description: "The hub's time if absent, or -1." }),
     ...AS_SHOWN,
   })
@@ -139,7 +135,12 @@ function parsed(text: string, at: string): unknown {
   } catch (error) {
     const field = fieldOf(at, '');
     const reason = error instanceof Error ? error.message : String(error);
-    throw new AdminError('invalid_request', `${field}: is not JSON: ${reason}`, { field });
+    throw new AdminError('invalid_request', `${field}: is not JSON: ${reason}`, {
+      field,
+      ...(at === ''
+        ? {}
+        : { hint: 'write one JSON object per line, ending in LF; jq -c ".[]" converts an array' }),
+    });
   }
 }
 
