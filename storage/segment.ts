@@ -102,7 +102,7 @@ export class SegmentList {
       from >= 0 && replaced.every((segment, index) => this.#segments[from + index] === segment),
       'segments that are replaced are neighbours in the list',
     );
-    this.#segments = this.#segments.toSpliced(from, replaced.length, ...next);
+    this.#segments = this.#segments.slice(0, from).concat(next, this.#segments.slice(from + replaced.length));
     for (const segment of replaced) segment.gone = true;
     for (const segment of next) segment.gone = false;
     if (next.length > 0) this.#rewriteCount++;
