@@ -28,7 +28,7 @@ USER node
 VOLUME /var/lib/polylog
 EXPOSE 9092 19092 1883 8083 9640
 # A start with much to recover takes longer than the first interval: it is "starting" meanwhile, not "unhealthy".
-HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog", "health"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog", "health", "--live"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["polylog"]
 CMD ["start", "--config", "/etc/polylog/polylog.toml"]

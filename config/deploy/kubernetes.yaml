@@ -1,7 +1,8 @@
 # One Polylog in Kubernetes, with its disk and its configuration:
 #   kubectl apply -f config/deploy/kubernetes.yaml
 # There is one of it: `replicas` above 1 would make several hubs that know nothing of each other. Kafka clients inside
-# the cluster use polylog:9092; from outside, another listener with its own `advertised` and a service of its own.
+# the cluster use polylog.<namespace>.svc:9092; from outside,
+# another listener with its own `advertised` and a service of its own.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -15,7 +16,8 @@ data:
     name = "kafka"
     protocol = "kafka"
     bind = "0.0.0.0:9092"
-    advertised = "polylog:9092"
+    # Qualified with the namespace, so that clients in other namespaces can resolve it.
+    advertised = "polylog.${POD_NAMESPACE}.svc:9092"
     anonymous = true
 
     [[listener]]
@@ -58,7 +60,7 @@ metadata:
   name: polylog-pods
 spec:
   clusterIP: None
-  # Names of pods that are not ready yet resolve too: a hub that recovers can be asked how far it is.
+  # Keeps the pod's DNS name resolvable while it starts.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: polylog
@@ -98,19 +100,27 @@ spec:
         - name: polylog
           image: polylog
           imagePullPolicy: IfNotPresent
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: { fieldPath: metadata.namespace }
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: mqtt, containerPort: 1883 }
             - { name: mqtt-ws, containerPort: 8083 }
             - { name: admin, containerPort: 9640 }
+          # The admin listener opens last, so /health/live answers only after recovery, with every listener bound.
+          # Use /health/ready for alerts, not probes: it also fails on low disk space or one damaged partition, which
+          # would cut clients off from the only pod, and operators from the API that frees space.
           # Recovery after a crash reads what was appended since the last checkpoints: it gets ten minutes.
           startupProbe:
-            httpGet: { path: /health/ready, port: admin }
+            httpGet: { path: /health/live, port: admin }
             periodSeconds: 2
             failureThreshold: 300
           readinessProbe:
-            httpGet: { path: /health/ready, port: admin }
+            httpGet: { path: /health/live, port: admin }
             periodSeconds: 5
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: { path: /health/live, port: admin }
             periodSeconds: 10

@@ -143,7 +143,7 @@ async function serves(root: string, lines: [string, string][]): Promise<void> {
   try {
     await hub.waitFor(/"event":"ready"/);
     const [check = '', ...checkArguments] = asNobody(health);
-    equal((await run(check, checkArguments, { environment })).toString(), 'ready\n');
+    equal((await run(check, checkArguments, { environment })).toString(), 'live\n');
     if (isRoot) equal(statSync(join(volume, 'node.json')).uid, NOBODY);
     hub.kill(given('STOPSIGNAL') as NodeJS.Signals);
     equal((await hub.finished).code, 0);

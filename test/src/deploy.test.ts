@@ -108,7 +108,7 @@ describe('the image', () => {
 
   it('runs commands that there are, not as root, on a volume', async () => {
     const health = JSON.parse(/CMD (\[.*\])$/.exec(given('HEALTHCHECK')[0]!)![1]!) as string[];
-    expect(health[0]).toBe('polylog');
+    expect(health).toEqual(['polylog', 'health', '--live']);
     expect(await isCommand(health.slice(1))).toBe(true);
     expect(JSON.parse(given('ENTRYPOINT')[0]!)).toEqual(['polylog']);
     expect(await isCommand(JSON.parse(given('CMD')[0]!) as string[])).toBe(true);
@@ -190,9 +190,21 @@ describe('kubernetes.yaml', () => {
   const [container] = (pod as unknown as { containers: (Record<string, Probe> & { ports: Port[] })[] })
     .containers;
   const configuration = ofKind('ConfigMap')[0]!.data['polylog.toml']!;
+  const environment = { POD_NAMESPACE: 'plant' };
+
+  it('advertises a name that resolves from other namespaces', async () => {
+    expect(container!['env']).toEqual([
+      { name: 'POD_NAMESPACE', valueFrom: { fieldRef: { fieldPath: 'metadata.namespace' } } },
+    ]);
+    const [kafka] = await listenersOf(configuration, environment);
+    expect(kafka).toMatchObject({ advertised: { host: 'polylog.plant.svc', port: 9092 } });
+  });
 
   it('has a port of the container, and one of the service, for each listener', async () => {
-    const listeners = (await listenersOf(configuration)).map(({ name, port }) => ({ name, port }));
+    const listeners = (await listenersOf(configuration, environment)).map(({ name, port }) => ({
+      name,
+      port,
+    }));
     const { ports } = container as unknown as { ports: Port[] };
     expect(ports.map(({ name, containerPort: port }) => ({ name, port }))).toEqual(listeners);
     for (const service of ofKind('Service')) {
@@ -209,10 +221,10 @@ describe('kubernetes.yaml', () => {
   });
 
   it('probes routes that there are, on the port that serves them', async () => {
-    const admin = (await listenersOf(configuration)).find(({ protocol }) => protocol === 'http');
+    const admin = (await listenersOf(configuration, environment)).find(({ protocol }) => protocol === 'http');
     for (const [probe, route] of [
-      ['startupProbe', '/health/ready'],
-      ['readinessProbe', '/health/ready'],
+      ['startupProbe', '/health/live'],
+      ['readinessProbe', '/health/live'],
       ['livenessProbe', '/health/live'],
     ] as const)
       expect([probe, container![probe]?.httpGet]).toEqual([probe, { path: route, port: admin?.name }]);

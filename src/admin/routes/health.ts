@@ -1,5 +1,5 @@
-// GET /health/live, GET /health/ready: for supervisors and load balancers. Live = the process answers; ready = it
-// serves clients.
+// GET /health/live is for probes: the admin listener opens last, so any answer means that the hub accepts clients.
+// GET /health/ready is for monitoring: it also fails while the hub is degraded by low disk space or a damaged partition.
 import * as z from 'zod';
 import type { HttpServer } from '../http-server.ts';
 import { errorResponses } from '../shapes.ts';
