@@ -1,6 +1,7 @@
 // Where a subscription begins that asks for history: the user property `polylog.from` of SUBSCRIBE, or below version 5 a
 // filter `$replay/<from>/<filter>`. `earliest`, an offset, a time in milliseconds or as ISO 8601, or how long ago.
 import type { Hub, Partition } from '../port.ts';
+import { parseTimeSpec } from '../time-spec.ts';
 
 export const FROM_PROPERTY = 'polylog.from';
 const FILTER_PREFIX = '$replay/';
@@ -10,30 +11,20 @@ const TIME_MIN = 1_000_000_000_000;
 /** Partitions that are searched for a time at once. */
 const SEARCHES = 16;
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
-
 export type ReplayStart =
-  | { readonly offset: number; readonly timeMs?: undefined }
-  | { readonly timeMs: number; readonly offset?: undefined };
+  | { readonly offset: number | 'latest'; readonly timeMs?: undefined }
+  | { readonly timeMs: number; readonly offset?: undefined; readonly isLocal?: true };
 
 /** Undefined when it says nothing of that. */
 export function parseReplayStart(text: string, nowMs: number): ReplayStart | undefined {
-  if (text === 'earliest') return { offset: 0 };
   if (/^\d{1,15}$/.test(text)) {
     const number = Number(text);
     return number < TIME_MIN ? { offset: number } : { timeMs: number };
   }
-  const ago = /^-(\d{1,12})(ms|s|m|h|d)$/.exec(text);
-  if (ago !== null) return { timeMs: nowMs - Number(ago[1]) * (UNIT_MS[ago[2] ?? ''] ?? 0) };
-  if (!/^\d{4}-\d\d-\d\d(T[\d:.]+(Z|[+-]\d\d:\d\d)?)?$/.test(text)) return undefined;
-  const timeMs = Date.parse(text);
-  return Number.isNaN(timeMs) ? undefined : { timeMs };
+  const time = parseTimeSpec(text, nowMs);
+  if ('message' in time) return undefined;
+  if (time.kind !== 'time') return { offset: time.kind === 'earliest' ? 0 : 'latest' };
+  return time.isLocal ? { timeMs: time.timestampMs, isLocal: true } : { timeMs: time.timestampMs };
 }
 
 /** A filter without what it says of history. */
@@ -49,6 +40,9 @@ export function splitReplayFilter(filter: string): {
 
 /** The first offset in each partition that the hub has now; rejects when a log cannot be read. */
 export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<Partition, number>> {
+  if (start.timeMs !== undefined && start.isLocal) {
+    hub.log.warn('mqtt-replay-zone-assumed', { readAs: new Date(start.timeMs).toISOString() });
+  }
   const partitions = hub.topics
     .list()
     .filter(({ internal }) => !internal)
@@ -66,6 +60,7 @@ export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<P
 }
 
 async function offsetIn(partition: Partition, start: ReplayStart): Promise<number> {
+  if (start.offset === 'latest') return partition.highWatermark;
   if (start.offset !== undefined) return start.offset;
   if (partition.highWatermark === partition.logStartOffset) return partition.highWatermark;
   const found = await partition.offsetForTime(start.timeMs, 'highWatermark');

@@ -1,7 +1,8 @@
 // Where a read of records begins or ends: an offset, an end of the log, so many before it, or a time. The same words are
 // the command line's ranges.
 import type { Partition, Visibility } from '../../protocols/port.ts';
-import { type BadTimeQuery, parseTimeQuery } from './time-query.ts';
+import type { InvalidTime } from '../../protocols/time-spec.ts';
+import { parseTimeQuery } from './time-query.ts';
 
 export type RecordPlace =
   | { readonly kind: 'start' | 'end' }
@@ -13,19 +14,17 @@ export const PLACE_FORMS =
 
 const PLACE_HINT = `one of ${PLACE_FORMS}`;
 
-export function parseRecordPlace(text: string, nowMs: number): RecordPlace | Required<BadTimeQuery> {
-  if (text === 'start' || text === 'earliest') return { kind: 'start' };
-  if (text === 'end' || text === 'latest') return { kind: 'end' };
+export function parseRecordPlace(text: string, nowMs: number): RecordPlace | Required<InvalidTime> {
   if (/^-?\d+$/.test(text)) return countedPlace(text);
-  const time = text.startsWith('@') ? text.slice(1) : text;
-  // Midnight where the day begins last is nobody's; a day alone is that of UTC.
-  const query = parseTimeQuery(/^\d{4}-\d\d-\d\d$/.test(time) ? `${time}T00:00:00Z` : time, nowMs);
+  const query = parseTimeQuery(text, nowMs);
   if ('message' in query) return { hint: PLACE_HINT, ...query };
+  if (query.kind === 'earliest') return { kind: 'start' };
+  if (query.kind === 'latest') return { kind: 'end' };
   if (query.kind === 'time') return { kind: 'time', timestampMs: query.timestampMs };
   return { message: `"${text}" is no place to read from or to`, hint: PLACE_HINT };
 }
 
-function countedPlace(text: string): RecordPlace | Required<BadTimeQuery> {
+function countedPlace(text: string): RecordPlace | Required<InvalidTime> {
   const count = Math.abs(Number(text));
   if (!Number.isSafeInteger(count))
     return { message: `${text} is no offset`, hint: `at most ${Number.MAX_SAFE_INTEGER}` };

@@ -1,6 +1,7 @@
 // Where a group is to go on: `earliest`, `latest`, `offset:N`, `time:T`, `shift:N`.
 import type { Partition } from '../../protocols/port.ts';
-import { type BadTimeQuery, parseTimeQuery } from './time-query.ts';
+import type { InvalidTime } from '../../protocols/time-spec.ts';
+import { parseTimeQuery } from './time-query.ts';
 
 export type ResetTarget =
   | { readonly kind: 'earliest' | 'latest' }
@@ -8,22 +9,22 @@ export type ResetTarget =
   | { readonly kind: 'time'; readonly timestampMs: number };
 
 export const RESET_FORMS =
-  'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, -1h or milliseconds), shift:N (shift:-10 = ten back)';
+  'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, now, -1h or milliseconds), shift:N (shift:-10 = ten back)';
 
 const RESET_HINT = `one of ${RESET_FORMS}`;
 
-export function parseResetTarget(to: string, nowMs: number): ResetTarget | Required<BadTimeQuery> {
-  if (to === 'earliest' || to === 'latest') return { kind: to };
+export function parseResetTarget(to: string, nowMs: number): ResetTarget | Required<InvalidTime> {
   const colon = to.indexOf(':');
   const [kind, value] = [to.slice(0, Math.max(0, colon)), to.slice(colon + 1)];
   if (kind === 'offset' && isCount(value) && !value.startsWith('-')) return { kind, count: Number(value) };
   if (kind === 'shift' && isCount(value)) return { kind, count: Number(value) };
-  if (kind === 'time') {
-    const time = parseTimeQuery(value, nowMs);
-    if ('message' in time) return { hint: RESET_HINT, ...time };
-    if (time.kind === 'time') return { kind, timestampMs: time.timestampMs };
-  }
-  return { message: `"${to}" is no place to go on from`, hint: RESET_HINT };
+  const invalid = { message: `Invalid reset target "${to}"`, hint: RESET_HINT };
+  // A bare integer could be an offset, a shift or a time.
+  if (kind === 'offset' || kind === 'shift' || isCount(to)) return invalid;
+  const time = parseTimeQuery(kind === 'time' ? value : to, nowMs);
+  if ('message' in time) return { hint: RESET_HINT, ...time };
+  if (time.kind === 'time') return { kind: 'time', timestampMs: time.timestampMs };
+  return time.kind === 'max-timestamp' ? invalid : { kind: time.kind };
 }
 
 function isCount(text: string): boolean {

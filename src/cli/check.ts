@@ -23,7 +23,8 @@ export async function check(options: CheckOptions, surroundings: Surroundings): 
   }
   const { config, issues: wrong } = await loadConfig(loadOptionsOf(options, surroundings));
   const errors = wrong ?? (await checkPaths(config));
-  const warnings = errors.length > 0 || config === undefined ? [] : await checkMachine(config);
+  const warnings =
+    errors.length > 0 || config === undefined ? [] : [...config.warnings, ...(await checkMachine(config))];
   if (options.print === true) tellValues(config, errors, options, surroundings);
   else tellIssues(errors, warnings, options, surroundings);
   if (errors.length > 0) return EXIT.failed;

@@ -9,7 +9,7 @@ export interface Range {
 }
 
 /** A time may have colons of its own: 2026-09-01T10:00:00+02:00. */
-const TIME = String.raw`@?\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)?`;
+const TIME = String.raw`@?\d{4}-\d\d-\d\d[Tt ][\d:.]+(?:[Zz]|[ +-]\d\d:?\d\d)?`;
 const RANGE = new RegExp(`^(${TIME}|[^:]*)(?::(${TIME}|[^:]*))?$`);
 
 /** Undefined: it is none. */

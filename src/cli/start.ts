@@ -3,6 +3,7 @@
 
 import { Configuration } from '../config/configuration.ts';
 import type { LoadedConfig } from '../config/load.ts';
+import { formatIssue } from '../config/sources.ts';
 import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type HubLog, openLog } from '../log/hub-log.ts';
 import type { Broker } from '../running-broker.ts';
@@ -22,6 +23,7 @@ export async function start(told: ConfigOptions, surroundings: Surroundings): Pr
   boundYoungGeneration(SYSTEM_CLOCK);
   const log = await openLog({ ...config.log, output: process.stderr });
   endOnFault(log);
+  for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const running: { broker?: Broker } = {};
   const configuration = new Configuration({

@@ -6,9 +6,14 @@ export interface Address {
   readonly port: number;
 }
 
-/** Undefined when `text` is not `host:port`. The host is not looked up. */
+/** Unencrypted schemes only: ignoring `SSL://` would open a plaintext port where the user expects TLS. */
+const PLAINTEXT_URL = /^(?:plaintext|kafka|tcp|mqtt|ws|http):\/\/([^/]*)\/?$/i;
+
+/** Parses `host:port`, optionally with a scheme such as `PLAINTEXT://`. The host is not looked up. */
 export function parseAddress(text: string): Address | undefined {
-  const match = /^(?:\[([0-9A-Fa-f:.%]+)\]|([^\s:[\]/]+)):(\d{1,5})$/.exec(text);
+  // Kafka's `PLAINTEXT://:9092` listens on all interfaces.
+  const authority = PLAINTEXT_URL.exec(text)?.[1]?.replace(/^:/, '0.0.0.0:') ?? text;
+  const match = /^(?:\[([0-9A-Fa-f:.%]+)\]|([^\s:[\]/]+)):(\d{1,5})$/.exec(authority);
   if (!match) return undefined;
   const host = match[1] ?? match[2]!;
   const port = Number(match[3]);

@@ -84,13 +84,19 @@ export class Configuration {
    */
   check(text: string): ReloadResult {
     const environment = this.#environmentInUse();
-    const result = readConfig(text, { ...this.#options, environment });
+    const result = readConfig(text, { ...this.#reloadOptions(), environment });
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     return listsOf(changesBetween(this.#loaded.checked, result.config.checked));
   }
 
+  /** A file that lost all its listeners was probably truncated. Applying it would disconnect clients and reset retention. */
+  #reloadOptions(): LoadOptions {
+    const requiresListener = sourceOf(this.#loaded.written, ['listener']).kind !== 'default';
+    return { ...this.#options, requiresListener };
+  }
+
   async #reload(): Promise<ReloadResult> {
-    const result: ConfigResult = await loadConfig(this.#options);
+    const result: ConfigResult = await loadConfig(this.#reloadOptions());
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     const next = result.config;
     const changes = changesBetween(this.#loaded.checked, next.checked);

@@ -1,4 +1,4 @@
-// `${NAME}` and `${NAME:default}` in strings of the configuration file, replaced from the environment. They are
+// `${NAME}`, `${NAME:default}` and `${NAME:-default}` in strings of the configuration file, replaced from the environment. They are
 // replaced in values, after parsing: what a variable holds can never become a key or a table.
 import { nodeAt, type Path, type SchemaNode } from './schema-tree.ts';
 import {
@@ -22,7 +22,9 @@ export function interpolate(tree: WrittenTree, schema: SchemaNode, environment: 
     return value;
   };
   const replace = (text: string, path: Path): unknown => {
-    const found = substitute(text, environment, tree.variables);
+    // In a retention, `${NAME:-1}` defaults to -1 (unlimited). The shell's reading, 1 ms or 1 byte, would delete the data.
+    const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
+    const found = substitute(text, environment, tree.variables, { keepDash });
     for (const problem of found.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
     }
@@ -32,7 +34,16 @@ export function interpolate(tree: WrittenTree, schema: SchemaNode, environment: 
   return issues;
 }
 
-function substitute(text: string, environment: Environment, asked: Set<string>) {
+/**
+ * Replaces the variables in one string and adds their names to `asked`. As in a shell, the default after `:-` also applies
+ * to an empty variable. With `keepDash`, the dash is the first character of the default instead.
+ */
+export function substitute(
+  text: string,
+  environment: Environment,
+  asked: Set<string>,
+  { keepDash }: { readonly keepDash: boolean },
+) {
   const problems: { message: string; hint: string }[] = [];
   const replaced = text.replace(
     /\$\$\{|\$\{(?:([A-Za-z_][A-Za-z0-9_]*)(:[^}]*)?\})?/g,
@@ -47,6 +58,7 @@ function substitute(text: string, environment: Environment, asked: Set<string>) 
         return match;
       }
       asked.add(name);
+      if (!keepDash && fallback?.startsWith(':-')) return environment[name] || fallback.slice(2);
       const value = environment[name] ?? fallback?.slice(1);
       if (value === undefined) {
         problems.push({
@@ -63,8 +75,8 @@ function substitute(text: string, environment: Environment, asked: Set<string>) 
 /** Text from the environment or a flag, as the type that its key has; as it is where it does not fit. */
 export function readText(node: SchemaNode | undefined, text: string): unknown {
   if (node?.kind !== 'value') return text;
-  if (node.type === 'boolean' && (text === 'true' || text === 'false')) return text === 'true';
-  if (node.type === 'number' && /^-?\d{1,15}$/.test(text)) return Number(text);
+  if (node.type === 'boolean' && /^(?:true|false)$/i.test(text)) return text.toLowerCase() === 'true';
+  if (node.type === 'number' && /^-?\d{1,15}(?:\.\d+)?$/.test(text)) return Number(text);
   if (node.type === 'list') return text === '' ? [] : text.split(',').map((each) => each.trim());
   return text;
 }

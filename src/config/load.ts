@@ -4,6 +4,7 @@ import { readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { parse, TomlError } from 'smol-toml';
 import type { BrokerConfig } from './broker-config.ts';
+import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory.ts';
 import { type Environment, interpolate } from './interpolation.ts';
 import { overrideFromEnvironment, overrideFromFlags } from './overrides.ts';
 import { type LogConfig, resolveBroker, resolveLog } from './resolve.ts';
@@ -17,9 +18,11 @@ import {
   formatSource,
   sortIssues,
   sourceOf,
+  valueAt,
   type WrittenTree,
 } from './sources.ts';
-import { locateKeys } from './toml-positions.ts';
+import { normalizeKeys, normalizeValues } from './spellings.ts';
+import { locateKeys, pathKey } from './toml-positions.ts';
 import { ONCE } from './value-kinds.ts';
 
 export interface LoadedConfig {
@@ -30,6 +33,8 @@ export interface LoadedConfig {
   readonly checked: CheckedConfig;
   /** For showing each value with its source. */
   readonly written: WrittenTree;
+  /** Problems that do not prevent a start. */
+  readonly warnings: readonly ConfigIssue[];
 }
 
 export type ConfigResult =
@@ -46,7 +51,17 @@ export interface LoadOptions {
   readonly workingDirectory: string;
   /** The hub is of use to who has it in his own process, without a listener too. */
   readonly isEmbedded?: boolean;
+  /** Rejects a file without `[[listener]]` instead of adding the default listeners. */
+  readonly requiresListener?: boolean;
 }
+
+/** The same listeners as in config/polylog.toml. */
+const DEFAULT_LISTENERS = [
+  { name: 'kafka', protocol: 'kafka', bind: '127.0.0.1:9092' },
+  { name: 'mqtt', protocol: 'mqtt', bind: '127.0.0.1:1883' },
+  { name: 'mqtt-ws', protocol: 'mqtt-ws', bind: '127.0.0.1:8083' },
+  { name: 'admin', protocol: 'http', bind: '127.0.0.1:9640' },
+];
 
 /** Far above any real configuration; keeps a wrong file (a log, a device) from being read whole. */
 const FILE_BYTES_MAX = 16 * 1024 ** 2;
@@ -59,12 +74,17 @@ export async function loadConfig(options: LoadOptions): Promise<ConfigResult> {
 
 /** {@link loadConfig} for the text of a file that is already there. */
 export function readConfig(text: string, options: LoadOptions): ConfigResult {
-  const tree = parseDocument(text, options);
-  if ('message' in tree) return { issues: [tree] };
+  const document = parseDocument(text, options);
+  if ('message' in document) return { issues: [document] };
   const schema = schemaTree(configSchema);
-  const issues = interpolate(tree, schema, options.environment);
+  const { tree, issues } = normalizeKeys(document, schema);
+  if (options.isEmbedded !== true && options.requiresListener !== true) addDefaultListeners(tree);
+  const dataDirTemplate = valueAt(tree.values, DATA_DIR_PATH);
+  issues.push(...interpolate(tree, schema, options.environment));
   issues.push(...overrideFromEnvironment(tree, schema, options.environment));
   issues.push(...overrideFromFlags(tree, schema, options.settings));
+  normalizeValues(tree.values, schema);
+  const warnings = expandDataDirectory(tree, dataDirTemplate, options);
   const checked = configSchema.safeParse(tree.values, ONCE);
   if (!checked.success) issues.push(...schemaIssues(tree, schema, checked.error.issues));
   for (const { path: at, ...broken } of brokenRules(tree.values, options)) {
@@ -72,26 +92,56 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   }
   if (!checked.success || issues.length > 0)
     return { issues: sortIssues(oncePerKey(issues)).map(withoutSecret) };
-  return { config: resolve(checked.data, tree, options) };
+  return { config: resolve(checked.data, tree, warnings, options) };
 }
 
-function resolve(checked: CheckedConfig, written: WrittenTree, options: LoadOptions): LoadedConfig {
+function addDefaultListeners(tree: WrittenTree): void {
+  if (tree.values['listener'] !== undefined) return;
+  tree.values['listener'] = structuredClone(DEFAULT_LISTENERS);
+  tree.overridden.set(pathKey(['listener']), { kind: 'default' });
+}
+
+function resolve(
+  checked: CheckedConfig,
+  written: WrittenTree,
+  warnings: readonly ConfigIssue[],
+  options: LoadOptions,
+): LoadedConfig {
   const placeOf = (path: Path) => formatSource(sourceOf(written, path));
   const broker = resolveBroker(checked, options.workingDirectory, placeOf);
-  return { file: options.file, broker, log: resolveLog(checked), checked, written };
+  return { file: options.file, broker, log: resolveLog(checked), checked, written, warnings };
 }
 
 async function readConfigFile(file: string, workingDirectory: string): Promise<string | ConfigIssue> {
   const source = { kind: 'file', file, line: undefined } as const;
   try {
-    const absolute = path.resolve(workingDirectory, file);
+    const absolute = path.resolve(workingDirectory, expandHome(file));
     const { size } = await stat(absolute);
     if (size > FILE_BYTES_MAX)
       return { source, key: '', message: `is ${size} bytes, too large for a configuration` };
-    return new TextDecoder('utf-8', { fatal: true }).decode(await readFile(absolute));
+    return decode(await readFile(absolute), file);
   } catch (error) {
     return { source, key: '', message: readProblem(error) };
   }
+}
+
+function decode(bytes: Buffer, file: string): string | ConfigIssue {
+  const encoding = detectEncoding(bytes);
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    const lines = new TextDecoder(encoding).decode(bytes).split('\n');
+    const line = lines.findIndex((text) => text.includes('\uFFFD')) + 1;
+    const source = { kind: 'file', file, line } as const;
+    return { source, key: '', message: `is not ${encoding} text`, hint: 'save the file as UTF-8' };
+  }
+}
+
+/** TOML starts with an ASCII character, so UTF-16 starts with a byte order mark or has a zero in its first two bytes. */
+function detectEncoding([first, second]: Buffer): string {
+  if ((first === 0xff && second === 0xfe) || second === 0) return 'UTF-16LE';
+  if ((first === 0xfe && second === 0xff) || first === 0) return 'UTF-16BE';
+  return 'UTF-8';
 }
 
 function readProblem(error: unknown): string {
@@ -103,18 +153,21 @@ function readProblem(error: unknown): string {
       return 'may not be read (permission denied)';
     case 'EISDIR':
       return 'is a directory';
-    case 'ERR_ENCODING_INVALID_ENCODED_DATA':
-      return 'is not UTF-8 text';
     default:
       return `cannot be read: ${error instanceof Error ? error.message : String(error)}`;
   }
 }
 
 function parseDocument(text: string, { file, isEmbedded }: LoadOptions): WrittenTree | ConfigIssue {
+  // An empty file is usually a failed copy, and the default retention could delete data that the real file keeps.
+  if (isEmbedded !== true && text.trim() === '') {
+    const source = { kind: 'file', file, line: undefined } as const;
+    return { source, key: '', message: 'is empty', hint: 'to use the defaults, add a line such as [server]' };
+  }
   try {
     return {
       file,
-      values: parse(text),
+      values: parse(text, { integersAsBigInt: 'asNeeded' }),
       // A program's options have no lines.
       lines: isEmbedded === true ? new Map() : locateKeys(text),
       overridden: new Map(),
@@ -124,8 +177,16 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): Written
     if (!(error instanceof TomlError)) throw error;
     const said = error.message.split('\n', 1)[0]!.replace(/^Invalid TOML document: /, '');
     const source = { kind: 'file', file, line: error.line } as const;
-    return { source, key: '', message: `is not TOML: ${said}`, hint: `column ${error.column}` };
+    return { source, key: '', message: `is not TOML: ${said}`, hint: syntaxHint(text, error) };
   }
+}
+
+/** Names the characters that come with text pasted from a web page and look correct in an editor. */
+function syntaxHint(text: string, { line, column }: TomlError): string {
+  const character = text.split('\n')[line - 1]?.charAt(column - 1) ?? '';
+  if (/[\u00A0\u202F]/.test(character)) return `column ${column} is a non-breaking space; use a plain space`;
+  if (/[\u2018-\u201E]/.test(character)) return `column ${column} is a typographic quote; use "`;
+  return `column ${column}`;
 }
 
 /** What is wrong with a secret is said without it. */

@@ -1,9 +1,10 @@
 // `POLYLOG__SECTION__KEY`, or `POLYLOG__SECTION__KEY_FILE` with the name of a file that holds the value, and `--set section.key=value`: one value each, put over the file's.
 // An element of an array is named by its `name`: `POLYLOG__LISTENER__kafka__BIND`, `--set listener.kafka.bind=…`.
 import { readFileSync, statSync } from 'node:fs';
+import { expandHome } from './data-directory.ts';
 import { type Environment, readText } from './interpolation.ts';
 import { nearest } from './nearest.ts';
-import type { Path, SchemaNode } from './schema-tree.ts';
+import type { Path, SchemaNode, ValueNode } from './schema-tree.ts';
 import {
   type ConfigIssue,
   isTable,
@@ -68,7 +69,7 @@ function overrideByVariable(
     const hint = `unset it or ${ENVIRONMENT_PREFIX}${valueKey}`;
     return { source, key: '', message: 'says the same key once more', hint };
   }
-  const secret = readSecret(text);
+  const secret = readSecret(expandHome(text));
   if ('problem' in secret) return { source, key: '', message: secret.problem };
   return override(tree, schema, { kind: 'secret', name, file: text }, valueKey, secret.text, IN_ENVIRONMENT);
 }
@@ -100,10 +101,15 @@ export function overrideFromFlags(
     const issue =
       equals < 0
         ? { source, key: '', message: 'has no value', hint: 'write --set section.key=value' }
-        : override(tree, schema, source, key, setting.slice(equals + 1), IN_FLAG);
+        : override(tree, schema, source, unquote(key.trim()), setting.slice(equals + 1), IN_FLAG);
     if (issue) issues.push(issue);
   }
   return issues;
+}
+
+/** Removes pairs of TOML quotes: `config."retention.ms"` gives `config.retention.ms`. */
+function unquote(text: string): string {
+  return text.replace(/(["'])(.*?)\1/g, '$2');
 }
 
 function override(
@@ -116,13 +122,15 @@ function override(
 ): ConfigIssue | undefined {
   const found = find(tree.values, schema, key, spelling);
   if ('message' in found) return { source, key: '', ...found };
-  put(tree.values, found.path, readText(found.node, text));
+  // Quotes and spaces can be part of free text, but not of a number, duration, size, address or choice.
+  const isFreeText = found.node.type === 'list' || ['text', 'path'].includes(found.node.form);
+  put(tree.values, found.path, readText(found.node, isFreeText ? text : unquote(text.trim())));
   tree.overridden.set(pathKey(found.path), source);
   return undefined;
 }
 
 type Found =
-  | { readonly path: Path; readonly node: SchemaNode }
+  | { readonly path: Path; readonly node: ValueNode }
   | { readonly message: string; readonly hint?: string };
 
 function find(values: WrittenTable, schema: SchemaNode, key: string, spelling: Spelling): Found {

@@ -9,6 +9,7 @@ import { DURATION_FORM, parseDuration, parseSize, SIZE_FORM } from './units.ts';
 import { address, DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
+const INT64_MAX = 2n ** 63n - 1n;
 
 interface KafkaUnit {
   readonly form: string;
@@ -29,15 +30,24 @@ const MILLISECONDS: KafkaUnit = {
   example: `a duration such as ${DURATION_FORM}`,
   parse: parseDuration,
 };
+const RECORDS: KafkaUnit = {
+  form: 'whole number',
+  named: 'records',
+  example: 'a quoted whole number',
+  parse: () => undefined,
+};
 
 /** A Kafka topic config that is a number of something: bare as in Kafka's own files, or with a unit. */
-const kafkaNumber = (unit: KafkaUnit, min: number, max: number = Number.MAX_SAFE_INTEGER) =>
+const kafkaNumber = (unit: KafkaUnit, min: number, max: number | bigint = INT64_MAX) =>
   z
     .union([z.number(), z.string()])
     .transform((written, context) => {
       const value =
-        typeof written === 'number' ? written : (unit.parse(written) ?? Number(written || Number.NaN));
-      if (Number.isInteger(value) && value >= min && value <= max) return value;
+        typeof written === 'number' ? written : (unit.parse(written) ?? Number(written.trim() || Number.NaN));
+      if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
+      // Beyond 2^53 only a string is exact. Kafka uses the int64 maximum for "unlimited".
+      if (typeof written === 'string' && /^[1-9]\d{15,18}$/.test(written) && BigInt(written) <= max)
+        return written;
       const message = Number.isNaN(value)
         ? `must be ${unit.named} or ${unit.example}, not "${written}"`
         : `must be from ${min} to ${max} ${unit.named}, not ${JSON.stringify(written)}`;
@@ -81,7 +91,7 @@ export const topicConfigSchema = z.strictObject({
   'delete.retention.ms': kafkaNumber(MILLISECONDS, 0).optional().meta({
     description: 'How long compaction keeps tombstones, for readers who are behind.',
   }),
-  'flush.messages': z.int().min(1).optional().meta({
+  'flush.messages': kafkaNumber(RECORDS, 1).optional().meta({
     description: 'Records between flushes to disk. Unset: `storage.flush_messages`.',
   }),
   'flush.ms': kafkaNumber(MILLISECONDS, 0).optional().meta({

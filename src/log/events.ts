@@ -62,6 +62,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-queue-limit': 'Messages that waited for a client were skipped: a limit.',
     'mqtt-queue-not-read': 'What waits for a client cannot be read now.',
     'mqtt-replay-failed': 'Where history begins could not be found; the subscription begins now.',
+    'mqtt-replay-zone-assumed': "A replay start time had no zone and was read in the hub's time zone.",
     'mqtt-resumption-failed': 'What a session was being sent could not be sent again.',
     'mqtt-retained-not-sent': 'Retained messages could not be read for a subscription.',
     'mqtt-retained-not-written': 'Retained messages could not be stored; it is tried again.',
@@ -95,6 +96,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'The configuration was read again and has problems; nothing has changed, but what it names as applied.',
     'config-reloaded':
       'The configuration was read again: what is in effect now, and what waits for a restart.',
+    'config-warning': 'The configuration has a problem that does not prevent the start.',
     crashed: 'A fault of ours ends the process.',
     'declared-topic-differs': 'A topic has more partitions than are declared; they stay.',
     'disk-epoch-unknown': 'The leader epoch of a partition on disk cannot be told.',

@@ -98,11 +98,12 @@ function layerComplaint(from: string, to: string): string | undefined {
   }
   if (isUnder(to, 'storage') && to !== 'storage/index.ts')
     return 'outside storage/ only storage/index.ts is for import';
+  if (to === 'protocols/time-spec.ts') return undefined;
   if (isUnder(from, 'protocols')) {
     const own = from.split('/').slice(0, 2).join('/');
     return to === 'protocols/port.ts' || isUnder(to, own)
       ? undefined
-      : 'a protocol imports protocols/port.ts and its own folder only';
+      : 'a protocol imports protocols/port.ts, protocols/time-spec.ts and its own folder only';
   }
   // The package entry point exports the hook types.
   if (from === 'src/polylog.ts' && to === 'protocols/mqtt/hooks.ts') return undefined;

@@ -26,23 +26,13 @@ describe('where history begins', () => {
     expect(parseReplayStart(text, NOW_MS)).toEqual(start);
   });
 
-  it.each([
-    '',
-    'latest',
-    '-1',
-    '-1w',
-    '1h',
-    '-',
-    '1e3',
-    '9999999999999999',
-    '2023-99-99',
-    'x',
-    '2023',
-    '-1h ',
-  ])('%j is not, unless it is an offset', (text) => {
-    const start = parseReplayStart(text, NOW_MS);
-    expect(start).toEqual(text === '2023' ? { offset: 2023 } : undefined);
-  });
+  it.each(['', '-1', '-1y', '1h', '-', '1e3', '9999999999999999', '2023-99-99', 'x', '2023', '-1h '])(
+    '%j is not, unless it is an offset',
+    (text) => {
+      const start = parseReplayStart(text, NOW_MS);
+      expect(start).toEqual(text === '2023' ? { offset: 2023 } : undefined);
+    },
+  );
 
   it.each([
     ['$replay/-1h/a/+/b', 'a/+/b', '-1h'],
@@ -93,10 +83,22 @@ async function expectNothingMore(client: Connected): Promise<void> {
 
 describe('a subscription with history', () => {
   it.each([
+    ['2023-11-01T10:00', ['mqtt-replay-zone-assumed']],
+    ['2023-11-01T10:00Z', []],
+    ['2023-11-01', []],
+  ])('from %s logs the warnings %j', async (from, warnings) => {
+    const { hub, client } = await history();
+    expect(await subscribe(await client(5), 'a/#', from)).toBe(1);
+    expect(hub.log.events('warn')).toEqual(warnings);
+  });
+
+  it.each([
     ['earliest', '0123456789'],
     ['0', '0123456789'],
     ['7', '789'],
     ['99', ''],
+    ['latest', ''],
+    ['now', ''],
     ['-3m', '789'],
     [String(NOW_MS + 8 * 60_000), '89'],
     ['-1s', ''],

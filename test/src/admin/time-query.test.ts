@@ -46,14 +46,11 @@ describe('what is no time is told with what to write', () => {
       'if these are seconds, in milliseconds that is 99999999999000',
     ],
     ['0', '0 is not milliseconds since the epoch', 'for the first record write earliest'],
-    ['-1', '-1 is no time before now', 'write a unit, such as -90s, -15m, -1h or -7d'],
-    ['-1y', '-1y is no time before now', 'write a unit, such as -90s, -15m, -1h or -7d'],
-    ['-100000d', '-100000d is before 1970', 'for the first record write earliest'],
-    ['1969-12-31T23:59:59Z', '1969-12-31T23:59:59Z is before 1970', 'for the first record write earliest'],
-    ['2026-09-01', '"2026-09-01" is no time', 'write the time too: 2026-09-01T00:00:00Z'],
+    ['-1', '-1 is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
+    ['-1y', '-1y is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
     [
       '2026-09-01T00:00:00',
-      '"2026-09-01T00:00:00" does not say its time zone',
+      '"2026-09-01T00:00:00" is ambiguous without a time zone',
       'write 2026-09-01T00:00:00Z or an offset such as +02:00',
     ],
   ])('%s', (query, message, hint) => {
@@ -63,8 +60,6 @@ describe('what is no time is told with what to write', () => {
   it.each([
     '',
     ' ',
-    'Earliest',
-    'now',
     '1h',
     '+1h',
     '1e12',
@@ -78,7 +73,6 @@ describe('what is no time is told with what to write', () => {
     '2026-01-01T25:00:00Z',
     '2026-01-01T00:60:00Z',
     '2026-01-01T00:00:60Z',
-    '2026-01-01T00:00Z',
     '２０２６-01-01T00:00:00Z',
   ])('"%s"', (query) => {
     expect(parseTimeQuery(query, NOW_MS)).toHaveProperty('message');

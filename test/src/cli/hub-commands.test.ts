@@ -207,13 +207,13 @@ describe('produce and consume', () => {
     [
       ['consume', 'log', 'noon'],
       2,
-      /^range: "noon" is no time \(one of start, end, [^;()]*\(an offset\)[^;]*\)$/m,
+      /^range: "noon" is not a time \(one of start, end, [^;()]*\(an offset\)[^;]*\)$/m,
     ],
     [['consume', 'log', '--value', 'xml'], 2, /Allowed choices/],
     [['consume', 'log', '--follow', '--group', 'g'], 2, /leave out --follow/],
     [['produce', 'log', '--json'], 0, /^$/],
     [['offsets', 'log', '--at', '1764000000'], 2, /seconds/],
-    [['offsets', 'log', '--at', 'noon'], 2, /^at: "noon" is no time \(one of earliest, [^;]*\)$/m],
+    [['offsets', 'log', '--at', 'noon'], 2, /^at: "noon" is not a time \(one of earliest, [^;]*\)$/m],
   ] as const)('%j: exit %i', async (argv, expected, message) => {
     const { exitCode, err } = await run(argv);
     expect(exitCode).toBe(expected);

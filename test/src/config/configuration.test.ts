@@ -137,3 +137,16 @@ it('another text is checked with the variables of the file in use, and with no o
     'polylog.toml:6: mqtt.receive_maximum: environment variable DATABASE_PASSWORD is not set (set it or write "${DATABASE_PASSWORD:default}")',
   ]);
 });
+
+it('refuses to reload a file that has lost all its listeners', async () => {
+  const hub = await open(LISTENER);
+  hub.write('[server]');
+  expect(await hub.reload()).toEqual([expect.stringContaining('listener: is missing')]);
+  expect(hub.applied).toEqual([]);
+});
+
+it('reloads a file that relies on the default listeners', async () => {
+  const hub = await open('[server]');
+  hub.write('log.level = "warn"');
+  expect(await hub.reload()).toMatchObject({ applied: ['log.level'], needsRestart: [] });
+});

@@ -20,9 +20,9 @@ function hold(cases: readonly Case[]): void {
 describe('the document', () => {
   hold([
     [
-      'empty',
-      '',
-      ['polylog.toml: listener: is missing (at least one [[listener]] with name, protocol and bind)'],
+      'an empty list of listeners',
+      'listener = []',
+      ['polylog.toml:1: listener: is missing (at least one [[listener]] with name, protocol and bind)'],
     ],
     [
       'not TOML',
@@ -111,8 +111,8 @@ describe('values', () => {
     ],
     [
       'no duration',
-      `${LISTENER}[kafka]\nfetch_max_wait = "30 seconds"`,
-      [`polylog.toml:6: kafka.fetch_max_wait: must be a duration ${DURATIONS}, not "30 seconds"`],
+      `${LISTENER}[kafka]\nfetch_max_wait = "30 moons"`,
+      [`polylog.toml:6: kafka.fetch_max_wait: must be a duration ${DURATIONS}, not "30 moons"`],
     ],
     [
       'a duration out of bounds',
@@ -145,7 +145,7 @@ describe('values', () => {
       'a Kafka time below what there is',
       `${LISTENER}[topics]\nconfig = { "retention.ms" = -2 }`,
       [
-        'polylog.toml:6: topics.config.retention.ms: must be from -1 to 9007199254740991 milliseconds, not -2',
+        'polylog.toml:6: topics.config.retention.ms: must be from -1 to 9223372036854775807 milliseconds, not -2',
       ],
     ],
     [
@@ -261,9 +261,9 @@ describe('listeners', () => {
     ],
     [
       'no address advertised',
-      listener('advertised = "http://x:1"'),
+      listener('advertised = "https://x:1"'),
       [
-        'polylog.toml:5: listener.a.advertised: must be "host:port", not "http://x:1" (as clients reach it, such as "broker.example:9092")',
+        'polylog.toml:5: listener.a.advertised: must be "host:port", not "https://x:1" (as clients reach it, such as "broker.example:9092")',
       ],
     ],
     [

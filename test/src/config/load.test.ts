@@ -244,6 +244,6 @@ describe('the file', () => {
   it('is not text', async () => {
     const file = path.join(directory, 'binary.toml');
     await writeFile(file, Buffer.from([0x61, 0xff, 0xfe]));
-    expect(await complaint(file)).toEqual([`${file}: is not UTF-8 text`]);
+    expect(await complaint(file)).toEqual([`${file}:1: is not UTF-8 text (save the file as UTF-8)`]);
   });
 });
