@@ -876,6 +876,41 @@ export interface MessagingDirectory {
   readonly retained: RetainedDirectory;
   readonly publisher: MessagePublisher;
   readonly mappings: MappingDirectory;
+  /**
+   * Subscribes from inside the process; hooks do not apply. Resolves once the subscription is active.
+   * @param from where a replay of stored messages starts; undefined for retained and live messages
+   */
+  subscribe(
+    origin: Pick<Principal, 'listener' | 'remoteAddress'>,
+    filter: string,
+    from: 'earliest' | Date | undefined,
+  ): Promise<LocalSubscription | SubscriptionRefused>;
+}
+
+export interface LocalSubscription {
+  readonly refused?: undefined;
+  /** Acknowledges each message as it is yielded. Returns the reason why the subscription ended. */
+  readonly messages: AsyncGenerator<ReceivedMessage, string>;
+  close(): void;
+}
+
+export interface SubscriptionRefused {
+  readonly refused: 'invalid' | 'forbidden' | 'limit';
+  readonly message: string;
+}
+
+export interface ReceivedMessage {
+  readonly topic: string;
+  readonly payload: Buffer;
+  /** True for a retained message that is delivered because the subscription is new. */
+  readonly retain: boolean;
+  /** A repeated name has an array of values. */
+  readonly userProperties: Readonly<Record<string, string | readonly string[]>>;
+  readonly contentType: string | undefined;
+  readonly responseTopic: string | undefined;
+  readonly correlationData: Buffer | undefined;
+  /** The remaining lifetime of the message. */
+  readonly expirySeconds: number | undefined;
 }
 
 /** A page of names, in code unit order. */

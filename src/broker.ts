@@ -2,12 +2,18 @@
 // under protocols/ and one line here.
 //
 // The front ends are imported while the stores wait for the disk: half of the program's files are theirs.
+import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
+import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { Log } from '../protocols/port.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
 import type { FrontEndFactory } from './front-ends.ts';
 import { type Broker, type BrokerOptions, runBroker } from './running-broker.ts';
 
-const FRONT_ENDS: readonly FrontEndFactory[] = [
+interface StartOptions extends BrokerOptions {
+  readonly mqttHooks?: Hooks;
+}
+
+const frontEnds = ({ mqttHooks = {} }: StartOptions): readonly FrontEndFactory[] => [
   {
     protocol: 'kafka',
     create: async (hub, config) => {
@@ -19,7 +25,8 @@ const FRONT_ENDS: readonly FrontEndFactory[] = [
     protocol: 'mqtt',
     transports: ['mqtt-ws'],
     create: async (hub, config) => {
-      const frontEnd = (await importMqtt()).createMqttFrontEnd(hub, config.mqtt);
+      const hooks = guardHooks(mqttHooks, hub.log);
+      const frontEnd = (await importMqtt()).createMqttFrontEnd(hub, config.mqtt, hooks);
       return { frontEnd, reconfigure: ({ mqtt }) => frontEnd.reconfigure(mqtt) };
     },
   },
@@ -29,8 +36,8 @@ const importKafka = () => import('../protocols/kafka/front-end.ts');
 const importMqtt = () => import('../protocols/mqtt/front-end.ts');
 
 /** Throws StorageError, HubError or BrokerError with a sentence for the user; nothing is left open then. */
-export function startBroker(config: BrokerConfig, log: Log, options: BrokerOptions = {}): Promise<Broker> {
-  const starting = runBroker(config, log, FRONT_ENDS, options);
+export function startBroker(config: BrokerConfig, log: Log, options: StartOptions = {}): Promise<Broker> {
+  const starting = runBroker(config, log, frontEnds(options), options);
   const hasListener = (...protocols: string[]) =>
     config.listeners.some(({ protocol }) => protocols.includes(protocol));
   void importInTurns([

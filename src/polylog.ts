@@ -2,11 +2,34 @@
 // would have, as an object.
 import { stringify } from 'smol-toml';
 import type * as z from 'zod';
+import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { Hub, ListenerView, Log, MessagingDirectory } from '../protocols/port.ts';
 import { packageVersion } from './cli/package-files.ts';
 import type { configSchema } from './config/schema.ts';
 import type { ConfigIssue } from './config/sources.ts';
+import type { PolylogClient } from './embedded/types.ts';
 import type { Broker } from './running-broker.ts';
+
+export type {
+  HookClient,
+  HookConnect,
+  HookPublish,
+  Hooks as MqttHooks,
+  Identity as HookIdentity,
+} from '../protocols/mqtt/hooks.ts';
+export type { Hub, ListenerView, Log, MessagingDirectory, ReceivedMessage } from '../protocols/port.ts';
+export type { ConfigIssue } from './config/sources.ts';
+export { PolylogError, type PolylogErrorCode, type RecordPosition } from './embedded/errors.ts';
+export type {
+  Bytes,
+  ConsumedRecord,
+  ConsumeOptions,
+  PartitionOffsets,
+  PolylogClient,
+  ProduceRecord,
+  PublishOptions,
+  SubscribeOptions,
+} from './embedded/types.ts';
 
 /** Sections and keys of `polylog.toml` (config/README.md): `{ server: { data_dir: 'data' }, listener: [{ … }] }`. */
 export type PolylogConfig = z.input<typeof configSchema>;
@@ -17,9 +40,11 @@ export interface PolylogOptions {
   readonly workingDirectory?: string;
   /** Where events go; nowhere if absent. */
   readonly log?: Log;
+  /** Authenticate and authorize clients of the MQTT listeners. They do not apply to Kafka, HTTP or in-process calls. */
+  readonly mqttHooks?: Hooks;
 }
 
-export interface Polylog {
+export interface Polylog extends PolylogClient {
   readonly hub: Hub;
   /** Clients, sessions, retained messages and publishing, whether or not a listener speaks MQTT. */
   readonly messaging: MessagingDirectory;
@@ -50,7 +75,8 @@ export class PolylogConfigError extends Error {
  * @throws PolylogConfigError, or what says why it cannot start: another process has the data, a port is taken
  */
 export async function startPolylog(options: PolylogOptions = {}): Promise<Polylog> {
-  const { config = {}, workingDirectory = process.cwd(), log = SILENT } = options;
+  const { config = {}, workingDirectory = process.cwd(), log = SILENT, mqttHooks = {} } = options;
+  warnAboutUnknownOptions(options);
   const [{ readConfig }, { Configuration }] = await Promise.all([
     import('./config/load.ts'),
     import('./config/configuration.ts'),
@@ -68,6 +94,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const { startBroker } = await import('./broker.ts');
   const broker = await startBroker(read.config.broker, log, {
     unheard: ['mqtt'],
+    mqttHooks,
     startAdmin: async (target, listeners) => {
       const { startAdmin } = await import('./admin/start-admin.ts');
       return startAdmin({
@@ -80,10 +107,44 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   return polylogOf(broker);
 }
 
-function polylogOf(broker: Broker): Polylog {
+const OPTION_NAMES: readonly string[] = [
+  'config',
+  'workingDirectory',
+  'log',
+  'mqttHooks',
+] satisfies (keyof PolylogOptions)[];
+const HOOK_NAMES: readonly string[] = [
+  'preConnect',
+  'authenticate',
+  'authorizePublish',
+  'authorizeSubscribe',
+  'authorizeForward',
+  'published',
+] satisfies (keyof Hooks)[];
+
+/** Uses process warnings because the default logger discards everything. */
+function warnAboutUnknownOptions(options: PolylogOptions): void {
+  const warn = (message: string) => process.emitWarning(message, { code: 'POLYLOG_UNKNOWN_OPTION' });
+  for (const name of Object.keys(options)) {
+    if (OPTION_NAMES.includes(name)) continue;
+    warn(
+      `startPolylog() ignores the unknown option "${name}". The options are ${OPTION_NAMES.join(', ')}; ` +
+        'settings belong under "config", as in { config: { server: { data_dir: "data" } } }.',
+    );
+  }
+  for (const [name, value] of Object.entries(options.mqttHooks ?? {})) {
+    if (typeof value !== 'function' || HOOK_NAMES.includes(name)) continue;
+    warn(`startPolylog() ignores the unknown MQTT hook "${name}". The hooks are ${HOOK_NAMES.join(', ')}.`);
+  }
+}
+
+async function polylogOf(broker: Broker): Promise<Polylog> {
   const { messaging } = broker;
   if (messaging === undefined) throw new Error('the MQTT front end is not open');
+  const { createClient } = await import('./embedded/client.ts');
+  const client = createClient(broker.hub, messaging);
   return {
+    ...client,
     hub: broker.hub,
     messaging,
     listeners: () => broker.listeners(),
@@ -93,7 +154,10 @@ function polylogOf(broker: Broker): Polylog {
       return view.host.includes(':') ? `[${view.host}]:${view.port}` : `${view.host}:${view.port}`;
     },
     ready: () => broker.ready(),
-    close: () => broker.stop(),
+    close: () => {
+      client.close();
+      return broker.stop();
+    },
   };
 }
 

@@ -17,6 +17,7 @@ import { messagingDirectory } from './directory/messaging-directory.ts';
 import { Dispatchers } from './dispatchers.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
+import { subscribeLocally } from './local-subscription.ts';
 import { Mappings } from './mapping/mappings.ts';
 import { collectContext, collectCounters } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
@@ -101,7 +102,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#opening ??= this.#openContext(this.#hub, this.#options);
     const context = await this.#opening;
     this.#context = context;
-    this.#messaging ??= messagingDirectory(context);
+    this.#messaging ??= messagingDirectory(context, this.#localSubscriber(context));
     return context;
   }
 
@@ -143,6 +144,15 @@ class ListeningFrontEnd implements MqttFrontEnd {
     for (const connection of connections) connection.drain();
     await Promise.all([stopped, ...connections.map(({ closed }) => closed)]);
     this.#bytesSentBefore += listener.bytesSent;
+  }
+
+  /** Subscribers inside the process are trusted and send no PINGREQ, so hooks and the keep-alive limit do not apply. */
+  #localSubscriber(context: Context): MessagingDirectory['subscribe'] {
+    return ({ listener, remoteAddress }, filter, from) => {
+      const local = { ...context, hooks: ALLOW_ALL, options: { ...context.options, keepaliveMaxSeconds: 0 } };
+      const origin = { listener, remoteAddress, isWebSocket: false, unwelcome: undefined };
+      return subscribeLocally((stream) => this.#serve(local, { ...origin, stream }), filter, from);
+    };
   }
 
   #serve(context: Context, incoming: Incoming): Connection {

@@ -6,6 +6,9 @@
 import type { ConnectPacket } from './packets/connect.ts';
 import type { QoS } from './packets/publish.ts';
 
+/** The CONNECT packet that `preConnect` and `authenticate` receive. */
+export type HookConnect = ConnectPacket;
+
 /** Who it is about. */
 export interface HookClient {
   readonly clientId: string;
@@ -30,9 +33,9 @@ export interface HookPublish {
 
 export interface Hooks {
   /** A CONNECT that can be read has come; nothing has been done about it. */
-  preConnect?(client: HookClient, packet: ConnectPacket): Verdict | Promise<Verdict>;
+  preConnect?(client: HookClient, packet: HookConnect): Verdict | Promise<Verdict>;
   /** Who is it? Wrong credentials are 0x86, somebody who may not come in is 0x87. */
-  authenticate?(client: HookClient, packet: ConnectPacket): Identity | Promise<Identity>;
+  authenticate?(client: HookClient, packet: HookConnect): Identity | Promise<Identity>;
   /** A publish, or the will when it is published: 0x87, 0x90, 0x97 … as PUBACK has them. */
   authorizePublish?(client: HookClient, publish: HookPublish): Verdict;
   /** One filter of a SUBSCRIBE: 0x87, 0x8F, 0x97 … as SUBACK has them. */

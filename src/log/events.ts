@@ -52,6 +52,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-dispatcher-cannot-read': 'The records of a partition cannot be read for subscribers now.',
     'mqtt-dispatcher-overtaken': 'Retention has deleted records before subscribers got them.',
     'mqtt-exchange-lost': 'What a client was being sent is gone from the log; it gets no more of it.',
+    'mqtt-hook-failed':
+      'An MQTT hook threw or returned an invalid result; an operation it was to authorize is denied.',
     'mqtt-listener-failed': 'A listener that had been opened failed.',
     'mqtt-message-dropped': 'A message was not sent to a client, and why.',
     'mqtt-not-retained': 'A message is not retained: a limit.',

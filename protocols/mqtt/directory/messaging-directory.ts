@@ -8,7 +8,10 @@ import { retainedDirectory } from './retained-directory.ts';
 import { sessionDirectory } from './session-directory.ts';
 import { subscriptionDirectory } from './subscription-directory.ts';
 
-export function messagingDirectory(context: Context): MessagingDirectory {
+export function messagingDirectory(
+  context: Context,
+  subscribe: MessagingDirectory['subscribe'],
+): MessagingDirectory {
   return {
     clients: clientDirectory(context),
     sessions: sessionDirectory(context),
@@ -16,5 +19,6 @@ export function messagingDirectory(context: Context): MessagingDirectory {
     retained: retainedDirectory(context),
     publisher: messagePublisher(context),
     mappings: mappingDirectory(context),
+    subscribe,
   };
 }

@@ -1,0 +1,166 @@
+// Reads a topic on demand. Partitions are read round-robin and one read is held at a time, so memory use depends
+// neither on the consumer's lag nor on the number of partitions.
+import { setImmediate } from 'node:timers/promises';
+import type { Hub, Partition, RecordCursor, RecordRange } from '../../protocols/port.ts';
+import { refusalError } from '../admin/topic-errors.ts';
+import { fromAdminError, PolylogError } from './errors.ts';
+import type { ConsumedRecord, ConsumeOptions } from './types.ts';
+
+/** The size of one read. A larger batch is read whole. */
+const READ_BYTES = 256 * 1024;
+
+interface Position {
+  readonly partition: Partition;
+  offset: number;
+  /** Exclusive; Infinity when following. */
+  readonly endOffset: number;
+  /** A start time that no record has reached yet. */
+  seekTimeMs: number | undefined;
+}
+
+export class Consumer {
+  readonly #hub: Hub;
+  readonly #topic: string;
+  readonly #options: ConsumeOptions;
+  readonly #positions = new Map<number, Position>();
+  #isClosed = false;
+  #wake: (() => void) | undefined;
+
+  /** Fixes the start positions at once, so `latest` misses nothing that is produced before the first read. */
+  constructor(hub: Hub, topic: string, options: ConsumeOptions) {
+    this.#hub = hub;
+    this.#topic = topic;
+    this.#options = options;
+    this.#addPartitions(options.from);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#wake?.();
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void> {
+    const { from, follow = true } = this.#options;
+    while (!this.#isClosed) {
+      // Every record of a new partition is later than the call.
+      if (follow) this.#addPartitions(from === 'latest' ? 'earliest' : from);
+      const readable = [...this.#positions.values()].filter(isReadable);
+      if (readable.length === 0) {
+        if (!follow) return;
+        await this.#waitForChange();
+      }
+      for (const position of readable) {
+        // Cached reads resolve without I/O and would starve the hub's sockets.
+        await setImmediate();
+        if (this.#isClosed) return;
+        yield* await this.#read(position);
+      }
+    }
+  }
+
+  #addPartitions(from: ConsumeOptions['from']): void {
+    const partitions = this.#hub.topics.get(this.#topic)?.partitions;
+    if (partitions === undefined) return;
+    const { partition: only, follow = true } = this.#options;
+    if (only !== undefined && only >= partitions.length) {
+      const message = `Topic "${this.#topic}" has no partition ${only}; the highest is ${partitions.length - 1}.`;
+      throw new PolylogError('not_found', message);
+    }
+    for (const partition of only === undefined ? partitions : [partitions[only]!]) {
+      if (this.#positions.has(partition.partition)) continue;
+      this.#positions.set(partition.partition, {
+        partition,
+        offset: startOffset(partition, from),
+        endOffset: follow ? Number.POSITIVE_INFINITY : partition.lastStableOffset,
+        seekTimeMs: from instanceof Date ? from.getTime() : undefined,
+      });
+    }
+  }
+
+  async #waitForChange(): Promise<void> {
+    const wake = () => this.#wake?.();
+    const removers = [...this.#positions.values()].map(({ partition }) => partition.onAdvance(wake));
+    removers.push(this.#hub.topics.onChange(wake));
+    await new Promise<void>((resolve) => {
+      this.#wake = resolve;
+    });
+    for (const remove of removers) remove();
+  }
+
+  /** Advances `position` by one step: a read, a seek by time, or a skip to the log start. */
+  async #read(position: Position): Promise<ConsumedRecord[]> {
+    const { partition, offset, seekTimeMs } = position;
+    if (partition.deleted) throw new PolylogError('not_found', `Topic "${this.#topic}" was deleted.`);
+    if (seekTimeMs !== undefined) {
+      await seek(position, seekTimeMs);
+      return [];
+    }
+    const result = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'lastStable' });
+    if (result.refused === undefined) {
+      const records = this.#decode(result, position);
+      position.offset = result.nextOffset;
+      result.release?.();
+      return records;
+    }
+    if (result.refused !== 'offset-out-of-range' || offset >= partition.logStartOffset) {
+      throw fromAdminError(refusalError(result));
+    }
+    position.offset = partition.logStartOffset;
+    this.#options.onSkip?.({ partition: partition.partition, fromOffset: offset, toOffset: position.offset });
+    return [];
+  }
+
+  #decode({ bytes, start, end, nextOffset, aborted }: RecordRange, position: Position): ConsumedRecord[] {
+    const cursor = this.#hub.cursor();
+    cursor.reset({ bytes, start, end, nextOffset, aborted, committedOnly: true });
+    const records: ConsumedRecord[] = [];
+    while (cursor.nextBatch()) {
+      while (cursor.nextRecord()) {
+        if (cursor.offset < position.offset || cursor.offset >= position.endOffset) continue;
+        records.push(copyRecord(cursor, position.partition));
+      }
+    }
+    return records;
+  }
+}
+
+/** A deleted partition counts as readable, so that the read reports the deletion. */
+function isReadable({ partition, offset, endOffset }: Position): boolean {
+  return offset < endOffset && (partition.deleted || offset < partition.lastStableOffset);
+}
+
+function startOffset(partition: Partition, from: ConsumeOptions['from'] = 'earliest'): number {
+  const { logStartOffset, logEndOffset } = partition;
+  if (from === 'latest') return partition.lastStableOffset;
+  if (from === 'earliest' || from instanceof Date) return logStartOffset;
+  const offset = typeof from === 'number' ? from : (from[partition.partition] ?? logStartOffset);
+  if (offset <= logEndOffset) return offset;
+  throw new PolylogError(
+    'invalid_request',
+    `Offset ${offset} is beyond the end (${logEndOffset}) of partition ${partition.partition} of topic "${partition.topic}".`,
+  );
+}
+
+async function seek(position: Position, timeMs: number): Promise<void> {
+  const searchedEnd = position.partition.lastStableOffset;
+  const found = await position.partition.offsetForTime(timeMs, 'lastStable').catch((error: unknown) => {
+    throw new PolylogError('storage', `Cannot search topic "${position.partition.topic}" by time: ${error}`);
+  });
+  position.offset = found?.offset ?? searchedEnd;
+  if (found !== undefined) position.seekTimeMs = undefined;
+}
+
+function copyRecord(cursor: RecordCursor, { topic, partition }: Partition): ConsumedRecord {
+  const { bytes, offset, timestampMs } = cursor;
+  const copy = (start: number, end: number) => (end < 0 ? null : Buffer.from(bytes.subarray(start, end)));
+  const name = () => bytes.toString('utf8', cursor.nameStart, cursor.nameEnd);
+  const key = copy(cursor.keyStart, cursor.keyEnd);
+  const value = copy(cursor.valueStart, cursor.valueEnd);
+  const headers: [string, Buffer | null][] = [];
+  while (cursor.nextHeader()) headers.push([name(), copy(cursor.itemStart, cursor.itemEnd)]);
+  let mqttTopic: string | undefined;
+  while (mqttTopic === undefined && cursor.nextAttribute()) {
+    if (name() === 'mqtt.topic') mqttTopic = bytes.toString('utf8', cursor.itemStart, cursor.itemEnd);
+  }
+  return { topic, partition, offset, timestampMs, key, value, headers, mqttTopic };
+}

@@ -1,0 +1,51 @@
+// Appends an application's records through the same code as the HTTP API.
+import type { Hub, TopicError, TopicView } from '../../protocols/port.ts';
+import { AdminError } from '../admin/errors.ts';
+import { appendRecords } from '../admin/record-append.ts';
+import type { HeaderInput, RecordInput } from '../admin/record-input.ts';
+import { topicError } from '../admin/topic-errors.ts';
+import { recordsSchema } from './arguments.ts';
+import { fromAdminError, parseArgument, type RecordPosition } from './errors.ts';
+
+export class Producer {
+  readonly #hub: Hub;
+  /** Calls for one topic await the same promise, so none overtakes an earlier one that is creating the topic. */
+  readonly #lookups = new Map<string, Promise<TopicView | TopicError>>();
+
+  constructor(hub: Hub) {
+    this.#hub = hub;
+  }
+
+  async append(topic: string, records: readonly RecordInput[]): Promise<RecordPosition[]> {
+    const lookup =
+      this.#lookups.get(topic) ?? this.#hub.topics.ensure(topic).finally(() => this.#lookups.delete(topic));
+    this.#lookups.set(topic, lookup);
+    const view = await lookup;
+    if ('error' in view) throw fromAdminError(topicError(view));
+    const outcomes = await appendRecords(this.#hub, view, records).catch((error: unknown) => {
+      throw error instanceof AdminError ? fromAdminError(error) : error;
+    });
+    const positions = outcomes.map((outcome) => ('error' in outcome ? undefined : { topic, ...outcome }));
+    const failure = outcomes.find((outcome) => 'error' in outcome);
+    if (failure !== undefined) throw fromAdminError(failure.error, positions);
+    return positions.filter((position) => position !== undefined);
+  }
+}
+
+export function parseRecords(records: unknown): RecordInput[] {
+  const parsed = parseArgument('records', recordsSchema, Array.isArray(records) ? records : [records]);
+  return parsed.map(({ key, value, headers, partition, timestampMs, offset }) => ({
+    key,
+    value,
+    headers: (Array.isArray(headers) ? headers : Object.entries(headers)).map(encodeHeader),
+    partition,
+    isCopy: offset !== undefined,
+    timestampMs: timestampMs === -1 ? undefined : timestampMs,
+  }));
+}
+
+function encodeHeader([name, value]: [string, Buffer | null]): HeaderInput {
+  const nameBytes = Buffer.from(name);
+  const bytes = value === null ? nameBytes : Buffer.concat([nameBytes, value]);
+  return { bytes, nameEnd: nameBytes.length, isNull: value === null };
+}
