@@ -1,5 +1,4 @@
-// Runs once before the tests: brings dist/ up to date, for the tests that run the hub as a process of its own.
-// With nothing changed it takes a fraction of a second.
+// Global setup: builds dist/ incrementally for the tests that run the hub as a child process.
 import { execFile } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -7,7 +6,7 @@ import type { TestProject } from 'vitest/node';
 
 declare module 'vitest' {
   interface ProvidedContext {
-    /** What the compiler said when it failed; empty when dist/ is good. */
+    /** Compiler output if the build failed, otherwise empty. */
     readonly buildError: string;
   }
 }
@@ -22,11 +21,11 @@ export async function setup(project: TestProject): Promise<void> {
   const buildError =
     (await run(compiler, '-b', 'tsconfig.build.json', '--pretty', 'false')) ||
     (await run('esbuild.config.mjs'));
-  // Only the tests that use dist/ fail on this: a type error says nothing against the others.
+  // A build error fails only the tests that use dist/.
   project.provide('buildError', buildError);
 }
 
-/** What it said when it failed; empty when it did not. */
+/** Runs a Node script. Returns its output on failure and an empty string on success. */
 function run(...argv: readonly string[]): Promise<string> {
   return new Promise((resolve) => {
     execFile(process.execPath, argv, { cwd: repository }, (error, stdout, stderr) =>

@@ -1,14 +1,14 @@
-// Ends a test run with one line that any program can read: `N passed, N failed`.
+// Ends a test run with a machine-readable line: `N passed, N failed`.
 import type { Reporter, SerializedError, TestModule } from 'vitest/node';
 
 export class CountReporter implements Reporter {
   onTestRunEnd(modules: readonly TestModule[], unhandledErrors: readonly SerializedError[]): void {
     const { passed, failed, skipped } = countTests(modules);
-    // A file that could not be read, or an error outside any test, is a failure that no test shows.
+    // Files that fail to load and unhandled errors also count as failures.
     const broken = modules.filter((module) => module.errors().length > 0).length + unhandledErrors.length;
-    const notRun = skipped > 0 ? [`${skipped} not run (the reason stands in each title)\n`] : [];
+    const notRun = skipped > 0 ? [`${skipped} not run (see each title for the reason)\n`] : [];
     const lines = `${notRun}${passed} passed, ${failed + broken} failed\n`;
-    // The summary of the default reporter is still to come; this line is to be the last.
+    // Print on exit so that this follows the default reporter's summary.
     process.once('exit', () => process.stdout.write(lines));
   }
 }

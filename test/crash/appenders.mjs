@@ -1,7 +1,8 @@
-// A process with a store under load, to be killed: eight appenders, a plain log and a compacted one, records deleted and
-// maintenance without a pause. Plain JavaScript over dist/, since it starts thirty times. What it says on its output it
-// has been told by the store before: `a LOG OFFSET VALUE` for a record that is on disk, `D OFFSET` before records are
-// deleted and `d OFFSET` when they are.
+// Child process for store-kill.test.ts. Runs eight appenders on a plain and a compacted log, with continuous record
+// deletion and maintenance. Uses plain JavaScript and dist/ for fast startup. Output lines:
+//   a LOG OFFSET VALUE KEY   the record was flushed
+//   D OFFSET                 deleteRecords is about to be called
+//   d OFFSET                 deleteRecords has completed
 import { randomUUID } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { openLogStore } from '../../dist/storage/index.js';
@@ -20,7 +21,7 @@ const log = {
   debug: silent,
   info: silent,
   warn: silent,
-  error: (event, fields) => say(`e ${event} ${fields}`),
+  error: (event, fields) => report(`e ${event} ${fields}`),
 };
 const CONFIG = {
   ...{ segmentBytes: 8192, segmentMs: Infinity, indexBytesMax: 1 << 20, flushMessages: 1, flushMs: 1000 },
@@ -39,7 +40,7 @@ const store = await openLogStore({
 });
 const plain = await open('plain', 1, CONFIG);
 const compacted = await open('compacted', 2, { ...CONFIG, compacts: true });
-say('open');
+report('open');
 for (let appender = 0; appender < 8; appender++) void load(appender);
 void maintain();
 void deleteRecords();
@@ -60,46 +61,46 @@ async function open(topic, logId, config) {
 
 async function load(appender) {
   const target = appender < 5 ? plain : compacted;
-  for (let number = 0; ; number++) {
+  for (let sequence = 0; ; sequence++) {
     const values = Array.from(
-      { length: 1 + (number % 3) },
-      (_, at) => `${round}-${appender}-${number * 3 + at}`,
+      { length: 1 + (sequence % 3) },
+      (_, index) => `${round}-${appender}-${sequence * 3 + index}`,
     );
-    const key = Buffer.from(`k${(appender * 7 + number) % 12}`);
+    const key = Buffer.from(`k${(appender * 7 + sequence) % 12}`);
     const sent = target.append({}, (writer) => {
       for (const value of values) {
-        const bytes = Buffer.from(value.padEnd(40 + ((number * 37) % 300), '.'));
+        const bytes = Buffer.from(value.padEnd(40 + ((sequence * 37) % 300), '.'));
         writer.startRecord(Date.now(), key, 0, key.length, 0);
         writer.endRecord(bytes, 0, bytes.length, null);
       }
     });
     if ((await sent.flushed) !== undefined) return;
-    for (const [at, value] of values.entries()) {
-      say(`a ${target.topic} ${sent.baseOffset + at} ${value} ${key}`);
+    for (const [index, value] of values.entries()) {
+      report(`a ${target.topic} ${sent.baseOffset + index} ${value} ${key}`);
     }
   }
 }
 
 async function maintain() {
-  for (let turns = 1; ; turns++) {
+  for (let ticks = 1; ; ticks++) {
     await new Promise((resolve) => setImmediate(resolve));
-    if (turns % 20 === 0) await store.maintain();
+    if (ticks % 20 === 0) await store.maintain();
   }
 }
 
 async function deleteRecords() {
-  for (let turns = 1; ; turns++) {
+  for (let ticks = 1; ; ticks++) {
     await new Promise((resolve) => setImmediate(resolve));
-    if (turns % 200 !== 0) continue;
+    if (ticks % 200 !== 0) continue;
     const { logStartOffset, highWatermark } = plain;
     const before = logStartOffset + Math.floor((highWatermark - logStartOffset) / 3);
-    say(`D ${before}`);
+    report(`D ${before}`);
     await plain.deleteRecords(before);
-    say(`d ${before}`);
+    report(`d ${before}`);
   }
 }
 
-/** Written when it returns; `process.stdout` may keep it for later, and then nobody gets it. */
-function say(line) {
+/** Writes synchronously, because output buffered by `process.stdout` would be lost on SIGKILL. */
+function report(line) {
   writeSync(1, `${line}\n`);
 }

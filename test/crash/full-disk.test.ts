@@ -1,5 +1,4 @@
-// Records are deleted on a disk that has no room for the manifest that says so, and the machine stops after any step:
-// what is left of the log has no gap.
+// Deletes records on a disk too full for the new manifest, with a power failure after each possible step.
 import { expect, it } from 'vitest';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
@@ -14,35 +13,38 @@ import {
 
 const config = logConfig({ segmentBytes: 200 });
 
-it.each([1, 2, 3, 4])('records deleted on a full disk leave a log without a gap (seed %i)', async (seed) => {
-  const first = new FaultyFileSystem(['/']);
-  const options = { directory: '/data', index: new MemoryIndex(), tailCacheBytes: 0, diskReserveBytes: 0 };
-  const { store } = await openStore({ ...options, fileSystem: first.process() });
-  const log = await store.openPartition({ ...PARTITION, config });
-  for (let n = 0; n < 12; n++) await append(log, [record(`${n}`)]).flushed;
-  await store.close();
-  const image = first.image();
-  const random = seededRandom(seed);
-  for (let steps = 0, isDone = false; !isDone; steps++) {
-    const files = FaultyFileSystem.of(image);
-    const opened = await openStore({ ...options, fileSystem: files.process() });
-    const again = await opened.store.openPartition({ ...PARTITION, leaderEpoch: 2, config });
-    for (let turns = 0; turns < 50; turns++) await new Promise((resolve) => setImmediate(resolve));
-    files.capacityBytes = files.usedBytes;
-    again.deleteRecords(9).then(
-      () => {
-        isDone = true;
-      },
-      () => {},
-    );
-    for (let turns = 0; turns < steps; turns++) await new Promise((resolve) => setImmediate(resolve));
-    files.capacityBytes = Number.POSITIVE_INFINITY;
-    files.crash('anything', random);
-    const after = await openStore({ ...options, fileSystem: files.process() });
-    const left = await after.store.openPartition({ ...PARTITION, leaderEpoch: 3, config });
-    const offsets = (await readAll(left)).map(({ offset }) => offset);
-    expect(left.logEndOffset, `${steps} steps`).toBe(12);
-    expect(offsets, `${steps} steps`).toEqual(offsets.map((_, index) => left.logStartOffset + index));
-    expect(offsets.at(-1)).toBe(11);
-  }
-});
+it.each([1, 2, 3, 4])(
+  'a crash while deleting records on a full disk leaves no offset gap (seed %i)',
+  async (seed) => {
+    const initialFiles = new FaultyFileSystem(['/']);
+    const options = { directory: '/data', index: new MemoryIndex(), tailCacheBytes: 0, diskReserveBytes: 0 };
+    const { store } = await openStore({ ...options, fileSystem: initialFiles.process() });
+    const log = await store.openPartition({ ...PARTITION, config });
+    for (let n = 0; n < 12; n++) await append(log, [record(`${n}`)]).flushed;
+    await store.close();
+    const image = initialFiles.image();
+    const random = seededRandom(seed);
+    for (let steps = 0, isDone = false; !isDone; steps++) {
+      const files = FaultyFileSystem.of(image);
+      const opened = await openStore({ ...options, fileSystem: files.process() });
+      const reopened = await opened.store.openPartition({ ...PARTITION, leaderEpoch: 2, config });
+      for (let tick = 0; tick < 50; tick++) await new Promise((resolve) => setImmediate(resolve));
+      files.capacityBytes = files.usedBytes;
+      reopened.deleteRecords(9).then(
+        () => {
+          isDone = true;
+        },
+        () => {},
+      );
+      for (let tick = 0; tick < steps; tick++) await new Promise((resolve) => setImmediate(resolve));
+      files.capacityBytes = Number.POSITIVE_INFINITY;
+      files.crash('anything', random);
+      const after = await openStore({ ...options, fileSystem: files.process() });
+      const recovered = await after.store.openPartition({ ...PARTITION, leaderEpoch: 3, config });
+      const offsets = (await readAll(recovered)).map(({ offset }) => offset);
+      expect(recovered.logEndOffset, `${steps} steps`).toBe(12);
+      expect(offsets, `${steps} steps`).toEqual(offsets.map((_, index) => recovered.logStartOffset + index));
+      expect(offsets.at(-1)).toBe(11);
+    }
+  },
+);

@@ -1,5 +1,5 @@
-// A hub that is killed in the middle of a load, again and again on one data directory: every record that was
-// acknowledged through either door is there once after the restart, and consumers go on where they committed.
+// Repeatedly kills a hub under load. After each restart, every record acknowledged over Kafka or MQTT must be stored
+// exactly once, and consumers must resume from their committed offsets.
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
@@ -9,7 +9,7 @@ import { Bytes, Cursor, type FetchedRecord, RawKafka, recordBatch } from '../hel
 const ROUNDS = 10;
 const TOPIC = 'crash';
 const GROUP = 'crash-group';
-/** Small segments and checkpoints, so that kills meet segments being closed and checkpoints being written. */
+/** Small sizes make it likely that a kill interrupts a segment roll or a checkpoint. */
 const options = [
   '[kafka]\ngroup_initial_rebalance_delay = "0s"\n',
   '[storage]\ncheckpoint_size = "64KiB"\n',
@@ -17,22 +17,22 @@ const options = [
 ].join('\n');
 
 const directory = temporaryDirectory();
-// A process that a failing test leaves behind ends with this one.
+// If the test fails, the child process exits with this one.
 afterAll(() => directory.remove());
 beforeAll(() => expect(inject('buildError')).toBe(''));
 
-/** What clients know: values sent, values acknowledged, the last offset committed and acknowledged. */
-class Witness {
+/** The clients' view: values sent, values acknowledged and the last offset commit. */
+class ClientHistory {
   readonly sent = new Set<string>();
   readonly acknowledged = new Set<string>();
   acknowledgedOffset = 0;
   attemptedOffset = 0;
-  #left = Number.POSITIVE_INFINITY;
+  #remaining = Number.POSITIVE_INFINITY;
   #reached: () => void = () => undefined;
 
   /** Resolves, in the same tick, when `count` more records have been acknowledged. */
   afterAcknowledgements(count: number): Promise<void> {
-    this.#left = count;
+    this.#remaining = count;
     return new Promise((resolve) => {
       this.#reached = resolve;
     });
@@ -40,79 +40,79 @@ class Witness {
 
   acknowledge(values: readonly string[]): void {
     for (const value of values) this.acknowledged.add(value);
-    this.#left -= values.length;
-    if (this.#left <= 0) this.#reached();
+    this.#remaining -= values.length;
+    if (this.#remaining <= 0) this.#reached();
   }
 }
 
-it(`${ROUNDS} kills: nothing acknowledged is lost, nothing is there twice`, {
+it(`no acknowledged record is lost or duplicated across ${ROUNDS} kills`, {
   timeout: 180_000,
 }, async () => {
-  const witness = new Witness();
+  const history = new ClientHistory();
   let checked = 0;
   for (let round = 0; round < ROUNDS; round += 1) {
     const hub = await startHubProcess(directory.path, options, ['kafka', 'mqtt']);
-    checked = await checkLog(hub, witness, checked);
-    await checkCommitted(hub, witness);
-    // Somewhere between a few and a thousand records into the load; another place in each round and each run.
+    checked = await checkLog(hub, history, checked);
+    await checkCommitted(hub, history);
+    // Kill at a random point.
     const acknowledgements = 10 + Math.floor(Math.random() * 1_000);
-    const reached = witness.afterAcknowledgements(acknowledgements);
-    const writers = await startWriters(hub, witness, `${round}`);
-    // A writer that fails ends the wait as well.
+    const reached = history.afterAcknowledgements(acknowledgements);
+    const writers = await startWriters(hub, history, `${round}`);
+    // Also stop waiting if a writer fails.
     await Promise.race([reached, writers.ended]);
     await hub.kill();
     await writers.ended;
   }
   const hub = await startHubProcess(directory.path, options, ['kafka', 'mqtt']);
-  await checkLog(hub, witness, 0);
-  await checkCommitted(hub, witness);
-  await checkResumes(hub, witness);
+  await checkLog(hub, history, 0);
+  await checkCommitted(hub, history);
+  await checkResumes(hub, history);
   expect((await hub.stop()).code).toBe(0);
-  // Enough happened for this to say something.
-  expect(witness.acknowledged.size).toBeGreaterThan(ROUNDS * 10);
+  // Guard against a vacuous pass.
+  expect(history.acknowledged.size).toBeGreaterThan(ROUNDS * 10);
 });
 
 // ------------------------------------------------------------------------------------------------ writers
 
-/** Two Kafka producers, two MQTT publishers and a committer, each with requests in flight, none retrying. */
+/** Starts two Kafka producers, two MQTT publishers and an offset committer. None of them retries. */
 async function startWriters(
   hub: HubProcess,
-  witness: Witness,
+  history: ClientHistory,
   round: string,
 ): Promise<{ ended: Promise<unknown> }> {
   const ended = [
-    await startProducer(hub, witness, `${round}-kafka-a`, 1),
-    await startProducer(hub, witness, `${round}-kafka-b`, 10),
-    await startPublisher(hub, witness, `${round}-mqtt-4`, 4),
-    await startPublisher(hub, witness, `${round}-mqtt-5`, 5),
-    await startCommitter(hub, witness),
+    await startProducer(hub, history, `${round}-kafka-a`, 1),
+    await startProducer(hub, history, `${round}-kafka-b`, 10),
+    await startPublisher(hub, history, `${round}-mqtt-4`, 4),
+    await startPublisher(hub, history, `${round}-mqtt-5`, 5),
+    await startCommitter(hub, history),
   ];
   return { ended: Promise.all(ended.map(({ done }) => done)) };
 }
 
-/** Five produce requests in flight, until the connection ends. */
+/** Keeps five produce requests in flight until the connection closes. */
 async function startProducer(
   hub: HubProcess,
-  witness: Witness,
+  history: ClientHistory,
   name: string,
   batchSize: number,
 ): Promise<Loop> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   let sequence = 0;
-  return loops(5, async () => {
+  return runLoops(5, async () => {
     const values = Array.from({ length: batchSize }, () => `${name}-${sequence++}`);
-    for (const value of values) witness.sent.add(value);
+    for (const value of values) history.sent.add(value);
     const records = values.map((value) => ({ key: null, value: Buffer.from(value), headers: [] }));
     const { error } = await raw.produce(TOPIC, 0, recordBatch(records));
     expect(error).toBe(0);
-    witness.acknowledge(values);
+    history.acknowledge(values);
   });
 }
 
-/** Twenty messages of QoS 1 in flight, until the connection ends. */
+/** Keeps twenty QoS 1 messages in flight until the connection closes. */
 async function startPublisher(
   hub: HubProcess,
-  witness: Witness,
+  history: ClientHistory,
   name: string,
   version: 4 | 5,
 ): Promise<Loop> {
@@ -123,23 +123,23 @@ async function startPublisher(
   closed.catch(() => undefined);
   client.on('error', () => undefined);
   let sequence = 0;
-  return loops(20, async () => {
+  return runLoops(20, async () => {
     const value = `${name}-${sequence++}`;
-    witness.sent.add(value);
-    // MQTT.js leaves a publish without an answer pending when the connection ends.
+    history.sent.add(value);
+    // MQTT.js never settles an unacknowledged publish when the connection closes.
     await Promise.race([client.publishAsync(`${TOPIC}/${name}`, value, { qos: 1 }), closed]);
-    witness.acknowledge([value]);
+    history.acknowledge([value]);
   });
 }
 
-/** Commits the offset behind what is acknowledged, as a consumer that reads along does. */
-async function startCommitter(hub: HubProcess, witness: Witness): Promise<Loop> {
+/** Repeatedly commits the latest offset, like a caught-up consumer. */
+async function startCommitter(hub: HubProcess, history: ClientHistory): Promise<Loop> {
   const raw = await RawKafka.connect(hub.kafkaPort);
-  return loops(1, async () => {
+  return runLoops(1, async () => {
     const { offset } = await raw.listOffset(TOPIC, -1);
-    witness.attemptedOffset = offset;
+    history.attemptedOffset = offset;
     await commitOffset(raw, offset);
-    witness.acknowledgedOffset = offset;
+    history.acknowledgedOffset = offset;
   });
 }
 
@@ -149,8 +149,8 @@ interface Loop {
   readonly done: Promise<unknown>;
 }
 
-/** `width` repetitions at once, each until its step meets the end of the connection. */
-function loops(width: number, step: () => Promise<void>): Loop {
+/** Runs `step` in concurrent loops until the connection closes. */
+function runLoops(concurrency: number, step: () => Promise<void>): Loop {
   const repeat = async (): Promise<void> => {
     try {
       for (;;) await step();
@@ -159,13 +159,13 @@ function loops(width: number, step: () => Promise<void>): Loop {
       if (!isEnd) throw error;
     }
   };
-  return { done: Promise.all(Array.from({ length: width }, repeat)) };
+  return { done: Promise.all(Array.from({ length: concurrency }, repeat)) };
 }
 
 // ------------------------------------------------------------------------------------------------- checks
 
-/** Checks the log from `fromOffset` on, and the acknowledged records as a whole when it starts at 0. */
-async function checkLog(hub: HubProcess, witness: Witness, fromOffset: number): Promise<number> {
+/** Checks the log from `fromOffset` and returns its end offset. Offset 0 rechecks every acknowledged record. */
+async function checkLog(hub: HubProcess, history: ClientHistory, fromOffset: number): Promise<number> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   await raw.ensureTopic(TOPIC);
   const records = await raw.fetchAll(TOPIC, 0, fromOffset);
@@ -175,12 +175,12 @@ async function checkLog(hub: HubProcess, witness: Witness, fromOffset: number): 
   expect(end).toBe(fromOffset + records.length);
   const stored = records.map(({ value }) => `${value}`);
   expect(new Set(stored).size).toBe(stored.length);
-  expect(stored.filter((value) => !witness.sent.has(value))).toEqual([]);
+  expect(stored.filter((value) => !history.sent.has(value))).toEqual([]);
   checkOrder(records);
   const seen = new Set(stored);
-  const isWhole = fromOffset === 0;
-  const missing = [...witness.acknowledged].filter(
-    (value) => !seen.has(value) && (isWhole || !found.has(value)),
+  const isFullScan = fromOffset === 0;
+  const missing = [...history.acknowledged].filter(
+    (value) => !seen.has(value) && (isFullScan || !found.has(value)),
   );
   expect(missing).toEqual([]);
   for (const value of seen) found.add(value);
@@ -190,7 +190,7 @@ async function checkLog(hub: HubProcess, witness: Witness, fromOffset: number): 
 /** Values found by earlier checks. */
 const found = new Set<string>();
 
-/** What one MQTT publisher sent is in the order in which it was sent. */
+/** Checks that each MQTT publisher's messages are stored in send order. */
 function checkOrder(records: readonly FetchedRecord[]): void {
   const last = new Map<string, number>();
   for (const { value } of records) {
@@ -201,18 +201,18 @@ function checkOrder(records: readonly FetchedRecord[]): void {
   }
 }
 
-/** The committed offset is the last acknowledged one, or the one that was on its way. */
-async function checkCommitted(hub: HubProcess, witness: Witness): Promise<void> {
+/** The committed offset must come from the last acknowledged commit or the one in flight. */
+async function checkCommitted(hub: HubProcess, history: ClientHistory): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   const committed = await committedOffset(raw);
   raw.close();
-  if (witness.acknowledgedOffset === 0 && committed === -1) return;
-  expect([witness.acknowledgedOffset, witness.attemptedOffset]).toContain(committed);
-  witness.acknowledgedOffset = committed;
+  if (history.acknowledgedOffset === 0 && committed === -1) return;
+  expect([history.acknowledgedOffset, history.attemptedOffset]).toContain(committed);
+  history.acknowledgedOffset = committed;
 }
 
-/** A real consumer of the group gets the record at the committed offset first. */
-async function checkResumes(hub: HubProcess, witness: Witness): Promise<void> {
+/** Checks that a KafkaJS consumer resumes from the committed offset. */
+async function checkResumes(hub: HubProcess, history: ClientHistory): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   await raw.produce(TOPIC, 0, recordBatch([{ key: null, value: Buffer.from('afterwards'), headers: [] }]));
   raw.close();
@@ -225,24 +225,24 @@ async function checkResumes(hub: HubProcess, witness: Witness): Promise<void> {
     consumer.run({ autoCommit: false, eachMessage }).catch(reject);
   });
   await consumer.disconnect();
-  expect(Number(first)).toBe(witness.acknowledgedOffset);
+  expect(Number(first)).toBe(history.acknowledgedOffset);
 }
 
-// ------------------------------------------------------------------------------- offsets, as a lone consumer
+// Offset requests without group membership
 
 async function commitOffset(raw: RawKafka, offset: number): Promise<void> {
   const body = new Bytes().string(GROUP).i32(-1).string('').i64(-1);
   body.i32(1).string(TOPIC).i32(1).i32(0).i64(offset).string('');
-  const answer = new Cursor(await raw.request(8, 2, body.done()));
-  answer.skip(4).string();
-  answer.skip(4 + 4);
-  expect(answer.i16()).toBe(0);
+  const response = new Cursor(await raw.request(8, 2, body.done()));
+  response.skip(4).string();
+  response.skip(4 + 4);
+  expect(response.i16()).toBe(0);
 }
 
 async function committedOffset(raw: RawKafka): Promise<number> {
   const body = new Bytes().string(GROUP).i32(1).string(TOPIC).i32(1).i32(0);
-  const answer = new Cursor(await raw.request(9, 1, body.done()));
-  answer.skip(4).string();
-  answer.skip(4 + 4);
-  return answer.i64();
+  const response = new Cursor(await raw.request(9, 1, body.done()));
+  response.skip(4).string();
+  response.skip(4 + 4);
+  return response.i64();
 }

@@ -1,5 +1,5 @@
-// A MetaStore in memory: what is applied stays, whatever is crashed. Each process has a view of its own, which does nothing
-// once the process is dead.
+// An in-memory MetaStore whose writes survive simulated crashes. Each simulated process gets its own view, and calls
+// from a dead process never settle.
 import type { MetaStore, MetaTransaction, TransactResult } from '../../storage/index.ts';
 
 interface Entry {

@@ -1,6 +1,5 @@
-// An MQTT 5 client that keeps its half of the promises: what it has sent and not seen acknowledged it sends again, in order
-// and under the same packet identifiers; of QoS 2 it takes each packet identifier once until it is released. What it knows
-// outlives its connections, and it says what it has received, in order.
+// A reconnecting MQTT 5 client with a persistent session. It retransmits unacknowledged packets in order with their
+// original packet identifiers, and deduplicates incoming QoS 2 messages until PUBREL.
 import { connect, type Socket } from 'node:net';
 import type { IPublishPacket, Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
@@ -10,25 +9,25 @@ const WINDOW = 8;
 export interface ChaosClientOptions {
   readonly clientId: string;
   readonly filter: string;
-  /** Where to connect, when there is something to connect to. */
+  /** Resolves to the hub's port once the hub is running. */
   port(): Promise<number>;
   onReceived(topic: string, payload: string): void;
-  /** Everything that it has published is acknowledged. */
+  /** Called when every published message has been acknowledged. */
   onIdle(): void;
-  /** It was told something that is not so. */
-  onFault(message: string): void;
+  /** Called when the hub violates the protocol. */
+  onViolation(message: string): void;
 }
 
-type Waiting = Pick<IPublishPacket, 'topic' | 'payload' | 'retain'> & { readonly qos: 1 | 2 };
+type QueuedMessage = Pick<IPublishPacket, 'topic' | 'payload' | 'retain'> & { readonly qos: 1 | 2 };
 type Outgoing = { readonly packet: IPublishPacket; released: boolean };
 
 export class ChaosClient {
   readonly clientId: string;
   readonly #options: ChaosClientOptions;
   readonly #outgoing = new Map<number, Outgoing>();
-  /** QoS 2 messages that it has and that the hub has not released. */
+  /** Packet identifiers of received QoS 2 messages that await PUBREL. */
   readonly #received = new Set<number>();
-  readonly #waiting: Waiting[] = [];
+  readonly #queue: QueuedMessage[] = [];
   #packetId = 0;
   #socket: Socket | undefined;
   #isConnected = false;
@@ -42,15 +41,15 @@ export class ChaosClient {
   }
 
   get isIdle(): boolean {
-    return this.#outgoing.size === 0 && this.#waiting.length === 0 && this.#isSubscribed;
+    return this.#outgoing.size === 0 && this.#queue.length === 0 && this.#isSubscribed;
   }
 
   publish(topic: string, payload: string, qos: 1 | 2, retain: boolean): void {
-    this.#waiting.push({ topic, payload, qos, retain });
+    this.#queue.push({ topic, payload, qos, retain });
     if (this.#isConnected) this.#sendMore();
   }
 
-  /** A new connection; one that there is stays as it is, until the hub ends it. */
+  /** Opens a new connection. Any existing one stays open, which causes a session takeover. */
   connect(): void {
     void this.#options.port().then((port) => {
       if (this.#closed) return;
@@ -59,7 +58,7 @@ export class ChaosClient {
       this.#socket = socket;
       const parser = mqttPacket.parser({ protocolVersion: 5 });
       parser.on('packet', (packet) => {
-        if (socket === this.#socket) this.#take(packet);
+        if (socket === this.#socket) this.#onPacket(packet);
       });
       socket.on('data', (bytes) => parser.parse(bytes));
       socket.on('error', () => undefined);
@@ -89,17 +88,17 @@ export class ChaosClient {
     this.#socket?.destroy();
   }
 
-  #take(packet: Packet): void {
+  #onPacket(packet: Packet): void {
     switch (packet.cmd) {
       case 'connack':
-        this.#welcomed(packet.sessionPresent);
+        this.#onConnack(packet.sessionPresent);
         break;
       case 'suback':
         this.#isSubscribed = true;
-        this.#progressed();
+        this.#onProgress();
         break;
       case 'publish':
-        this.#takePublish(packet);
+        this.#onPublish(packet);
         break;
       case 'pubrel':
         this.#received.delete(packet.messageId!);
@@ -114,14 +113,14 @@ export class ChaosClient {
       case 'puback':
       case 'pubcomp':
         this.#outgoing.delete(packet.messageId!);
-        this.#progressed();
+        this.#onProgress();
         break;
       default:
     }
   }
 
-  #welcomed(sessionPresent: boolean): void {
-    if (this.#isSubscribed && !sessionPresent) this.#options.onFault(`${this.clientId} lost its session`);
+  #onConnack(sessionPresent: boolean): void {
+    if (this.#isSubscribed && !sessionPresent) this.#options.onViolation(`${this.clientId} lost its session`);
     this.#isConnected = true;
     if (!this.#isSubscribed) {
       const { filter } = this.#options;
@@ -137,7 +136,7 @@ export class ChaosClient {
     this.#sendMore();
   }
 
-  #takePublish({ topic, payload, qos, messageId }: IPublishPacket): void {
+  #onPublish({ topic, payload, qos, messageId }: IPublishPacket): void {
     if (qos === 1) this.#send({ cmd: 'puback', messageId: messageId! });
     if (qos === 2) {
       this.#send({ cmd: 'pubrec', messageId: messageId! });
@@ -147,14 +146,14 @@ export class ChaosClient {
     this.#options.onReceived(topic, payload.toString());
   }
 
-  #progressed(): void {
+  #onProgress(): void {
     this.#sendMore();
     if (this.isIdle) this.#options.onIdle();
   }
 
   #sendMore(): void {
     while (this.#outgoing.size < WINDOW) {
-      const next = this.#waiting.shift();
+      const next = this.#queue.shift();
       if (next === undefined) return;
       do this.#packetId = (this.#packetId % 60_000) + 1;
       while (this.#outgoing.has(this.#packetId));

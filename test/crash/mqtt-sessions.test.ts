@@ -1,32 +1,32 @@
-// Sessions under chaos: clients that publish to each other at QoS 1 and 2 while connections are torn, taken over, and the hub
-// is stopped and killed. At QoS 1 nothing is lost and at QoS 2 everything comes exactly once; both in order, per topic. The
-// members of a group get everything too, among them; and what was retained last of each topic is what is retained.
-// POLYLOG_CHAOS_CLIENTS and POLYLOG_CHAOS_SECONDS make it larger.
+// Chaos test: clients publish to each other through dropped connections, session takeovers, restarts and kills. QoS 1
+// must be delivered at least once and QoS 2 exactly once, in order per topic. A shared subscription must receive every
+// message, and each topic must keep its latest retained message.
+// POLYLOG_CHAOS_CLIENTS and POLYLOG_CHAOS_SECONDS scale the test.
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import { ChaosClient } from './mqtt-chaos-client.ts';
 
 const CLIENTS = Number(process.env['POLYLOG_CHAOS_CLIENTS'] ?? 10);
-/** Of the shared subscription. */
+/** Number of clients in the shared subscription. */
 const MEMBERS = Math.ceil(CLIENTS / 5);
 const SECONDS = Number(process.env['POLYLOG_CHAOS_SECONDS'] ?? 2);
-/** Messages that are received between one end of the hub and the next. */
-const MESSAGES_PER_LIFE = 30 * CLIENTS;
+/** Messages to receive between hub restarts. */
+const MESSAGES_PER_RUN = 30 * CLIENTS;
 
 const directory = temporaryDirectory();
-// A process that a failing test leaves behind ends with this one.
+// If the test fails, the child process exits with this one.
 afterAll(() => directory.remove());
 beforeAll(() => expect(inject('buildError')).toBe(''));
 
-/** What has been sent and received, by topic. */
+/** Sent and received sequence numbers, by topic. */
 class Model {
   readonly sent = new Map<string, number>();
   readonly received = new Map<string, number[]>();
-  /** By topic: what its publisher has retained last, and what members of the group have received. */
+  /** Latest retained payload, by topic. */
   readonly retained = new Map<string, string>();
   readonly shared = new Map<string, Set<number>>();
-  readonly faults: string[] = [];
+  readonly violations: string[] = [];
   receivedCount = 0;
 
   next(topic: string): number {
@@ -36,15 +36,15 @@ class Model {
   }
 
   receive(topic: string, sequence: number): void {
-    const all = this.received.get(topic) ?? [];
-    all.push(sequence);
-    this.received.set(topic, all);
+    const sequences = this.received.get(topic) ?? [];
+    sequences.push(sequence);
+    this.received.set(topic, sequences);
     this.receivedCount++;
   }
 
   receiveShared(topic: string, sequence: number): void {
-    const all = this.shared.get(topic) ?? new Set();
-    this.shared.set(topic, all.add(sequence));
+    const sequences = this.shared.get(topic) ?? new Set();
+    this.shared.set(topic, sequences.add(sequence));
   }
 
   get isComplete(): boolean {
@@ -55,28 +55,28 @@ class Model {
   }
 }
 
-it('sessions through chaos: QoS 1 loses nothing, QoS 2 comes exactly once, in order', {
+it('delivers QoS 1 at least once and QoS 2 exactly once, in order, across disconnects and kills', {
   timeout: (2 * SECONDS + 150) * 1000,
 }, async () => {
   const model = new Model();
   let hub: HubProcess = await startHubProcess(directory.path, '', ['mqtt']);
   let ready: Promise<unknown> = Promise.resolve();
-  let isOver = false;
-  let progressed = (): void => {};
-  let lifeEnds = MESSAGES_PER_LIFE;
-  let endOfLife = (): void => {};
+  let isDraining = false;
+  let onProgress = (): void => {};
+  let restartAtCount = MESSAGES_PER_RUN;
+  let triggerRestart = (): void => {};
 
   const onReceived = (topic: string, payload: string): void => {
     model.receive(topic, Number(payload));
-    if (model.receivedCount >= lifeEnds) endOfLife();
-    if (!isOver) disturb();
-    progressed();
+    if (model.receivedCount >= restartAtCount) triggerRestart();
+    if (!isDraining) disturb();
+    onProgress();
   };
   const port = async (): Promise<number> => {
     await ready;
     return hub.mqttPort;
   };
-  const onFault = (message: string) => model.faults.push(message);
+  const onViolation = (message: string) => model.violations.push(message);
   const clients: ChaosClient[] = Array.from(
     { length: CLIENTS },
     (_, index) =>
@@ -86,11 +86,11 @@ it('sessions through chaos: QoS 1 loses nothing, QoS 2 comes exactly once, in or
         port,
         onReceived,
         onIdle: () => {
-          // The group is there from its first member on, and is to get everything.
-          if (!isOver && members.some(({ isIdle }) => isIdle)) publishSome(index);
-          progressed();
+          // Publish only once the shared subscription exists, since it must receive everything.
+          if (!isDraining && members.some(({ isIdle }) => isIdle)) publishSome(index);
+          onProgress();
         },
-        onFault,
+        onViolation,
       }),
   );
   const members: ChaosClient[] = Array.from(
@@ -102,17 +102,17 @@ it('sessions through chaos: QoS 1 loses nothing, QoS 2 comes exactly once, in or
         port,
         onReceived: (topic, payload) => {
           model.receiveShared(topic, Number(payload));
-          progressed();
+          onProgress();
         },
         onIdle: () => {
           if (index === 0 && model.sent.size === 0)
-            for (let each = 0; each < CLIENTS; each++) publishSome(each);
-          progressed();
+            for (let publisher = 0; publisher < CLIENTS; publisher++) publishSome(publisher);
+          onProgress();
         },
-        onFault,
+        onViolation,
       }),
   );
-  const everybody = [...clients, ...members];
+  const allClients = [...clients, ...members];
   const publishSome = (index: number): void => {
     for (let count = 0; count < 10; count++) {
       const qos = Math.random() < 0.5 ? 1 : 2;
@@ -123,53 +123,53 @@ it('sessions through chaos: QoS 1 loses nothing, QoS 2 comes exactly once, in or
       clients[index]?.publish(topic, payload, qos, retain);
     }
   };
-  /** Tears a connection, or takes one over, now and then. */
+  /** Occasionally drops a connection or takes over a session. */
   const disturb = (): void => {
     const chance = Math.random();
-    const client = everybody[Math.floor(Math.random() * everybody.length)];
+    const client = allClients[Math.floor(Math.random() * allClients.length)];
     if (chance < 0.01) client?.disconnect();
     else if (chance < 0.02) client?.connect();
   };
 
   const endsAtMs = Date.now() + SECONDS * 1000;
-  let lives = 0;
+  let restarts = 0;
   do {
-    lifeEnds = model.receivedCount + MESSAGES_PER_LIFE;
+    restartAtCount = model.receivedCount + MESSAGES_PER_RUN;
     await new Promise<void>((resolve) => {
-      endOfLife = resolve;
+      triggerRestart = resolve;
     });
     const last = hub;
-    // Three are killed, and the fourth may say goodbye.
-    const ended = lives++ % 4 === 3 ? last.stop() : last.kill();
+    // Every fourth shutdown is graceful.
+    const ended = restarts++ % 4 === 3 ? last.stop() : last.kill();
     ready = ended.then(async () => {
       hub = await startHubProcess(directory.path, '', ['mqtt']);
     });
     await ready;
   } while (Date.now() < endsAtMs);
-  isOver = true;
-  while (!(everybody.every(({ isIdle }) => isIdle) && model.isComplete)) {
+  isDraining = true;
+  while (!(allClients.every(({ isIdle }) => isIdle) && model.isComplete)) {
     await new Promise<void>((resolve) => {
-      progressed = resolve;
+      onProgress = resolve;
     });
   }
-  for (const client of everybody) client.close();
-  const retained = await retainedOf(hub, model.retained.size);
+  for (const client of allClients) client.close();
+  const retained = await readRetained(hub, model.retained.size);
   expect((await hub.stop()).code).toBe(0);
 
-  expect(model.faults).toEqual([]);
+  expect(model.violations).toEqual([]);
   expect(retained).toEqual(model.retained);
   for (const [topic, count] of model.sent) {
     const received = model.received.get(topic) ?? [];
-    const all = Array.from({ length: count }, (_, sequence) => sequence);
-    if (topic.includes('qos2')) expect(received, topic).toEqual(all);
-    // The first time that each comes; after a crash some come again.
-    else expect([...new Set(received)], topic).toEqual(all);
+    const sequences = Array.from({ length: count }, (_, sequence) => sequence);
+    if (topic.includes('qos2')) expect(received, topic).toEqual(sequences);
+    // Compare first deliveries only; a crash may cause QoS 1 duplicates.
+    else expect([...new Set(received)], topic).toEqual(sequences);
   }
-  expect(lives).toBeGreaterThan(0);
+  expect(restarts).toBeGreaterThan(0);
 });
 
-/** What a new subscriber is told of each topic. */
-async function retainedOf(hub: HubProcess, count: number): Promise<Map<string, string>> {
+/** Returns the retained messages that a new subscriber receives. */
+async function readRetained(hub: HubProcess, count: number): Promise<Map<string, string>> {
   const client = await rawMqtt(hub.mqttPort, 5);
   client.send(
     { cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clientId: 'late', clean: true, keepalive: 0 },

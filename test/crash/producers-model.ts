@@ -1,7 +1,7 @@
-// What a log must know of its producers: a fold over the batches that lie in it, the oldest first.
+// Reference model of producer state, computed by replaying a log's batches in order.
 import type { RandomSource } from '../helpers/faulty-file-system.ts';
 
-/** A batch as its producer numbers it. */
+/** The producer fields of a batch. */
 export interface ProducerBatch {
   readonly producerId: number;
   readonly producerEpoch: number;
@@ -10,7 +10,7 @@ export interface ProducerBatch {
   readonly recordCount: number;
   readonly transactional: boolean;
   readonly control: boolean;
-  /** Of a control batch: the transaction is void. */
+  /** True for an abort marker. */
   readonly aborts: boolean;
 }
 
@@ -21,40 +21,40 @@ export interface AppendedBatch {
 
 export interface ProducerModel {
   epoch: number;
-  /** Undefined: any number may come first. */
+  /** Undefined if any sequence number is accepted. */
   nextSequence: number | undefined;
-  /** Batches of this epoch, the newest last. */
+  /** Batches in the current epoch, oldest first. */
   batches: AppendedBatch[];
-  /** −1 when it has no transaction open. */
+  /** First offset of the open transaction, or -1. */
   transactionStart: number;
 }
 
 export const TRANSACTIONAL_FROM = 10;
 const PRODUCER_IDS = [1, 2, TRANSACTIONAL_FROM, TRANSACTIONAL_FROM + 1];
-/** Batches of a producer that are told from each other when they come again. */
-export const REMEMBERED = 5;
+/** Number of recent batches per producer that are kept for duplicate detection. */
+export const DEDUPLICATION_WINDOW = 5;
 
 export function producersOf(batches: readonly AppendedBatch[]): Map<number, ProducerModel> {
   const producers = new Map<number, ProducerModel>();
   for (const batch of batches) {
     const { producerId, producerEpoch, baseSequence, recordCount, transactional, control } = batch.producer;
-    let known = producers.get(producerId);
-    if (known === undefined || known.epoch !== producerEpoch) {
-      // The epoch of a control batch begins at 0, unless nothing was known of the producer.
-      const nextSequence = control && known !== undefined ? 0 : undefined;
-      known = {
+    let state = producers.get(producerId);
+    if (state === undefined || state.epoch !== producerEpoch) {
+      // A marker that bumps a known producer's epoch resets its sequence to 0.
+      const nextSequence = control && state !== undefined ? 0 : undefined;
+      state = {
         epoch: producerEpoch,
         nextSequence,
         batches: [],
-        transactionStart: known?.transactionStart ?? -1,
+        transactionStart: state?.transactionStart ?? -1,
       };
-      producers.set(producerId, known);
+      producers.set(producerId, state);
     }
-    if (control) known.transactionStart = -1;
+    if (control) state.transactionStart = -1;
     else {
-      known.batches.push(batch);
-      known.nextSequence = baseSequence + recordCount;
-      if (transactional && known.transactionStart < 0) known.transactionStart = batch.baseOffset;
+      state.batches.push(batch);
+      state.nextSequence = baseSequence + recordCount;
+      if (transactional && state.transactionStart < 0) state.transactionStart = batch.baseOffset;
     }
   }
   return producers;
@@ -68,73 +68,76 @@ export function firstUnstableOffset(producers: Map<number, ProducerModel>): numb
   return first;
 }
 
-/** What a producer sends, and what must come of it: it is appended, or is the batch that lies there, or is refused. */
-export interface Sending {
+/** A batch and its expected result: appended, rejected, or a duplicate of the batch at `baseOffset`. */
+export interface ProduceAttempt {
   readonly producer: ProducerBatch;
   readonly expected: 'appended' | 'sequence-gap' | 'fenced-producer' | { readonly baseOffset: number };
 }
 
-/** @param certain false when only the newest batch of a producer need be known */
-export function anySending(
+/** @param hasFullHistory false if the log may have dropped all but each producer's newest batch */
+export function randomProduceAttempt(
   producers: Map<number, ProducerModel>,
-  certain: boolean,
+  hasFullHistory: boolean,
   random: RandomSource,
-): Sending {
-  const below = (bound: number): number => Math.floor(random() * bound);
-  const producerId = PRODUCER_IDS[below(PRODUCER_IDS.length)]!; // below the length
-  const known = producers.get(producerId);
+): ProduceAttempt {
+  const randomInt = (bound: number): number => Math.floor(random() * bound);
+  const producerId = PRODUCER_IDS[randomInt(PRODUCER_IDS.length)]!;
+  const state = producers.get(producerId);
   const transactional = producerId >= TRANSACTIONAL_FROM;
   const batch = {
     producerId,
-    producerEpoch: known?.epoch ?? 0,
-    recordCount: 1 + below(3),
+    producerEpoch: state?.epoch ?? 0,
+    recordCount: 1 + randomInt(3),
     transactional,
     control: false,
     aborts: false,
   };
-  if (transactional && known !== undefined && random() < 0.4) {
-    const ends = { ...batch, baseSequence: -1, recordCount: 1, control: true, aborts: random() < 0.5 };
-    return { producer: ends, expected: 'appended' };
+  if (transactional && state !== undefined && random() < 0.4) {
+    const marker = { ...batch, baseSequence: -1, recordCount: 1, control: true, aborts: random() < 0.5 };
+    return { producer: marker, expected: 'appended' };
   }
-  const nextSequence = known?.nextSequence;
-  const next: Sending = {
-    producer: { ...batch, baseSequence: nextSequence ?? below(2) * below(1000) },
+  const nextSequence = state?.nextSequence;
+  const next: ProduceAttempt = {
+    producer: { ...batch, baseSequence: nextSequence ?? randomInt(2) * randomInt(1000) },
     expected: 'appended',
   };
-  if (known === undefined || !certain) return next;
+  if (state === undefined || !hasFullHistory) return next;
   const choice = random();
-  if (choice < 0.2 && known.batches.length > 0) {
-    const newest = known.batches.slice(-REMEMBERED);
-    const again = newest[below(newest.length)]!; // below the length
-    return { producer: again.producer, expected: { baseOffset: again.baseOffset } };
+  if (choice < 0.2 && state.batches.length > 0) {
+    const newest = state.batches.slice(-DEDUPLICATION_WINDOW);
+    const duplicate = newest[randomInt(newest.length)]!;
+    return { producer: duplicate.producer, expected: { baseOffset: duplicate.baseOffset } };
   }
   if (choice < 0.3 && nextSequence !== undefined) {
-    return { producer: { ...batch, baseSequence: nextSequence + 1 + below(5) }, expected: 'sequence-gap' };
+    return {
+      producer: { ...batch, baseSequence: nextSequence + 1 + randomInt(5) },
+      expected: 'sequence-gap',
+    };
   }
-  if (choice < 0.4 && known.epoch > 0) {
-    const stale = { ...batch, producerEpoch: known.epoch - 1, baseSequence: below(3) };
+  if (choice < 0.4 && state.epoch > 0) {
+    const stale = { ...batch, producerEpoch: state.epoch - 1, baseSequence: randomInt(3) };
     return { producer: stale, expected: 'fenced-producer' };
   }
   if (choice < 0.5) {
     const isZero = random() < 0.7;
-    const raised = { ...batch, producerEpoch: known.epoch + 1, baseSequence: isZero ? 0 : 1 + below(5) };
-    return { producer: raised, expected: isZero ? 'appended' : 'sequence-gap' };
+    const bumped = { ...batch, producerEpoch: state.epoch + 1, baseSequence: isZero ? 0 : 1 + randomInt(5) };
+    return { producer: bumped, expected: isZero ? 'appended' : 'sequence-gap' };
   }
   return next;
 }
 
-/** How the transactions of batches ended, by base offset; of those that have not, or were none, nothing is said. */
+/** Maps the base offset of each batch in a completed transaction to that transaction's outcome. */
 export function outcomesOf(batches: readonly AppendedBatch[]): Map<number, 'commit' | 'abort'> {
   const outcomes = new Map<number, 'commit' | 'abort'>();
   const open = new Map<number, number[]>();
   for (const { baseOffset, producer } of batches) {
     const { producerId, transactional, control, aborts } = producer;
-    const own = open.get(producerId) ?? [];
+    const offsets = open.get(producerId) ?? [];
     if (control) {
-      for (const each of own) outcomes.set(each, aborts ? 'abort' : 'commit');
+      for (const offset of offsets) outcomes.set(offset, aborts ? 'abort' : 'commit');
       open.delete(producerId);
     } else if (transactional) {
-      open.set(producerId, [...own, baseOffset]);
+      open.set(producerId, [...offsets, baseOffset]);
     }
   }
   return outcomes;

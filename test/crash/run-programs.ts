@@ -1,15 +1,15 @@
-// Runs random programs (program.ts) in parts, so that two workers share them. Seeds are fixed, so that a failure
-// repeats: POLYLOG_CRASH_RUNS sets how many run, POLYLOG_CRASH_SEED runs one.
+// Shards the programs of program.ts across two workers. Seeds are fixed, so failures are reproducible.
+// POLYLOG_CRASH_RUNS sets the number of programs and POLYLOG_CRASH_SEED runs a single one.
 import { expect } from 'vitest';
-import { type Happened, runProgram } from './program.ts';
+import { type EventCounts, runProgram } from './program.ts';
 
 const RUNS = Number(process.env['POLYLOG_CRASH_RUNS'] ?? 1200);
 const FIRST_SEED = Number(process.env['POLYLOG_CRASH_FIRST'] ?? 1);
 const ONE_SEED = process.env['POLYLOG_CRASH_SEED'];
-const PARTS = 2;
+const SHARDS = 2;
 
-/** Of `count` programs something of each kind must have happened, or they prove nothing. */
-const MUST_HAPPEN = [
+/** Events that must occur in any run of at least PROGRAMS_MIN programs. */
+const REQUIRED_EVENTS = [
   'log.tail-cut',
   'log.failed',
   'topic.set-aside',
@@ -18,16 +18,16 @@ const MUST_HAPPEN = [
 ];
 const PROGRAMS_MIN = 500;
 
-/** @param part from 0 on */
-export function seedsOf(part: number): readonly number[] {
-  if (ONE_SEED !== undefined) return part === 0 ? [Number(ONE_SEED)] : [];
+/** @param shard zero-based */
+export function seedsOf(shard: number): readonly number[] {
+  if (ONE_SEED !== undefined) return shard === 0 ? [Number(ONE_SEED)] : [];
   const seeds = Array.from({ length: RUNS }, (_, index) => FIRST_SEED + index);
-  return seeds.filter((_, index) => index % PARTS === part);
+  return seeds.filter((_, index) => index % SHARDS === shard);
 }
 
 export async function runPrograms(seeds: readonly number[]): Promise<void> {
-  const happened: Happened = new Map();
-  for (const seed of seeds) await runProgram(seed, happened);
+  const eventCounts: EventCounts = new Map();
+  for (const seed of seeds) await runProgram(seed, eventCounts);
   if (seeds.length < PROGRAMS_MIN) return;
-  expect(MUST_HAPPEN.filter((event) => !happened.has(event))).toEqual([]);
+  expect(REQUIRED_EVENTS.filter((event) => !eventCounts.has(event))).toEqual([]);
 }

@@ -1,11 +1,11 @@
-// Random programs against the store; the other half of them is in storage-programs.test.ts.
+// Second shard of the random storage programs (see program.ts).
 import { it } from 'vitest';
 import { runPrograms, seedsOf } from './run-programs.ts';
 
 const seeds = seedsOf(1);
 
 it(
-  `${seeds.length} random programs on a file system that forgets keep what they promised`,
+  `acknowledged data survives crashes and disk faults in ${seeds.length} random programs`,
   {
     timeout: 3_600_000,
   },

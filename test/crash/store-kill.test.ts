@@ -1,5 +1,4 @@
-// A process with a store under load of eight appenders, killed thirty times on one data directory, in the middle of
-// appends, rolls, compaction and the deletion of records: what it said was on disk is there.
+// Repeatedly kills a real process (appenders.mjs) during appends, segment rolls, compaction and record deletion.
 import { join } from 'node:path';
 import { beforeAll, expect, inject, it } from 'vitest';
 import type { PartitionLog } from '../../storage/partition-log.ts';
@@ -17,50 +16,49 @@ interface Acknowledged {
   readonly key: string;
 }
 
-/** What the killed processes had said. */
-class Witness {
-  /** By log, by offset. */
+/** Acknowledgements reported by the killed processes. */
+class AckHistory {
+  /** Flushed records by log and offset. */
   readonly records = { plain: new Map<number, Acknowledged>(), compacted: new Map<number, Acknowledged>() };
-  /** The plain log begins here at least, and here at most. */
-  startPromised = 0;
-  startAllowed = 0;
+  /** Bounds on the start offset of the plain log. */
+  startOffsetMin = 0;
+  startOffsetMax = 0;
 
-  hear(output: string): void {
-    // The last line may have been cut.
+  parseOutput(output: string): void {
+    // The last line may be incomplete.
     for (const line of output.split('\n').slice(0, -1)) {
       const [kind, first = '', offset = '', value = '', key = ''] = line.split(' ');
-      if (kind === 'a')
-        this.records[first as 'plain' | 'compacted'].set(Number(offset), { value, key }); // it has two logs
-      else if (kind === 'D') this.startAllowed = Math.max(this.startAllowed, Number(first));
-      else if (kind === 'd') this.startPromised = Math.max(this.startPromised, Number(first));
+      if (kind === 'a') this.records[first as 'plain' | 'compacted'].set(Number(offset), { value, key });
+      else if (kind === 'D') this.startOffsetMax = Math.max(this.startOffsetMax, Number(first));
+      else if (kind === 'd') this.startOffsetMin = Math.max(this.startOffsetMin, Number(first));
       else expect(line).toBe('open');
     }
   }
 }
 
-it(`${ROUNDS} kills under load: all that was said to be on disk is there`, { timeout: 180_000 }, () =>
+it(`every flushed record survives ${ROUNDS} kills under load`, { timeout: 180_000 }, () =>
   withDirectory(async (parent) => {
     const directory = join(parent, 'data');
-    const witness = new Witness();
+    const history = new AckHistory();
     for (let round = 0; round < ROUNDS; round++) {
       const child = new Child(process.execPath, [APPENDERS, directory, `${round}`]);
-      // At another place in each round and each run.
+      // Kill at a random point.
       const lines = 20 + Math.floor(Math.random() * 250);
       await child.waitForLines(lines);
       child.kill('SIGKILL');
       const { stdout, stderr } = await child.finished;
       expect(`${stderr}`).toBe('');
-      witness.hear(`${stdout}`);
-      // Every other process opens what a killed one left, and not what we closed.
-      if (round % 2 === 1) await compare(directory, witness);
+      history.parseOutput(`${stdout}`);
+      // Compare on alternate rounds, so that half of the child processes run crash recovery themselves.
+      if (round % 2 === 1) await compare(directory, history);
     }
-    await compare(directory, witness);
-    expect(witness.records.plain.size).toBeGreaterThan(ROUNDS * 10);
-    expect(witness.startPromised).toBeGreaterThan(0);
+    await compare(directory, history);
+    expect(history.records.plain.size).toBeGreaterThan(ROUNDS * 10);
+    expect(history.startOffsetMin).toBeGreaterThan(0);
   }),
 );
 
-async function compare(directory: string, witness: Witness): Promise<void> {
+async function compare(directory: string, history: AckHistory): Promise<void> {
   const { store, log } = await openStore({ directory, checkIntervalMs: 0 });
   const open = async (topic: string, logId: number): Promise<PartitionLog> => {
     const leaderEpoch = (await store.diskLeaderEpoch(topic, topic, 0)) + 1;
@@ -70,37 +68,37 @@ async function compare(directory: string, witness: Witness): Promise<void> {
   const plain = await open('plain', 1);
   const compacted = await open('compacted', 2);
   expect([plain.failed, compacted.failed, log.named('log.damaged')]).toEqual([undefined, undefined, []]);
-  await comparePlain(plain, witness);
-  await compareCompacted(compacted, witness.records.compacted);
+  await comparePlain(plain, history);
+  await compareCompacted(compacted, history.records.compacted);
   await store.close();
 }
 
-/** Every offset from the start on has a record, and those that were acknowledged have theirs. */
-async function comparePlain(log: PartitionLog, witness: Witness): Promise<void> {
+/** Checks that offsets are contiguous and that acknowledged records are intact. */
+async function comparePlain(log: PartitionLog, history: AckHistory): Promise<void> {
   const { logStartOffset: start, logEndOffset: end } = log;
-  expect(start).toBeGreaterThanOrEqual(witness.startPromised);
-  expect(start).toBeLessThanOrEqual(witness.startAllowed);
+  expect(start).toBeGreaterThanOrEqual(history.startOffsetMin);
+  expect(start).toBeLessThanOrEqual(history.startOffsetMax);
   const read = await readTo(log, start, end, 1 << 20);
-  // One comparison: a matcher on each of ten thousand records, after every other kill, takes longer than the kills.
+  // A single assertion, because one matcher per record would dominate the run time.
   expect(read.findIndex(({ offset }, index) => offset !== start + index)).toBe(-1);
   const lost: number[] = [];
-  for (const [offset, { value }] of witness.records.plain) {
+  for (const [offset, { value }] of history.records.plain) {
     const found = read[offset - start];
     if (offset >= start && (found === undefined || textOf(found) !== value)) lost.push(offset);
   }
   expect(lost).toEqual([]);
-  // Nothing is there twice, and what one appender sent is in the order in which it sent it.
+  // Each appender's records must be in order, without duplicates.
   const last = new Map<string, number>();
   const outOfOrder: string[] = [];
   for (const record of read) {
-    const [, appender = '', number = ''] = /^(\d+-\d+)-(\d+)$/.exec(textOf(record)) ?? [];
-    if (!(Number(number) > (last.get(appender) ?? -1))) outOfOrder.push(textOf(record));
-    last.set(appender, Number(number));
+    const [, appender = '', sequence = ''] = /^(\d+-\d+)-(\d+)$/.exec(textOf(record)) ?? [];
+    if (!(Number(sequence) > (last.get(appender) ?? -1))) outOfOrder.push(textOf(record));
+    last.set(appender, Number(sequence));
   }
   expect(outOfOrder).toEqual([]);
 }
 
-/** What was acknowledged is there, or a later record of its key is; and nothing else is at its offset. */
+/** Checks that each acknowledged record is either intact or superseded by a later record with the same key. */
 async function compareCompacted(log: PartitionLog, records: Map<number, Acknowledged>): Promise<void> {
   const read = await readTo(log, log.logStartOffset, log.logEndOffset, 1 << 20);
   const byOffset = new Map(read.map((record) => [record.offset, record]));

@@ -1,4 +1,4 @@
-// Topics and power failures: what was set aside stays, what was deleted does not come back, at whatever step.
+// Topic quarantine and deletion under power failures.
 import { expect, it } from 'vitest';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
@@ -23,18 +23,18 @@ async function withOneRecord(): Promise<FaultyFileSystem> {
   return files;
 }
 
-it('what lay where a topic belongs is set aside, and a power failure does not take it', async () => {
+it('a quarantined topic directory survives a power failure', async () => {
   const files = await withOneRecord();
   const { store } = await open(files);
   const log = await store.openPartition({ ...PARTITION, topicId: 'incarnation-2', logId: 2 });
   await append(log, [record('new')]).flushed;
   files.crash('nothing', Math.random);
-  const aside = files.paths().filter((path) => path.startsWith('/data/set-aside/incarnation-1/0/'));
-  expect(aside.some((path) => path.endsWith('.log'))).toBe(true);
+  const quarantined = files.paths().filter((path) => path.startsWith('/data/set-aside/incarnation-1/0/'));
+  expect(quarantined.some((path) => path.endsWith('.log'))).toBe(true);
 });
 
 it.each(['nothing', 'everything', 'anything'] as const)(
-  'a topic is deleted and made again, and the machine stops after any step, keeping %s',
+  'recovers from a power failure at any step of deleting and recreating a topic (unsynced data kept: %s)',
   async (keep) => {
     const image = (await withOneRecord()).image();
     const next = { ...PARTITION, topicId: 'incarnation-2', logId: 2 };
@@ -48,7 +48,7 @@ it.each(['nothing', 'everything', 'anything'] as const)(
         isDone = true;
       });
       work.catch(() => {});
-      for (let turns = 0; turns < steps; turns++) await new Promise((resolve) => setImmediate(resolve));
+      for (let tick = 0; tick < steps; tick++) await new Promise((resolve) => setImmediate(resolve));
       files.crash(keep, seededRandom(steps));
       const { store } = await open(files);
       if (isDeleted) expect(await store.diskLeaderEpoch('events', PARTITION.topicId, 0), `${steps}`).toBe(0);

@@ -1,7 +1,7 @@
-// What a random program of transactions knows: records, transactions, producers, offsets. What nobody has answered before a
-// crash is `asked`, and decided by what is there after it.
+// Reference model for transaction-program.ts. An unacknowledged operation is `in-doubt`; after a crash it is resolved
+// from the recovered state.
 
-export interface Place {
+export interface TopicPartition {
   readonly topic: string;
   readonly partition: number;
 }
@@ -10,12 +10,12 @@ export class Transaction {
   readonly id: string;
   readonly startedAtMs: number;
   readonly timeoutMs: number;
-  /** `asked`: whether it has begun is not known. */
-  state: 'asked' | 'open' | 'commit' | 'abort' = 'asked';
-  /** Places of records that the coordinator has been told of; those that it may have been told of. */
-  readonly places = new Set<string>();
-  readonly placesAsked = new Set<string>();
-  /** Offsets that it will commit, if it does: any of these. Undefined = none; null among them = maybe none. */
+  /** `in-doubt` until the coordinator confirms that the transaction has begun. */
+  state: 'in-doubt' | 'open' | 'commit' | 'abort' = 'in-doubt';
+  /** Topic-partitions that the coordinator has confirmed as part of the transaction. */
+  readonly topicPartitions = new Set<string>();
+  readonly requestedPartitions = new Set<string>();
+  /** Possible offsets to commit with the transaction. Undefined means none; a null entry means possibly none. */
   pending: readonly (number | null)[] | undefined;
 
   constructor(id: string, startedAtMs: number, timeoutMs: number) {
@@ -25,48 +25,48 @@ export class Transaction {
   }
 
   get isOpen(): boolean {
-    return this.state === 'open' || this.state === 'asked';
+    return this.state === 'open' || this.state === 'in-doubt';
   }
 }
 
 export interface ModelRecord {
   readonly text: string;
-  readonly place: string;
+  readonly topicPartition: string;
   readonly transaction: Transaction | undefined;
   readonly by: Producer | undefined;
-  readonly madeAtMs: number;
-  state: 'asked' | 'there' | 'nowhere';
-  /** Of one that is there. */
+  readonly createdAtMs: number;
+  state: 'in-doubt' | 'stored' | 'absent';
+  /** Valid only in state `stored`. */
   offset: number;
-  /** It was deleted before it was certain that it counts. */
+  /** The record was deleted before it became stable. */
   isLost: boolean;
 }
 
 export interface Producer {
-  /** Of the transactional id; undefined = it is idempotent only. */
+  /** The transactional ID; undefined for a producer that is only idempotent. */
   readonly id: string | undefined;
-  /** 2 = of KIP-890. */
+  /** Transaction protocol version; 2 is KIP-890. */
   readonly kind: 1 | 2;
   producerId: number;
   epoch: number;
   timeoutMs: number;
-  /** By place: the next one. */
+  /** Next sequence number, by topic-partition. */
   readonly sequences: Map<string, number>;
-  /** By place: what was sent last and not answered. */
-  readonly unanswered: Map<string, ModelRecord[]>;
+  /** The unacknowledged batch, by topic-partition. */
+  readonly unacknowledged: Map<string, ModelRecord[]>;
 }
 
 export class TransactionalId {
   readonly id: string;
-  /** Of the last answer; undefined = it is not known, and asked for after a crash. */
+  /** Producer ID from the latest response, or -1. */
   producerId = -1;
   epoch = -1;
   owner: Producer | undefined;
   readonly fenced: Producer[] = [];
   transaction: Transaction | undefined;
-  /** What is under way: what a crash leaves open. */
-  asked: 'init' | 'commit' | 'abort' | 'other' | undefined;
-  /** The offset that the group has for it: one of these. */
+  /** The request in flight. A crash leaves its outcome in doubt. */
+  inFlight: 'init' | 'commit' | 'abort' | 'other' | undefined;
+  /** Possible values of the group's committed offset. */
   offsets: readonly number[] = [-1];
 
   constructor(id: string) {
@@ -75,48 +75,48 @@ export class TransactionalId {
 }
 
 export class Partition {
-  readonly place: string;
+  readonly topicPartition: string;
   readonly topic: string;
   readonly partition: number;
   readonly isCompacted: boolean;
-  /** A machine that stops may lose what was acknowledged (`flush.messages` above 1). */
-  readonly losesEnd: boolean;
+  /** A power failure may lose acknowledged records (`flush.messages` > 1). */
+  readonly defersFlush: boolean;
   readonly records: ModelRecord[] = [];
-  /** On disk when the machine stopped. */
+  /** Flushed offset at the time of the last crash. */
   flushedOffset = 0;
   start = 0;
-  /** Where it may begin, if a deletion was not answered. */
-  startAsked = 0;
-  /** What the subscriber has been sent. */
+  /** Log start offset requested by a deletion that may not have completed. */
+  requestedStart = 0;
+  /** Payloads delivered to the MQTT subscriber. */
   readonly delivered: string[] = [];
 
-  constructor(topic: string, partition: number, kind: 'plain' | 'compacted' | 'loses its end') {
-    this.place = `${topic}-${partition}`;
+  constructor(topic: string, partition: number, kind: 'plain' | 'compacted' | 'deferred-flush') {
+    this.topicPartition = `${topic}-${partition}`;
     this.topic = topic;
     this.partition = partition;
     this.isCompacted = kind === 'compacted';
-    this.losesEnd = kind === 'loses its end';
+    this.defersFlush = kind === 'deferred-flush';
   }
 
-  /** By offset, those that are in the log, or were. */
-  get there(): readonly ModelRecord[] {
-    return this.records.filter(({ state }) => state === 'there').sort((a, b) => a.offset - b.offset);
+  /** Appended records in offset order, including deleted ones. */
+  get stored(): readonly ModelRecord[] {
+    return this.records.filter(({ state }) => state === 'stored').sort((a, b) => a.offset - b.offset);
   }
 
-  /** First record at `from` or behind of a transaction that is open; Infinity = there is none. */
+  /** First offset at or after `from` that belongs to an open transaction, or Infinity. */
   firstUnstableOffset(from: number): number {
-    const first = this.there.find(
+    const first = this.stored.find(
       ({ offset, transaction }) => offset >= from && transaction?.isOpen === true,
     );
     return first?.offset ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Records that count, below the offset. */
+  /** Committed and non-transactional records below `offset`. */
   committedBelow(offset: number): readonly ModelRecord[] {
-    return this.there.filter((each) => each.offset < offset && counts(each));
+    return this.stored.filter((record) => record.offset < offset && isCommitted(record));
   }
 }
 
-function counts({ transaction }: ModelRecord): boolean {
+function isCommitted({ transaction }: ModelRecord): boolean {
   return transaction === undefined || transaction.state === 'commit';
 }

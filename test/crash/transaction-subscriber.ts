@@ -1,5 +1,4 @@
-// An MQTT subscriber of everything, in process: the front end's dispatchers and a session over a hub, without a socket.
-// One that comes after another goes on where that one was.
+// An in-process MQTT subscriber to `#` that uses the real dispatchers and session, without a socket.
 import { CatchUp } from '../../protocols/mqtt/catch-up.ts';
 import { newCounters } from '../../protocols/mqtt/counters.ts';
 import { Matches } from '../../protocols/mqtt/deliveries.ts';
@@ -16,7 +15,7 @@ import { FakeClient } from '../protocols/mqtt/delivery-fixture.ts';
 const LEVELS_MAX = 16;
 const BYTES_MAX = 64 * 1024;
 
-/** @param from where it begins in each partition */
+/** @param from the start offset for each partition */
 export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): FakeClient {
   const tree = new SubscriptionTree<SessionSubscription>();
   const counters = newCounters();

@@ -1,5 +1,5 @@
-// A hub with its Kafka front end on a file system that forgets, without sockets: requests go to the handlers as bytes and
-// come back as bytes. A process ends at any turn of the event loop; what it still had to do has no effect and no end.
+// A simulated hub: encoded Kafka requests go straight to the handlers, on a file system that loses unsynced writes. The
+// process can crash at any event-loop iteration; its pending operations then have no effect and never settle.
 import type { Api, KafkaContext } from '../../protocols/kafka/api.ts';
 import { ApiIndex } from '../../protocols/kafka/api-index.ts';
 import { APIS } from '../../protocols/kafka/apis.ts';
@@ -17,8 +17,8 @@ import { type ApiMessages, readAnswer } from '../protocols/kafka/kafka-fixture.t
 import { TOPIC_DEFAULTS } from '../src/hub/hub-fixture.ts';
 import { MemoryMetaStore } from './memory-meta-store.ts';
 
-/** Of the event loop: what has not come by then will not. */
-const TURNS_MAX = 20_000;
+/** Event-loop iterations before a wait times out. */
+const TICKS_MAX = 20_000;
 
 export const ABORT_CHECK_MS = 10_000;
 export const ID_EXPIRATION_MS = 2 * 3_600_000;
@@ -55,19 +55,19 @@ export class TransactionWorld {
     this.#files.hasSynchronousFiles = random() < 0.5;
   }
 
-  get now(): Process {
-    if (this.#process === undefined) throw new Error('no process');
+  get process(): Process {
+    if (this.#process === undefined) throw new Error('the simulated hub is not running');
     return this.#process;
   }
 
-  /** The next process; it may be ended before this resolves, which then never happens. */
+  /** Starts a process. Never resolves if the process crashes during startup. */
   async open(): Promise<void> {
     const generation = this.#generation;
     const isAlive = (): boolean => generation === this.#generation;
     const log = new TestLog();
-    const surroundings = { clock: this.#clockOf(isAlive), random: this.#randomness(), log };
+    const environment = { clock: this.#clockOf(isAlive), random: this.#randomness(), log };
     const store = await openLogStore({
-      ...{ directory: '/data', nodeId: 7, ...surroundings },
+      ...{ directory: '/data', nodeId: 7, ...environment },
       ...{ fileSystem: this.#files.process(), index: this.#index, checkIntervalMs: 0 },
       ...{ tailCacheBytes: 256 * 1024, compactionMapBytes: 64 * 1024 },
     });
@@ -75,7 +75,7 @@ export class TransactionWorld {
     const hub = await openHub({
       ...{ store, metaStore, nodeId: 7, rack: undefined, declaredTopics: [], advertised: new Map() },
       topics: { ...TOPIC_DEFAULTS, statePartitions: this.#statePartitions },
-      ...surroundings,
+      ...environment,
     });
     const kafka = await openKafkaContext(hub, {
       transactionAbortCheckMs: ABORT_CHECK_MS,
@@ -84,32 +84,32 @@ export class TransactionWorld {
     this.#process = { hub, store, metaStore, log, kafka: { ...kafka, listeners: () => [] } };
   }
 
-  /** The disk has done what it was asked for: time that passes is none that a flush has taken. */
-  async untilDiskRests(): Promise<void> {
+  /** Waits for pending I/O, so that advancing the clock does not time out a flush. */
+  async waitForDiskIdle(): Promise<void> {
     await this.until(
       () => this.#files.isAtRest,
-      () => 'rest of the disk',
+      () => 'pending disk I/O',
     );
   }
 
-  /** Faults that strike the next operations of their kinds; with the process they are gone. */
+  /** Injects faults into the next matching file operations of this process. */
   arm(...faults: Fault[]): void {
     this.#files.arm(...faults);
   }
 
-  /** The process is killed, or the machine stops and keeps what it keeps. */
-  end(how: 'kill' | Keep): void {
+  /** Simulates a kill, or a power failure that keeps the given amount of unsynced data. */
+  end(mode: 'kill' | Keep): void {
     this.#generation++;
     this.#process = undefined;
-    if (how === 'kill') this.#files.kill();
+    if (mode === 'kill') this.#files.kill();
     else {
-      this.#files.crash(how, this.#random);
+      this.#files.crash(mode, this.#random);
       this.#index.crash(this.#random);
     }
   }
 
   async close(): Promise<void> {
-    const { hub, kafka, store } = this.now;
+    const { hub, kafka, store } = this.process;
     kafka.groups.drain();
     kafka.transactions.drain();
     kafka.offsets.close();
@@ -120,21 +120,21 @@ export class TransactionWorld {
     this.end('kill');
   }
 
-  /** Never resolves when the process ends before the answer. */
-  async ask<Req extends Fields, Res extends Fields>(
+  /** Sends a request. Never resolves if the process crashes before it responds. */
+  async request<Req extends Fields, Res extends Fields>(
     api: ApiMessages<Req, Res>,
     version: number,
     request: StructInput<Req>,
   ): Promise<StructValue<Res>> {
     const generation = this.#generation;
-    const { kafka } = this.now;
-    // Between a write and its reading there is no await.
+    const { kafka } = this.process;
+    // The writer can be shared because there is no await between a write and its take().
     const writer = WRITER;
     const header = { apiKey: api.key, apiVersion: version, correlationId: 1, clientId: 'test' };
     writeRequestFrame(writer, header, api.request, request);
     const reader = new WireReader(writer.take().subarray(4));
     readRequestHeader(reader);
-    const served = SERVED.find(api.key, version) as Api; // tests ask for what is served
+    const served = SERVED.find(api.key, version) as Api;
     const { later, write } = await served.handle(reader, {
       ...{ kafka, version, clientId: 'test', reached: { host: 'localhost', port: 1 } },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },
@@ -146,16 +146,16 @@ export class TransactionWorld {
     return readAnswer(api.response, version, writer.take().subarray(8));
   }
 
-  /** Turns of the event loop until the condition holds. */
-  async until(condition: () => boolean, what: () => string): Promise<void> {
-    for (let turns = 0; !condition(); turns++) {
-      if (turns === TURNS_MAX) throw new Error(`it does not come: ${what()}`);
-      await this.turns(1);
+  /** Yields to the event loop until the condition holds. */
+  async until(condition: () => boolean, describe: () => string): Promise<void> {
+    for (let ticks = 0; !condition(); ticks++) {
+      if (ticks === TICKS_MAX) throw new Error(`timed out waiting for: ${describe()}`);
+      await this.ticks(1);
     }
   }
 
-  async turns(count: number): Promise<void> {
-    for (let turn = 0; turn < count; turn++) await new Promise((resolve) => setImmediate(resolve));
+  async ticks(count: number): Promise<void> {
+    for (let tick = 0; tick < count; tick++) await new Promise((resolve) => setImmediate(resolve));
   }
 
   #clockOf(isAlive: () => boolean): Clock {
