@@ -1,4 +1,4 @@
-// aedes as a peer of the MQTT measurements: a broker of the same runtime, in a process of its own. Prints its port.
+// Runs aedes in its own process as a comparison broker, and prints its port.
 import { createServer } from 'node:net';
 import { Aedes } from 'aedes';
 

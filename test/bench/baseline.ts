@@ -1,12 +1,11 @@
-// What plain Node does with the same bytes on the same disk: write a group, fdatasync it, take the next; or, at a pace, what
-// has come by then. No broker that promises durability can be much faster than this, so the ratio to it says more than a
-// number of one machine.
+// The plain Node baseline: write and fdatasync the same bytes on the same disk. No durable broker can be much faster,
+// so the ratio to this baseline is more portable than an absolute figure.
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Group, type Result, SECONDS_MAX } from './scenario.ts';
 import { percentile } from './statistics.ts';
 
-/** Records per second, and how long a group takes; `records` is how many to write, in whole groups and for three seconds at most. */
+/** Measures throughput and flush latency. Writes `records` in whole groups, for at most SECONDS_MAX. */
 export function measureBaseline(directory: string, group: Group, records: number): Result {
   const path = join(directory, 'baseline.log');
   const file = openSync(path, 'w');
@@ -34,8 +33,8 @@ export function measureBaseline(directory: string, group: Group, records: number
 }
 
 /**
- * Records that come `perSecond`, each durable with all that have come by then; the latencies are the records'. A disk that
- * stands still for ten milliseconds is one flush among a thousand, and a hundredth of a second's records.
+ * Measures latency at a fixed arrival rate, flushing all pending records together. Latency is sampled per record,
+ * because a 10 ms disk stall affects one flush but many records.
  */
 export function measurePacedBaseline(
   directory: string,
@@ -53,12 +52,12 @@ export function measurePacedBaseline(
   const dueMs = (record: number): number => startMs + (record * 1_000) / perSecond;
   try {
     for (let written = 0; written < count; ) {
-      const come = Math.min(count, Math.floor(((performance.now() - startMs) * perSecond) / 1_000) + 1);
-      if (come <= written) continue;
-      writeSync(file, bytes, 0, Math.round((come - written) * recordBytes));
+      const arrived = Math.min(count, Math.floor(((performance.now() - startMs) * perSecond) / 1_000) + 1);
+      if (arrived <= written) continue;
+      writeSync(file, bytes, 0, Math.round((arrived - written) * recordBytes));
       fdatasyncSync(file);
       const doneMs = performance.now();
-      for (; written < come; written++) latenciesMs[written] = doneMs - dueMs(written);
+      for (; written < arrived; written++) latenciesMs[written] = doneMs - dueMs(written);
     }
     const achieved = count / ((performance.now() - startMs) / 1_000);
     latenciesMs.sort();

@@ -1,4 +1,4 @@
-// A store on a directory of its own, with the real clock, for the benchmarks of storage/.
+// Opens a log store with the system clock for the storage benchmarks.
 import { join } from 'node:path';
 import { type LogStore, openLogStore } from '../../storage/index.ts';
 
@@ -12,18 +12,17 @@ export const clock = {
   },
 };
 
-/** What goes well is not told. */
 const log = { debug: () => {}, info: () => {}, warn: console.warn, error: console.error };
 
 let uuids = 0;
 
 type StoreOptions = Parameters<typeof openLogStore>[0];
 
-/** Its data lies in `data/` of the directory. */
-export function openBenchStore(directory: string, more: Partial<StoreOptions> = {}): Promise<LogStore> {
+/** Opens a store in `<directory>/data`. */
+export function openBenchStore(directory: string, overrides: Partial<StoreOptions> = {}): Promise<LogStore> {
   return openLogStore({
     ...{ directory: join(directory, 'data'), nodeId: 1, clock, log },
     random: { uuid: () => `00000000-0000-4000-8000-${String(++uuids).padStart(12, '0')}` },
-    ...more,
+    ...overrides,
   });
 }

@@ -1,5 +1,5 @@
-// What `npm run bench -- bridge` measures: in by one protocol and out by the other, against each side alone in the same
-// turns. There are no peers: nobody else is both.
+// The bridge suite: records enter by one protocol and leave by the other. No peer supports both, so the baseline is
+// each side alone.
 import type { Load, LoadScenario } from './scenario.ts';
 
 const publish: Load = {
@@ -19,7 +19,7 @@ const produce: Load = {
 
 const fetch: Load = { generator: 'kafka-load', args: ['--mode', 'fetch'] };
 
-const SHARE = 0.6;
+const RATIO_MIN = 0.6;
 
 export const bridgeScenarios: readonly LoadScenario[] = [
   {
@@ -27,7 +27,7 @@ export const bridgeScenarios: readonly LoadScenario[] = [
     load: { ...publish, beside: { generator: 'kafka-load', args: ['--mode', 'arrivals'] } },
     records: 200_000,
     metric: 'recordsPerSecond',
-    bars: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: SHARE }],
+    bars: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: RATIO_MIN }],
     variants: {
       'MQTT publish alone': { load: publish },
       'Kafka fetch alone': { prepare: publish, load: fetch },
@@ -44,7 +44,7 @@ export const bridgeScenarios: readonly LoadScenario[] = [
     },
     records: 200_000,
     metric: 'recordsPerSecond',
-    bars: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: SHARE }],
+    bars: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: RATIO_MIN }],
     variants: {
       'Kafka produce alone': { load: produce },
       'MQTT QoS 1 alone': { load: deliver },

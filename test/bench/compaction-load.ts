@@ -1,5 +1,5 @@
-// A compaction beside those who append: how long durable appends to another partition take before, during and after it.
-// The log has 1 KiB records, of which a tenth have a key of their own.
+// Measures durable append latency on one partition before, during and after the compaction of another. The compacted
+// log has 1 KiB records, ten per key.
 import { DEFAULT_LOG_CONFIG, type LogStore, type PartitionLog } from '../../storage/index.ts';
 import { clock, openBenchStore } from './bench-store.ts';
 
@@ -10,14 +10,14 @@ const BATCH_RECORDS = 16;
 export interface CompactionLoad {
   readonly logBytes: number;
   readonly appenders: number;
-  /** Read and written together. */
+  /** Compaction rate limit, reads and writes combined. */
   readonly bytesPerSecond: number;
-  /** Of each measurement without a compaction. */
+  /** Duration of each measurement without compaction. */
   readonly idleMs: number;
 }
 
 export interface CompactionResult {
-  /** Of one append each, sorted; milliseconds. */
+  /** Sorted append latencies in milliseconds. */
   readonly idleBefore: readonly number[];
   readonly during: readonly number[];
   readonly idleAfter: readonly number[];
@@ -83,7 +83,7 @@ async function fill(log: PartitionLog, records: number, keys: number): Promise<v
   for (let at = 0; at < records; at += BATCH_RECORDS) {
     const { flushed } = log.append({ byteLengthHint: BATCH_RECORDS * (RECORD_BYTES + 100) }, (writer) => {
       for (let index = at; index < at + BATCH_RECORDS; index++) {
-        // Keys come again in another order each time.
+        // The prime stride scatters the keys.
         key.write(String((index * 7919) % keys).padStart(16, '0'), 'latin1');
         writer.startRecord(1_764_000_000_000, key, 0, key.length, 0);
         writer.endRecord(value, 0, value.length, null);
@@ -98,12 +98,16 @@ function forMs(durationMs: number): () => boolean {
   return () => clock.monotonic() < endMs;
 }
 
-/** Durable appends of one record each, by appenders that wait for their own; milliseconds each. */
-async function latencies(log: PartitionLog, appenders: number, goesOn: () => boolean): Promise<number[]> {
+/** Returns the sorted latencies, in milliseconds, of single-record appends with one in flight per appender. */
+async function latencies(
+  log: PartitionLog,
+  appenders: number,
+  shouldContinue: () => boolean,
+): Promise<number[]> {
   const samples: number[] = [];
   const value = Buffer.alloc(100, 'y');
   const appender = async (): Promise<void> => {
-    while (goesOn()) {
+    while (shouldContinue()) {
       const startedAtMs = clock.monotonic();
       const { flushed } = log.append({}, (writer) => {
         writer.startRecord(1_764_000_000_000, value, -1, -1, 0);

@@ -1,4 +1,4 @@
-// A data directory with one log of so many GiB, for the benchmarks of reading and opening; and what they share.
+// Shared helpers for the read and open benchmarks, which need a multi-GiB log.
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -20,7 +20,7 @@ export interface BenchOptions {
   readonly finish: () => Promise<void>;
 }
 
-/** `--gib N`, `--batch RECORDS`, `--partitions N`, `--directory DIR` (kept, and used again when it is full). */
+/** Parses `--gib N`, `--batch RECORDS`, `--partitions N` and `--directory DIR` (kept and reused between runs). */
 export async function benchOptions(): Promise<BenchOptions> {
   const { values } = parseArgs({
     options: {
@@ -42,7 +42,7 @@ export async function benchOptions(): Promise<BenchOptions> {
   };
 }
 
-/** The leader epoch is above all earlier ones of this machine: one directory serves many runs. */
+/** Uses the current time as the leader epoch, so that it increases when a directory is reused. */
 export function benchPartition(partition: number): PartitionOptions {
   return {
     topic: 'bench',
@@ -95,7 +95,7 @@ export function sizeOf(directory: string): number {
   return readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
 }
 
-/** Drops the files from the page cache (posix_fadvise by GNU dd). False where that cannot be done. */
+/** Drops the files from the page cache (posix_fadvise through GNU dd). Returns false if unsupported. */
 export function dropFromCache(paths: readonly string[]): boolean {
   try {
     for (const path of paths) {
@@ -107,11 +107,11 @@ export function dropFromCache(paths: readonly string[]): boolean {
   }
 }
 
-/** Counts what is read through it. */
+/** A file system wrapper that counts reads and times datasync calls. */
 export class CountingFileSystem {
   readBytes = 0;
   reads = 0;
-  /** Time in datasync, of one file at a time. */
+  /** Accurate only if datasync calls do not overlap. */
   datasyncMs = 0;
   readonly fileSystem: FileSystem;
 
@@ -142,7 +142,6 @@ export class CountingFileSystem {
   }
 }
 
-/** A measured figure beside its bar. */
-export function judge(what: string, measured: string, bar: string, holds: boolean): void {
-  console.log(`${holds ? '  ok  ' : ' MISS '} ${what}: ${measured} (bar: ${bar})`);
+export function judge(what: string, measured: string, target: string, isMet: boolean): void {
+  console.log(`${isMet ? '  ok  ' : ' MISS '} ${what}: ${measured} (target: ${target})`);
 }

@@ -1,6 +1,6 @@
-// How long it takes a thousand members to join one group and settle, in the classic protocol and in that of KIP-848,
-// and what ten thousand partitions that are committed at once do to the others: the latency of a bystander's requests
-// is the event loop's delay as clients see it. Run: npm run build && npx tsx test/bench/groups.ts [members] [partitions]
+// Measures how long a 1,000-member group takes to stabilise (classic and KIP-848), and offset commits for 10,000
+// partitions. An unrelated client's request latency shows the event-loop delay.
+// Run: npm run build && npx tsx test/bench/groups.ts [members] [partitions]
 import { readFileSync } from 'node:fs';
 import * as apiVersions from '../../protocols/kafka/messages/api-versions.ts';
 import * as consumerHeartbeat from '../../protocols/kafka/messages/consumer-group-heartbeat.ts';
@@ -14,7 +14,7 @@ import { RequestClient } from './request-client.ts';
 
 const MEMBERS = Number(process.argv[2] ?? 1_000);
 const PARTITIONS = Number(process.argv[3] ?? 10_000);
-/** Of the simulated members; Java's are 3 s and 5 s, which would hide what the hub takes. */
+/** Java's defaults of 3 s and 5 s would dominate the measurement. */
 const HEARTBEAT_MS = 500;
 const NONE = 0;
 const REBALANCE_IN_PROGRESS = 27;
@@ -22,8 +22,8 @@ const MEMBER_ID_REQUIRED = 79;
 
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** What `work` costs the hub, and a bystander: what its requests take meanwhile. */
-async function watched<Result>(port: number, work: () => Promise<Result>): Promise<Result> {
+/** Runs `work` and prints the hub's CPU time and an unrelated client's request latency. */
+async function withMonitoring<Result>(port: number, work: () => Promise<Result>): Promise<Result> {
   const cpuBefore = hubCpuSeconds();
   const bystander = await RequestClient.open(port);
   const latencies: number[] = [];
@@ -41,13 +41,16 @@ async function watched<Result>(port: number, work: () => Promise<Result>): Promi
   await watching;
   bystander.close();
   const sorted = latencies.sort((a, b) => a - b);
-  const at = (part: number): string => (sorted[Math.floor((sorted.length - 1) * part)] ?? 0).toFixed(1);
-  process.stdout.write(`  the hub takes ${(hubCpuSeconds() - cpuBefore).toFixed(2)} s of a processor\n`);
-  process.stdout.write(`  a bystander waits ${at(0.5)} ms, p99 ${at(0.99)} ms, longest ${at(1)} ms\n`);
+  const at = (quantile: number): string =>
+    (sorted[Math.floor((sorted.length - 1) * quantile)] ?? 0).toFixed(1);
+  process.stdout.write(`  hub CPU time: ${(hubCpuSeconds() - cpuBefore).toFixed(2)} s\n`);
+  process.stdout.write(
+    `  latency of another client: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, max ${at(1)} ms\n`,
+  );
   return result;
 }
 
-/** So far; 0 where the system does not say. A clock tick is 10 ms on every Linux that Node runs on. */
+/** Returns 0 if /proc is unavailable. A Linux clock tick is 10 ms. */
 function hubCpuSeconds(): number {
   try {
     const fields = readFileSync(`/proc/${hub.pid}/stat`, 'latin1').split(') ')[1]?.split(' ') ?? [];
@@ -57,8 +60,8 @@ function hubCpuSeconds(): number {
   }
 }
 
-/** Resolves when as many have said `settled` of one generation as there are members. */
-class Settling {
+/** Resolves `done` once all members have reached the same generation. */
+class GenerationBarrier {
   readonly #byGeneration = new Map<number, Set<number>>();
   readonly done: Promise<void>;
   isDone = false;
@@ -79,10 +82,14 @@ class Settling {
   }
 }
 
-async function classicMember(client: RequestClient, index: number, settling: Settling): Promise<void> {
+async function classicMember(
+  client: RequestClient,
+  index: number,
+  barrier: GenerationBarrier,
+): Promise<void> {
   const groupId = 'classic';
   let memberId = '';
-  while (!settling.isDone) {
+  while (!barrier.isDone) {
     const joined = await client.ask(11, 5, [joinGroup.JoinGroupRequest, joinGroup.JoinGroupResponse], {
       ...{
         groupId,
@@ -103,8 +110,8 @@ async function classicMember(client: RequestClient, index: number, settling: Set
     const synced = await client.ask(14, 3, [syncGroup.SyncGroupRequest, syncGroup.SyncGroupResponse], {
       ...{ groupId, memberId, generationId, assignments },
     });
-    if (synced.errorCode === NONE) settling.settled(generationId, index);
-    for (let code: number = synced.errorCode; code !== REBALANCE_IN_PROGRESS && !settling.isDone; ) {
+    if (synced.errorCode === NONE) barrier.settled(generationId, index);
+    for (let code: number = synced.errorCode; code !== REBALANCE_IN_PROGRESS && !barrier.isDone; ) {
       await pause(HEARTBEAT_MS);
       const messages = [heartbeat.HeartbeatRequest, heartbeat.HeartbeatResponse] as const;
       code = (await client.ask(12, 3, messages, { groupId, memberId, generationId })).errorCode;
@@ -112,7 +119,7 @@ async function classicMember(client: RequestClient, index: number, settling: Set
   }
 }
 
-async function modernMember(client: RequestClient, index: number, settling: Settling): Promise<void> {
+async function modernMember(client: RequestClient, index: number, barrier: GenerationBarrier): Promise<void> {
   const messages = [
     consumerHeartbeat.ConsumerGroupHeartbeatRequest,
     consumerHeartbeat.ConsumerGroupHeartbeatResponse,
@@ -121,10 +128,10 @@ async function modernMember(client: RequestClient, index: number, settling: Sett
   const join = { memberEpoch: 0, rebalanceTimeoutMs: 30_000, subscribedTopicNames: ['members'] };
   let answer = await client.ask(68, 1, messages, { ...identity, ...join, topicPartitions: [] });
   let owned = answer.assignment?.topicPartitions ?? [];
-  while (!settling.isDone) {
+  while (!barrier.isDone) {
     const { memberEpoch } = answer;
     const count = owned.reduce((sum, { partitions }) => sum + partitions.length, 0);
-    if (memberEpoch >= MEMBERS && count === 1) settling.settled(memberEpoch, index);
+    if (memberEpoch >= MEMBERS && count === 1) barrier.settled(memberEpoch, index);
     await pause(HEARTBEAT_MS);
     answer = await client.ask(68, 1, messages, { ...identity, memberEpoch, topicPartitions: owned });
     if (answer.errorCode !== NONE)
@@ -136,22 +143,22 @@ async function modernMember(client: RequestClient, index: number, settling: Sett
 async function settle(
   port: number,
   title: string,
-  member: (client: RequestClient, index: number, settling: Settling) => Promise<void>,
+  member: (client: RequestClient, index: number, barrier: GenerationBarrier) => Promise<void>,
 ): Promise<void> {
   const clients = await Promise.all(Array.from({ length: MEMBERS }, () => RequestClient.open(port)));
   process.stdout.write(`${title}: ${MEMBERS} members\n`);
-  await watched(port, async () => {
-    const settling = new Settling();
+  await withMonitoring(port, async () => {
+    const barrier = new GenerationBarrier();
     const startMs = performance.now();
-    const members = clients.map((client, index) => member(client, index, settling));
-    await Promise.race([settling.done, Promise.all(members)]);
+    const members = clients.map((client, index) => member(client, index, barrier));
+    await Promise.race([barrier.done, Promise.all(members)]);
     process.stdout.write(`  settled in ${((performance.now() - startMs) / 1_000).toFixed(2)} s\n`);
     await Promise.all(members);
   });
   for (const client of clients) client.close();
 }
 
-async function makeTopic(client: RequestClient, name: string, numPartitions: number): Promise<void> {
+async function createTopic(client: RequestClient, name: string, numPartitions: number): Promise<void> {
   const messages = [createTopics.CreateTopicsRequest, createTopics.CreateTopicsResponse] as const;
   const topic = { name, numPartitions, replicationFactor: -1, assignments: [], configs: [] };
   const { topics } = await client.ask(19, 5, messages, {
@@ -162,18 +169,18 @@ async function makeTopic(client: RequestClient, name: string, numPartitions: num
   if (topics[0]?.errorCode !== NONE) throw new Error(`${name}: ${topics[0]?.errorMessage}`);
 }
 
-/** Ten groups commit a tenth each, all at once. */
+/** Ten groups concurrently commit a tenth of the partitions each. */
 async function commitAll(port: number, topic: string): Promise<void> {
   const clients = await Promise.all(Array.from({ length: 10 }, () => RequestClient.open(port)));
   process.stdout.write(`commits: ${PARTITIONS} partitions, by ${clients.length} groups at once, 5 times\n`);
-  await watched(port, async () => {
+  await withMonitoring(port, async () => {
     const startMs = performance.now();
     for (let round = 0; round < 5; round++) {
       await Promise.all(
         clients.map(async (client, index) => {
           const share = PARTITIONS / clients.length;
-          const partitions = Array.from({ length: share }, (_, place) => ({
-            ...{ partitionIndex: index * share + place, committedOffset: round, committedMetadata: '' },
+          const partitions = Array.from({ length: share }, (_, position) => ({
+            ...{ partitionIndex: index * share + position, committedOffset: round, committedMetadata: '' },
           }));
           const request = {
             groupId: `commits-${index}`,
@@ -183,7 +190,7 @@ async function commitAll(port: number, topic: string): Promise<void> {
           const messages = [offsetCommit.OffsetCommitRequest, offsetCommit.OffsetCommitResponse] as const;
           const { topics } = await client.ask(8, 6, messages, request);
           if (topics[0]?.partitions.some(({ errorCode }) => errorCode !== NONE))
-            throw new Error('not committed');
+            throw new Error('OffsetCommit failed');
         }),
       );
     }
@@ -197,10 +204,10 @@ const directory = temporaryDirectory();
 const hub = await startHubProcess(directory.path, '[kafka]\ngroup_initial_rebalance_delay = "0s"\n');
 try {
   const client = await RequestClient.open(hub.kafkaPort);
-  await makeTopic(client, 'members', MEMBERS);
+  await createTopic(client, 'members', MEMBERS);
   await settle(hub.kafkaPort, 'classic protocol', classicMember);
   await settle(hub.kafkaPort, 'consumer protocol', modernMember);
-  await makeTopic(client, 'commits', PARTITIONS);
+  await createTopic(client, 'commits', PARTITIONS);
   await commitAll(hub.kafkaPort, 'commits');
   client.close();
 } finally {

@@ -1,10 +1,10 @@
-// Starts of the built hub that several measurements look at, and the ten thousand transactional ids that one may find.
+// Helpers for the start-up benchmarks.
 import * as initProducerId from '../../protocols/kafka/messages/init-producer-id.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { processCpuSeconds, residentMiB } from './process-figures.ts';
 import { RequestClient } from './request-client.ts';
 
-/** Of one connection one request is served after the other: many share a flush. */
+/** A connection handles these requests serially, so many connections are needed to share a flush. */
 const CONNECTIONS = 100;
 
 export interface Start {
@@ -13,7 +13,7 @@ export interface Start {
   readonly mib: number;
 }
 
-/** From before it is executed until `/health/ready` says so; it is left running. */
+/** Measures the time from spawn until `/health/ready` returns 200, and leaves the hub running. */
 export async function timedStart(
   directory: string,
 ): Promise<{ readonly hub: HubProcess; readonly start: Start }> {
@@ -21,7 +21,7 @@ export async function timedStart(
   const hub = await startHubProcess(directory);
   const { status } = await fetch(`${hub.adminUrl}/health/ready`);
   const ms = performance.now() - startedMs;
-  if (status !== 200) throw new Error(`/health/ready answers ${status}`);
+  if (status !== 200) throw new Error(`/health/ready returned ${status}`);
   return { hub, start: { ms, cpuMs: 1_000 * processCpuSeconds(hub.pid), mib: residentMiB(hub.pid) } };
 }
 

@@ -1,5 +1,5 @@
-// What idle partitions take of memory and of open files. Run by openings.ts as the compiler emits it: tsx names each
-// closure, which makes it five times as large as it is in what is shipped.
+// Measures the memory and file descriptors of idle partitions. reopen.ts compiles this file with tsc, because tsx names
+// every closure, which makes it five times larger than in the shipped build.
 import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,14 +11,14 @@ import { benchPartition } from './filled-store.ts';
 
 export interface IdlePartitions {
   readonly bytesEach: number;
-  /** While all of them were appended to. */
+  /** Peak while appending to all partitions. */
   readonly openFilesMax: number;
   readonly openFiles: number;
   readonly msPerThousand: number;
 }
 
 setFlagsFromString('--expose-gc');
-const collectGarbage = runInNewContext('gc') as () => void; // the flag puts it there
+const collectGarbage = runInNewContext('gc') as () => void;
 
 function heapBytes(): number {
   collectGarbage();
@@ -31,24 +31,24 @@ function openFiles(): number {
   return existsSync('/proc/self/fd') ? readdirSync('/proc/self/fd').length : 0;
 }
 
-/** A function of its own, so that nothing of it is left when memory is measured. */
-async function makeEach(directory: string, partitions: readonly number[]): Promise<number> {
+/** A separate function, so that its objects can be collected before memory is measured. */
+async function createPartitions(directory: string, partitions: readonly number[]): Promise<number> {
   const store = await openBenchStore(directory);
   let openFilesMax = 0;
-  for (const each of partitions) {
-    const log = await store.openPartition({ ...benchPartition(each), leaderEpoch: 1 });
+  for (const partition of partitions) {
+    const log = await store.openPartition({ ...benchPartition(partition), leaderEpoch: 1 });
     log.join((writer) => {
       writer.startRecord(1, Buffer.alloc(0), -1, -1, 0);
       writer.endRecord(Buffer.alloc(100), 0, 100, null);
     });
-    if (each % 1000 === 0) openFilesMax = Math.max(openFilesMax, openFiles());
+    if (partition % 1000 === 0) openFilesMax = Math.max(openFilesMax, openFiles());
   }
   openFilesMax = Math.max(openFilesMax, openFiles());
   await store.close();
   return openFilesMax;
 }
 
-/** Manifests are written behind everybody's back, and the work that waits for its turn takes memory. */
+/** Waits for background manifest writes, because queued writes hold memory. */
 async function whenQuiet(): Promise<void> {
   for (let last = 0; ; ) {
     await new Promise((resolve) => setTimeout(resolve, 1000));
@@ -62,17 +62,17 @@ async function whenQuiet(): Promise<void> {
 async function openAll(directory: string, partitions: readonly number[]): Promise<LogStore> {
   const store = await openBenchStore(directory);
   await Promise.all(
-    partitions.map((each) => store.openPartition({ ...benchPartition(each), leaderEpoch: 2 })),
+    partitions.map((partition) => store.openPartition({ ...benchPartition(partition), leaderEpoch: 2 })),
   );
   return store;
 }
 
-// On tmpfs when there is one: it is not the disk that is measured.
+// Use tmpfs if available; disk speed is irrelevant here.
 const directory = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'polylog-bench-'));
 try {
   const count = Number(process.argv[2] ?? 20_000);
   const partitions = Array.from({ length: count }, (_, index) => index);
-  const openFilesMax = await makeEach(directory, partitions);
+  const openFilesMax = await createPartitions(directory, partitions);
   const before = heapBytes();
   const started = performance.now();
   const store = await openAll(directory, partitions);

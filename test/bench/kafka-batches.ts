@@ -1,4 +1,4 @@
-// Kafka record batches to measure with, made by their layout (protocols/kafka/records/record-batch.ts).
+// Builds Kafka record batches for the benchmarks.
 import { crc32c } from '@node-rs/crc32';
 import { BATCH_HEADER_BYTES } from '../../protocols/kafka/records/record-batch.ts';
 

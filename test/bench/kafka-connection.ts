@@ -1,5 +1,5 @@
-// How long a Produce request takes from the bytes of the socket to the bytes of its answer, without sockets and disk:
-// framing, decoding, the handler, encoding into a store's write buffer, the answer. `npx tsx test/bench/kafka-connection.ts`
+// Measures a Produce request from request bytes to response bytes, without sockets or disk.
+// Run: npx tsx test/bench/kafka-connection.ts
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { KafkaContext } from '../../protocols/kafka/api.ts';
@@ -20,11 +20,11 @@ import { batchOf } from './kafka-batches.ts';
 const CONNECTIONS = 16;
 const IN_FLIGHT = 5;
 const ROUNDS = 100;
-const COMMITS_PER_ROUND = 25;
+const FLUSHES_PER_ROUND = 25;
 const CHUNK_BYTES = 4 * 1024 * 1024;
 const MEBIBYTE = 1024 * 1024;
 
-/** Everything that is appended between two calls of {@link commit} is acknowledged by the second. */
+/** An in-memory partition that acknowledges pending appends on {@link flush}. */
 class MemoryPartition {
   readonly #chunk = newChunk();
   readonly #writer = new BatchWriter(this.#chunk, newChunk);
@@ -44,7 +44,7 @@ class MemoryPartition {
     return { baseOffset, logStartOffset: 0, logAppendTimeMs: -1, acknowledged: this.#acknowledged };
   }
 
-  async commit(): Promise<void> {
+  async flush(): Promise<void> {
     this.#resolve({});
     this.#acknowledged = this.#next();
     await new Promise((resolve) => setImmediate(resolve));
@@ -61,7 +61,7 @@ function newChunk(): Chunk {
   return new Chunk(Buffer.allocUnsafeSlow(CHUNK_BYTES), { forget() {} });
 }
 
-/** What a connection asks of its socket. */
+/** The subset of Socket that Connection uses. */
 class MemorySocket extends EventEmitter {
   readonly remoteAddress = '127.0.0.1';
   readonly localAddress = '127.0.0.1';
@@ -97,14 +97,14 @@ const kafka = {
   hub: { clock, log, topics, access: { allows: () => true } },
   ...{ settings, apis: [produce], counters: newCounters() },
   timings: { of: () => ({ observe() {} }) },
-} as unknown as KafkaContext; // all that Produce without transactions looks at
+} as unknown as KafkaContext; // only the members that a non-transactional Produce uses
 
 const sockets = Array.from({ length: CONNECTIONS }, () => new MemorySocket());
 const apis = new ApiIndex([produce]);
 const memory = new ConnectionMemory(() => 64 * MEBIBYTE);
 const writer = new WireWriter();
-for (const each of sockets) {
-  const socket = each as unknown as Socket; // what a connection asks of it is there
+for (const fake of sockets) {
+  const socket = fake as unknown as Socket;
   new Connection({ socket, listener: 'bench', kafka, apis, writer, memory, onClosed: () => {} });
 }
 
@@ -113,24 +113,24 @@ for (const recordCount of [1, 16, 100]) {
   const nanoseconds: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     const startedAt = process.hrtime.bigint();
-    for (let commit = 0; commit < COMMITS_PER_ROUND; commit++) {
+    for (let flush = 0; flush < FLUSHES_PER_ROUND; flush++) {
       for (const socket of sockets) socket.emit('data', requests);
-      await partition.commit();
+      await partition.flush();
     }
     const elapsed = Number(process.hrtime.bigint() - startedAt);
-    nanoseconds.push(elapsed / (COMMITS_PER_ROUND * CONNECTIONS * IN_FLIGHT));
+    nanoseconds.push(elapsed / (FLUSHES_PER_ROUND * CONNECTIONS * IN_FLIGHT));
   }
   nanoseconds.sort((left, right) => left - right);
   const [best = 0] = nanoseconds;
   const middle = nanoseconds[ROUNDS >> 1] ?? 0;
   const perRecord = (best / recordCount).toFixed(0);
   console.log(
-    `Produce of ${recordCount} × 100 B: best ${best.toFixed(0)} ns, median ${middle.toFixed(0)} ns a request; best ${perRecord} ns a record`,
+    `Produce of ${recordCount} × 100 B: best ${best.toFixed(0)} ns, median ${middle.toFixed(0)} ns per request; best ${perRecord} ns per record`,
   );
 }
-if (sockets.some(({ writtenBytes }) => writtenBytes === 0)) throw new Error('a connection did not answer');
+if (sockets.some(({ writtenBytes }) => writtenBytes === 0)) throw new Error('a connection sent no response');
 
-/** As one chunk: what a client has in flight comes together. */
+/** Encodes the pipelined requests as one socket chunk. */
 function requestsOf(recordCount: number): Buffer {
   const records = batchOf(recordCount, 0, 100);
   const frames = new WireWriter();

@@ -1,4 +1,4 @@
-// Requests that several measurements make, by their schemas: a topic, an append, a fetch from the log's start.
+// CreateTopics, Produce and Fetch requests shared by the benchmarks.
 import * as createTopics from '../../protocols/kafka/messages/create-topics.ts';
 import { FetchRequest } from '../../protocols/kafka/messages/fetch.ts';
 import { ProduceRequest, ProduceResponse } from '../../protocols/kafka/messages/produce.ts';
@@ -20,7 +20,7 @@ export async function createTopic(kafkaPort: number, name: string, numPartitions
   );
   client.close();
   const [topic] = answer.topics;
-  if (topic?.errorCode !== NONE) throw new Error(`topic ${name} was not made: error ${topic?.errorCode}`);
+  if (topic?.errorCode !== NONE) throw new Error(`failed to create topic ${name}: error ${topic?.errorCode}`);
 }
 
 const produceOf = (topic: string, records: Buffer) => ({
@@ -28,11 +28,11 @@ const produceOf = (topic: string, records: Buffer) => ({
   topicData: [{ name: topic, partitionData: [{ index: 0, records }] }],
 });
 
-/** The whole frame; partition 0, acks=all. */
+/** Encodes a Produce frame for partition 0 with acks=all. */
 export const produceFrame = (topic: string, records: Buffer): Buffer =>
   requestFrame(PRODUCE.key, PRODUCE.version, ProduceRequest, produceOf(topic, records));
 
-/** The whole frame; partition 0 from offset 0, outside any session. */
+/** Encodes a sessionless Fetch frame for partition 0, offset 0. */
 export const fetchFrame = (topic: string, maxBytes: number): Buffer =>
   requestFrame(FETCH.key, FETCH.version, FetchRequest, {
     ...{ maxWaitMs: 500, minBytes: 1, maxBytes },
@@ -45,5 +45,5 @@ export async function append(kafkaPort: number, topic: string, records: Buffer):
   const answer = await client.ask(key, version, [ProduceRequest, ProduceResponse], produceOf(topic, records));
   client.close();
   const error = answer.responses[0]?.partitionResponses[0]?.errorCode;
-  if (error !== NONE) throw new Error(`an append to ${topic}: error ${error}`);
+  if (error !== NONE) throw new Error(`Produce to ${topic} failed: error ${error}`);
 }

@@ -1,8 +1,8 @@
-// What `npm run bench -- kafka` measures: the loads and the bars against Apache Kafka, durable on every batch as the
-// hub is (`kafka`), and with its own defaults, which leave what is acknowledged in the page cache (`kafka-page-cache`).
+// The Kafka suite. Its peers are Apache Kafka flushing every batch, like the hub (`kafka`), and Apache Kafka with
+// default settings, which acknowledges from the page cache (`kafka-page-cache`).
 import type { Bar, Load, LoadScenario } from './scenario.ts';
 
-/** A record of 100 bytes in a v2 batch, and the batch around it. */
+/** Encoded size of a 100-byte record in a v2 batch. */
 const RECORD_BYTES = 107;
 const BATCH_BYTES = 61;
 
@@ -21,15 +21,15 @@ const produce = ({ size, batch, connections, inFlight = 5 }: Shape): Load => ({
   ],
 });
 
-const fetch = (size: number, batch: number, more: readonly string[] = []): Load => ({
+const fetch = (size: number, batch: number, extraArgs: readonly string[] = []): Load => ({
   generator: 'kafka-load',
-  args: ['--mode', 'fetch', '--size', `${size}`, '--batch', `${batch}`, ...more],
+  args: ['--mode', 'fetch', '--size', `${size}`, '--batch', `${batch}`, ...extraArgs],
 });
 
-/** Often enough over the same records that each run takes its second. */
+/** Rereads the records so that a run lasts about a second. */
 const LAPS = ['--laps', '6'];
 
-/** One after the other, in 50 partitions each; the end is over when it is answered, or when consumers see it. */
+/** Sequential transactions over 50 partitions, timed until the EndTxn response or until consumers see them. */
 const transactions = (until: 'answered' | 'visible'): Load => ({
   generator: 'transaction-load',
   args: ['--partitions', '50', '--until', until],
@@ -84,7 +84,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     baseline: { groupBytes: BATCH_BYTES + RECORD_BYTES, groupRecords: 1 },
   },
   {
-    name: 'latency from produce to consumer, 1,000 records a second one by one',
+    name: 'produce-to-consume latency, 1,000 single records/s',
     load: { generator: 'kafka-load', args: ['--mode', 'latency', '--size', '100', '--rate', '1000'] },
     records: 5_000,
     metric: 'p99Ms',
@@ -94,8 +94,8 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     ],
   },
   {
-    // As in the closed loop, a connection has one request in flight: what comes alone shares neither reads nor writes.
-    name: 'latency from produce to consumer at half of what 16 connections reach, one request each',
+    // One request in flight per connection, as in the closed loop, so that socket reads and writes are not batched.
+    name: 'produce-to-consume latency, half load, 16 connections',
     load: {
       generator: 'kafka-load',
       args: ['--mode', 'latency', '--size', '100', '--connections', '16'],
@@ -106,7 +106,6 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     notFor: ALL_PEERS,
     variants: { [CLOSED_LOOP]: { load: produce({ size: 100, batch: 1, connections: 16, inFlight: 1 }) } },
     pace: { of: CLOSED_LOOP, share: 0.5 },
-    // A record: what has come by then shares a flush.
     baseline: { groupBytes: BATCH_BYTES + RECORD_BYTES, groupRecords: 1 },
   },
   {
@@ -118,8 +117,8 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     bars: [faster('kafka-page-cache', 0.15)],
   },
   {
-    // As many as the newest records that the hub keeps in memory.
-    name: 'fetch 100 B × 100, 10 connections that read the same partition',
+    // The records fit in the tail cache.
+    name: 'fetch 100 B × 100, 10 connections, one partition',
     prepare: FILL,
     load: fetch(100, 100, [...LAPS, '--connections', '10']),
     records: 300_000,
@@ -133,18 +132,18 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: fetch(100, 1),
     records: 100_000,
     metric: 'recordsPerSecond',
-    // What all the rows before have left behind is in memory by now.
+    // Memory includes whatever the earlier rows left allocated.
     bars: [{ against: 'kafka-page-cache', metric: 'brokerResidentMiB', atMost: 0.25 }],
   },
   {
-    name: "Apache's producer-perf, 100 B",
+    name: 'Java producer-perf, 100 B',
     load: { generator: 'producer-perf', args: ['--record-size', '100'] },
     records: 1_000_000,
     metric: 'recordsPerSecond',
     bars: [],
   },
   {
-    name: "Apache's producer-perf, 1,000 B in transactions of 100 ms",
+    name: 'Java producer-perf, 1,000 B, 100 ms transactions',
     load: {
       generator: 'producer-perf',
       args: [
@@ -157,21 +156,21 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     bars: [faster('kafka', 0.9)],
   },
   {
-    name: 'end of a transaction over 50 partitions, until all of it is visible',
+    name: 'EndTxn over 50 partitions, until visible',
     load: transactions('visible'),
     records: 2_000,
     metric: 'p99Ms',
     bars: [{ against: 'kafka', metric: 'p99Ms', atMost: 1 }],
   },
   {
-    name: 'end of a transaction over 50 partitions, until it is answered',
+    name: 'EndTxn over 50 partitions, until the response',
     load: transactions('answered'),
     records: 2_000,
     metric: 'p99Ms',
     bars: [{ against: 'kafka', metric: 'p99Ms', atMost: 1 }],
   },
   {
-    name: "Apache's consumer-perf, 100 B × 100",
+    name: 'Java consumer-perf, 100 B × 100',
     prepare: FILL,
     load: { generator: 'consumer-perf', args: [] },
     records: 2_000_000,

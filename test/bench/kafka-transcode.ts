@@ -1,5 +1,5 @@
-// How fast records go through the Kafka front end, without sockets and disk: from a produced v2 batch into a
-// store's write buffer, and from stored bytes to v2 batches. `npx tsx test/bench/kafka-transcode.ts`
+// Measures transcoding between Kafka v2 batches and the storage format, without sockets or disk.
+// Run: npx tsx test/bench/kafka-transcode.ts
 
 import { encodeBatches, validateBatch, writeRecords } from '../../protocols/kafka/record-mapping.ts';
 import { BatchEncoder } from '../../protocols/kafka/records/batch-encoder.ts';
@@ -84,6 +84,6 @@ function report(title: string, recordsPerCall: number, run: () => void): void {
   const median = nanoseconds[ROUNDS >> 1]!;
   const rate = (1000 / best).toFixed(2);
   process.stdout.write(
-    `${title.padEnd(34)} best ${best.toFixed(0).padStart(5)} ns, median ${median.toFixed(0).padStart(5)} ns a record, best ${rate} M/s\n`,
+    `${title.padEnd(34)} best ${best.toFixed(0).padStart(5)} ns, median ${median.toFixed(0).padStart(5)} ns per record, best ${rate} M/s\n`,
   );
 }

@@ -1,4 +1,4 @@
-// What the figures were taken on.
+// Describes the benchmark machine.
 import { availableParallelism, cpus, loadavg, release, totalmem } from 'node:os';
 
 const GIB = 1024 ** 3;
@@ -10,7 +10,7 @@ export function describeMachine(): Readonly<Record<string, string | number>> {
     processor: cpus()[0]?.model.trim() ?? 'unknown',
     cores: availableParallelism(),
     memoryGiB: Math.round(totalmem() / GIB),
-    // Figures of a machine that does something else at the same time say little.
+    // Results from a busy machine are unreliable.
     loadBefore: Math.round((loadavg()[0] ?? 0) * 100) / 100,
   };
 }

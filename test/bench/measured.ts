@@ -1,6 +1,6 @@
-// `npx tsx test/bench/measured.ts FILE … [--write]`: the section "Measured" of this folder's README from what runs wrote with
-// `--json`, so that nobody types a figure. Of a row in several files the last counts; what has gone on over time is drawn
-// into plots/. Without `--write` the text is printed and nothing is drawn.
+// Generates the Results section of docs/benchmarks.md, and its plots, from `--json` files. If several files contain a
+// row, the last one wins. Without `--write`, only prints the section.
+// Run: npx tsx test/bench/measured.ts FILE … [--write]
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -9,28 +9,28 @@ import { hasFigure, limitText, type Row, type Run } from './report.ts';
 import { METRICS } from './scenario.ts';
 import { shown } from './statistics.ts';
 
-const README = join(import.meta.dirname, 'README.md');
-const PLOTS = 'plots';
-const HEADING = '## Measured\n';
+const DOCUMENT = join(import.meta.dirname, '../../docs/benchmarks.md');
+const PLOTS = join(import.meta.dirname, '../../docs/images');
+const HEADING = '## Results\n';
 
-/** The section without its heading. */
+/** Renders the section without its heading. */
 export function measuredText(runs: readonly Run[]): string {
   const [first] = runs;
   if (first === undefined) return '';
   const { processor, cores, memoryGiB, node, system } = first.machine;
   const rows = latestRows(runs);
   const table = [
-    ['row', 'hub', 'others in the same turns: hub / other', 'bar', 'reached'],
+    ['Scenario', 'Hub', 'Hub / baseline', 'Target', 'Result'],
     ['---', '---', '---', '---', '---'],
     ...rows.flatMap(linesOf),
   ];
   return [
     `${processor}, ${cores} cores, ${memoryGiB} GiB, Node ${String(node).replace('v', '')}, ${system}; medians of ${roundsOf(runs)}`,
-    'in turns, lowest and highest in parentheses; the hub durable. Made by `measured.ts` from the figures of the runs.',
+    'interleaved rounds, with the range in parentheses.',
     '',
     ...table.map((cells) => `| ${cells.join(' | ')} |`),
     '',
-    ...rows.filter(hasSeries).flatMap((row) => [`![${row.scenario}](${PLOTS}/${plotName(row)})`, '']),
+    ...rows.filter(hasSeries).flatMap((row) => [`![${row.scenario}](images/${plotName(row)})`, '']),
   ].join('\n');
 }
 
@@ -44,7 +44,7 @@ const hasSeries = ({ series }: Row): boolean => series !== undefined;
 
 const plotName = ({ scenario }: Row): string => `${scenario.toLowerCase().replace(/[^a-z0-9]+/g, '-')}.svg`;
 
-/** Memory over time; undefined for a row that has no series. */
+/** Plots memory over time. Returns undefined if the row has no series. */
 export function memoryPlot({ scenario, series }: Row): string | undefined {
   if (series === undefined) return undefined;
   return plotSeries({
@@ -63,7 +63,7 @@ export function memoryPlot({ scenario, series }: Row): string | undefined {
 const roundsOf = (runs: readonly Run[]): string =>
   [...new Set(runs.map(({ rounds }) => rounds))].sort((one, other) => one - other).join(' or ');
 
-/** A row of the table for each bar; what was measured stands in the first. */
+/** Returns one table row per target. Only the first includes the measurement. */
 function linesOf(row: Row): string[][] {
   const { hub, metric, suite, scenario } = row;
   const spread = hub.lowest === hub.highest ? '' : ` (${shown(hub.lowest)} – ${shown(hub.highest)})`;
@@ -83,10 +83,10 @@ function linesOf(row: Row): string[][] {
   ]);
 }
 
-/** @returns the document with another section under the heading; all else as it was */
+/** Replaces the section under HEADING. */
 export function withSection(document: string, text: string): string {
   const start = document.indexOf(HEADING);
-  if (start < 0) throw new Error(`there is no heading ${HEADING.trim()}`);
+  if (start < 0) throw new Error(`heading "${HEADING.trim()}" not found`);
   const next = document.indexOf('\n## ', start + HEADING.length);
   const end = next < 0 ? document.length : next;
   return `${document.slice(0, start)}${HEADING}\n${text}${document.slice(end)}`;
@@ -97,7 +97,7 @@ if (process.argv[1] === import.meta.filename) {
     allowPositionals: true,
     options: { write: { type: 'boolean', default: false } },
   });
-  const runs = positionals.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Run); // what `--json` writes
+  const runs = positionals.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Run);
   if (runs.length === 0) {
     process.stderr.write('usage: npx tsx test/bench/measured.ts FILE … [--write]\n');
     process.exitCode = 2;
@@ -105,10 +105,10 @@ if (process.argv[1] === import.meta.filename) {
     for (const row of latestRows(runs)) {
       const plot = memoryPlot(row);
       if (plot === undefined) continue;
-      mkdirSync(join(import.meta.dirname, PLOTS), { recursive: true });
-      writeFileSync(join(import.meta.dirname, PLOTS, plotName(row)), plot);
+      mkdirSync(PLOTS, { recursive: true });
+      writeFileSync(join(PLOTS, plotName(row)), plot);
     }
-    writeFileSync(README, withSection(readFileSync(README, 'utf8'), measuredText(runs)));
+    writeFileSync(DOCUMENT, withSection(readFileSync(DOCUMENT, 'utf8'), measuredText(runs)));
   } else {
     process.stdout.write(`${HEADING}\n${measuredText(runs)}`);
   }

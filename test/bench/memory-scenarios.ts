@@ -1,5 +1,4 @@
-// What `npm run bench -- memory` measures: what brokers take that have just started, that are under load, and that have been
-// for long. What an idle MQTT connection takes is a row of the MQTT suite.
+// The memory suite: resident memory when idle, under load and over time. The MQTT suite measures idle connections.
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { Child } from '../helpers/child.ts';
@@ -11,9 +10,9 @@ import { peakResidentMiB, processCpuSeconds, residentMiB } from './process-figur
 import type { Generator, Load, Result, SeriesPoint } from './scenario.ts';
 import { median } from './statistics.ts';
 
-/** Megabytes of the bars, in MiB. */
+/** Converts the targets from MB to MiB. */
 const MEGABYTE = 1e6 / 1024 ** 2;
-/** Flat is what a garbage collector's own breathing does not pass. */
+/** Allowance for normal garbage collection fluctuation. */
 const GROWTH_MIB_MAX = 32;
 const WATCHED_SECONDS = 8;
 const SAMPLE_MS = 5_000;
@@ -21,7 +20,7 @@ const noEnd = async (): Promise<void> => undefined;
 
 export const memoryScenarios: readonly Probe[] = [
   {
-    name: 'idle, nothing stored',
+    name: 'idle, empty',
     metric: 'brokerResidentMiB',
     bars: [
       { metric: 'brokerResidentMiB', atMost: 90 * MEGABYTE },
@@ -30,7 +29,7 @@ export const memoryScenarios: readonly Probe[] = [
     open: openIdle,
   },
   {
-    name: 'under the Kafka load: batches, single records, fetches',
+    name: 'under Kafka produce and fetch load',
     metric: 'peakResidentMiB',
     bars: [
       { metric: 'peakResidentMiB', atMost: 200 * MEGABYTE },
@@ -88,7 +87,7 @@ const kafkaLoad = (mode: string, ...args: string[]): Load => ({
   args: ['--mode', mode, '--size', '100', ...args],
 });
 
-/** One after the other, each with what it writes to or reads. */
+/** Run in order: the fetch loads read the topics that the produce loads wrote. */
 const KAFKA_LOADS: readonly { readonly load: Load; readonly topic: string; readonly records: number }[] = [
   { load: kafkaLoad('produce', '--connections', '4'), topic: 'batches', records: 2_000_000 },
   { load: kafkaLoad('produce', '--batch', '1', '--connections', '16'), topic: 'single', records: 150_000 },
@@ -96,7 +95,7 @@ const KAFKA_LOADS: readonly { readonly load: Load; readonly topic: string; reado
   { load: kafkaLoad('fetch', '--connections', '4'), topic: 'single', records: 50_000 },
 ];
 
-/** Each on a broker that has just started. */
+/** Starts a fresh broker for each measurement. */
 async function openLoaded(bench: Bench): Promise<Probing> {
   let starts = 0;
   const measure = async (start: (directory: string) => Promise<Target>): Promise<Result> => {
@@ -104,8 +103,8 @@ async function openLoaded(bench: Bench): Promise<Probing> {
     try {
       const written = new Map<string, number>();
       for (const { load, topic, records } of KAFKA_LOADS) {
-        const most = Math.ceil(records * bench.scale);
-        const count = Math.min(most, written.get(topic) ?? most);
+        const limit = Math.ceil(records * bench.scale);
+        const count = Math.min(limit, written.get(topic) ?? limit);
         const { records: done = count } = await bench.generators.run(load, { target, topic, records: count });
         written.set(topic, done);
       }
@@ -131,7 +130,7 @@ interface PacedLoad {
   readonly args: readonly string[];
 }
 
-/** All at once, each at its pace, far below what the hub can do: what grows then is not a queue. */
+/** Concurrent fixed-rate loads far below capacity, so that queueing cannot explain memory growth. */
 const MIXED: readonly PacedLoad[] = [
   {
     generator: 'kafka-load',
@@ -159,7 +158,7 @@ const MIXED: readonly PacedLoad[] = [
   },
 ];
 
-/** `series` has what it took over time. Segments close, and retention takes them, meanwhile. */
+/** A soak test that samples memory while segments roll and retention deletes them. */
 function mixed(word: string, minutes: number): Probe {
   return {
     name: `mixed load for ${word} minutes`,
@@ -191,7 +190,7 @@ async function underMixedLoad({ generators }: Bench, target: Target, seconds: nu
       { target, topic, records: Math.max(100, Math.round(rate * seconds)) },
     ),
   );
-  const series = await sampled(target.pid, loads);
+  const series = await sampleUsage(target.pid, loads);
   for (const load of loads) {
     const { code, stderr } = await load.finished;
     if (code !== 0) throw new Error(`${load.command}: ${stderr}`);
@@ -204,14 +203,14 @@ async function underMixedLoad({ generators }: Bench, target: Target, seconds: nu
   };
 }
 
-async function sampled(pid: number, loads: readonly Child[]): Promise<SeriesPoint[]> {
+async function sampleUsage(pid: number, loads: readonly Child[]): Promise<SeriesPoint[]> {
   const series: SeriesPoint[] = [];
   const startedMs = performance.now();
   let lastMs = startedMs;
   let lastCpu = processCpuSeconds(pid);
-  const over = Promise.all(loads.map(({ finished }) => finished)).then(() => true);
+  const allFinished = Promise.all(loads.map(({ finished }) => finished)).then(() => true);
   for (;;) {
-    const isOver = await Promise.race([over, setTimeout(SAMPLE_MS, false)]);
+    const isOver = await Promise.race([allFinished, setTimeout(SAMPLE_MS, false)]);
     const [nowMs, cpu] = [performance.now(), processCpuSeconds(pid)];
     series.push({
       atSeconds: Math.round((nowMs - startedMs) / 100) / 10,
@@ -223,9 +222,10 @@ async function sampled(pid: number, loads: readonly Child[]): Promise<SeriesPoin
   }
 }
 
-/** From the second third to the last: the first is for compilers and pools to settle. */
+/** Growth of the median from the second third of the run to the last. The first third is warm-up. */
 function growth(series: readonly SeriesPoint[]): number {
   const third = Math.floor(series.length / 3);
-  const of = (from: number, to: number) => median(series.slice(from, to).map((point) => point.residentMiB));
-  return of(2 * third, series.length) - of(third, 2 * third);
+  const medianOf = (from: number, to: number) =>
+    median(series.slice(from, to).map((point) => point.residentMiB));
+  return medianOf(2 * third, series.length) - medianOf(third, 2 * third);
 }

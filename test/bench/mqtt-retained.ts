@@ -1,6 +1,5 @@
-// Retained messages in numbers: how many nodes and how long an exact topic takes, how long `#` takes, and how long others
-// wait meanwhile. `npx tsx test/bench/mqtt-retained.ts [messages, 100000]`; the built hub (`npm run build`), in a directory of
-// its own. Its CPU time stands beside each figure: the clients, which are of this process, take some too.
+// Measures retained message lookup for an exact topic and for `#`, and the ping latency of another client meanwhile.
+// Run: npm run build && npx tsx test/bench/mqtt-retained.ts [messages]
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { setTimeout } from 'node:timers/promises';
@@ -20,17 +19,17 @@ const PUBACK = 4;
 const topicOf = (number: number) => `site/${number % 100}/device/${number}/temp`;
 const print = (line: string) => process.stdout.write(`${line}\n`);
 
-/** Speaks as much 3.1.1 as is needed here, at little cost. */
+/** A minimal MQTT 3.1.1 client. */
 class Client {
   readonly #socket: Socket;
   #rest: Buffer = Buffer.alloc(0);
   onPacket: (type: number, flags: number, body: Buffer) => void = () => undefined;
-  /** What came at once has been looked at. */
-  onPiece: () => void = () => undefined;
+  /** Called after all packets of a socket chunk have been handled. */
+  onChunk: () => void = () => undefined;
 
   constructor(port: number, clientId: string) {
     this.#socket = connect(port, '127.0.0.1').setNoDelay(true);
-    this.#socket.on('data', (piece) => this.#read(piece));
+    this.#socket.on('data', (chunk) => this.#read(chunk));
     this.send(packet(0x10, Buffer.from('\0\x04MQTT\x04\x02\0\0'), text(clientId)));
   }
 
@@ -42,8 +41,8 @@ class Client {
     this.#socket.destroy();
   }
 
-  #read(piece: Buffer): void {
-    const bytes = this.#rest.length === 0 ? piece : Buffer.concat([this.#rest, piece]);
+  #read(chunk: Buffer): void {
+    const bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
     let at = 0;
     for (;;) {
       let body = at + 1;
@@ -59,7 +58,7 @@ class Client {
       at = body + length;
     }
     this.#rest = bytes.subarray(at);
-    this.onPiece();
+    this.onChunk();
   }
 }
 
@@ -93,7 +92,7 @@ function fill(port: number): Promise<void> {
     client.onPacket = (type) => {
       if (type === PUBACK) stored++;
     };
-    client.onPiece = () => {
+    client.onChunk = () => {
       send();
       if (stored < MESSAGES) return;
       client.close();
@@ -102,22 +101,22 @@ function fill(port: number): Promise<void> {
   });
 }
 
-/** Subscribes and counts what is retained. */
+/** Subscribes and waits for `count` retained messages. */
 function receive(port: number, topic: string, count: number, qos: 0 | 1): Promise<void> {
   const client = new Client(port, `reader-${topic}-${qos}`);
   let received = 0;
-  let answers: Buffer[] = [];
+  let acks: Buffer[] = [];
   return new Promise((resolve) => {
     client.onPacket = (type, flags, body) => {
       if (type === CONNACK) client.send(packet(0x82, number(1), text(topic), Buffer.from([qos])));
       if (type !== PUBLISH) return;
       received++;
       const idAt = 2 + body.readUInt16BE(0);
-      if (flags & 6) answers.push(Buffer.from([0x40, 2, body[idAt]!, body[idAt + 1]!]));
+      if (flags & 6) acks.push(Buffer.from([0x40, 2, body[idAt]!, body[idAt + 1]!]));
     };
-    client.onPiece = () => {
-      if (answers.length > 0) client.send(Buffer.concat(answers));
-      answers = [];
+    client.onChunk = () => {
+      if (acks.length > 0) client.send(Buffer.concat(acks));
+      acks = [];
       if (received < count) return;
       client.close();
       resolve();
@@ -125,34 +124,35 @@ function receive(port: number, topic: string, count: number, qos: 0 | 1): Promis
   });
 }
 
-/** In a thread of its own, so that it does not wait for whoever reads the messages here. */
+/** Runs in a worker thread, so that the subscriber on the main thread does not delay it. */
 const PINGER = `
 const { parentPort, workerData } = require('node:worker_threads');
 const socket = require('node:net').connect(workerData, '127.0.0.1').setNoDelay(true);
-const answersMs = [];
+const latenciesMs = [];
 let sentMs = 0;
 let isOver = false;
 const ping = () => { sentMs = performance.now(); socket.write(Buffer.from([0xc0, 0])); };
 socket.write(Buffer.concat([Buffer.from('101200044d5154540402000000 06'.replaceAll(' ', ''), 'hex'), Buffer.from('pinger')]));
 socket.on('data', () => {
-  if (sentMs > 0) answersMs.push(performance.now() - sentMs);
+  if (sentMs > 0) latenciesMs.push(performance.now() - sentMs);
   if (!isOver) { setTimeout(ping, 2); return; }
   socket.destroy();
-  parentPort.postMessage(answersMs.sort((left, right) => left - right));
+  parentPort.postMessage(latenciesMs.sort((left, right) => left - right));
 });
 parentPort.once('message', () => { isOver = true; });
 `;
 
-/** Pings until told to stop. @returns how long answers took: the longest, and what 99 of 100 took at most */
+/** Pings until `until` resolves, and returns the maximum and p99 latency as text. */
 async function ping(port: number, until: Promise<unknown>): Promise<string> {
   const worker = new Worker(PINGER, { eval: true, workerData: port });
-  const answered = new Promise<number[]>((resolve) => worker.once('message', resolve));
+  const finished = new Promise<number[]>((resolve) => worker.once('message', resolve));
   await until;
   worker.postMessage('stop');
-  const answersMs = await answered;
+  const latenciesMs = await finished;
   await worker.terminate();
-  const ms = (part: number) => (answersMs[Math.floor((answersMs.length - 1) * part)] ?? 0).toFixed(1);
-  return `${ms(1)} ms, 99 of 100 within ${ms(0.99)} ms`;
+  const ms = (quantile: number) =>
+    (latenciesMs[Math.floor((latenciesMs.length - 1) * quantile)] ?? 0).toFixed(1);
+  return `${ms(1)} ms, p99 ${ms(0.99)} ms`;
 }
 
 async function timed(what: string, count: number, work: Promise<unknown>): Promise<void> {
@@ -160,14 +160,14 @@ async function timed(what: string, count: number, work: Promise<unknown>): Promi
   const startCpuMs = hubCpuMs();
   await work;
   const ms = performance.now() - startMs;
-  const each = ((hubCpuMs() - startCpuMs) * 1000) / count;
-  print(`${what}: ${ms.toFixed(1)} ms; ${each.toFixed(1)} µs of the hub's CPU time each`);
+  const cpuMicros = ((hubCpuMs() - startCpuMs) * 1000) / count;
+  print(`${what}: ${ms.toFixed(1)} ms; ${cpuMicros.toFixed(1)} µs hub CPU per message`);
 }
 
-/** All threads of it; utime and stime are the 14th and 15th word, behind a name that may hold spaces. */
+/** Sums utime and stime, fields 14 and 15 of /proc/PID/stat. The command name before them may contain spaces. */
 function hubCpuMs(): number {
-  const words = readFileSync(`/proc/${hub.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
-  return (Number(words[11]) + Number(words[12])) * TICK_MS;
+  const fields = readFileSync(`/proc/${hub.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
+  return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
 function lookUp(): void {
@@ -196,12 +196,12 @@ const hub = await startHubProcess(directory.path, `[mqtt]\nretained_count_max = 
 const { mqttPort: port } = hub;
 await timed(`${MESSAGES} retained publishes at QoS 1`, MESSAGES, fill(port));
 await timed('an exact topic, from connect to message', 1, receive(port, topicOf(MESSAGES >> 1), 1, 0));
-print(`longest ping while nothing else is done: ${await ping(port, setTimeout(PING_MS))}`);
+print(`max ping latency when idle: ${await ping(port, setTimeout(PING_MS))}`);
 for (const qos of [0, 1] as const) {
   const all = receive(port, '#', MESSAGES, qos);
   const longest = ping(port, all);
   await timed(`# at QoS ${qos}, ${MESSAGES} messages`, MESSAGES, all);
-  print(`longest ping of another client meanwhile: ${await longest}`);
+  print(`max ping latency during delivery: ${await longest}`);
 }
 await hub.stop();
 directory.remove();

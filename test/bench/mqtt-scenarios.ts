@@ -1,19 +1,18 @@
-// What `npm run bench -- mqtt` measures: loads of 64 bytes, and the bars against mosquitto and aedes, which keep
-// nothing on disk; the hub is durable.
+// The MQTT suite, with 64-byte payloads. The hub is durable; mosquitto and aedes run in memory.
 import type { Bar, Load, LoadScenario } from './scenario.ts';
 
 interface Shape {
   readonly qos: number;
   readonly publishers?: number;
   readonly subscribers?: number;
-  readonly more?: readonly string[];
+  readonly extraArgs?: readonly string[];
 }
 
-const load = ({ qos, publishers = 1, subscribers = 1, more = [] }: Shape): Load => ({
+const load = ({ qos, publishers = 1, subscribers = 1, extraArgs = [] }: Shape): Load => ({
   generator: 'mqtt-load',
   args: [
     ...['--qos', `${qos}`, '--size', '64', '--window', '1000'],
-    ...['--publishers', `${publishers}`, '--subscribers', `${subscribers}`, ...more],
+    ...['--publishers', `${publishers}`, '--subscribers', `${subscribers}`, ...extraArgs],
   ],
 });
 
@@ -23,16 +22,16 @@ const faster = (against: string, atLeast: number): Bar => ({
   atLeast,
 });
 
-/** Flat is what a garbage collector's own breathing does not pass. */
+/** Allowance for normal garbage collection fluctuation. */
 const GROWTH_MIB_MAX = 32;
 const MOSQUITTO_AND_AEDES = ['mosquitto', 'aedes'];
 const PACED = ['--rate', '1000'];
 
 export const mqttScenarios: readonly LoadScenario[] = [
-  // First: memory that was used and is free again would hide what a connection takes.
+  // Must run first: reuse of memory freed by earlier rows would hide the cost of a connection.
   {
-    name: 'idle connections, 2,000 of them',
-    load: load({ qos: 1, more: ['--idle', '2000'] }),
+    name: '2,000 idle connections',
+    load: load({ qos: 1, extraArgs: ['--idle', '2000'] }),
     records: 1_000,
     metric: 'idleConnectionKiB',
     bars: [{ metric: 'idleConnectionKiB', atMost: 45 }],
@@ -55,8 +54,8 @@ export const mqttScenarios: readonly LoadScenario[] = [
     baseline: { groupBytes: 1000 * 160, groupRecords: 1000 },
   },
   {
-    name: 'QoS 1, 1 → 1, while one more client has 100,000 filters',
-    load: load({ qos: 1, more: ['--filters', '100000'] }),
+    name: 'QoS 1, 1 → 1, with 100,000 unrelated filters',
+    load: load({ qos: 1, extraArgs: ['--filters', '100000'] }),
     records: 200_000,
     metric: 'deliveredPerSecond',
     bars: [{ againstRow: 'QoS 1, 1 → 1', metric: 'deliveredPerSecond', atLeast: 0.8 }],
@@ -91,7 +90,7 @@ export const mqttScenarios: readonly LoadScenario[] = [
     bars: [faster('mosquitto', 1.5)],
   },
   {
-    name: 'latency from publish to subscriber, QoS 1, at half of what 1 → 1 reaches',
+    name: 'publish-to-delivery latency, QoS 1, half load',
     load: load({ qos: 1 }),
     records: 200_000,
     metric: 'p99BeyondFlushMs',
@@ -99,13 +98,12 @@ export const mqttScenarios: readonly LoadScenario[] = [
     notFor: MOSQUITTO_AND_AEDES,
     variants: { 'closed loop': { load: load({ qos: 1 }) } },
     pace: { of: 'closed loop', share: 0.5 },
-    // A record: what has come by then shares a flush.
     baseline: { groupBytes: 160, groupRecords: 1 },
   },
   {
-    name: 'from an MQTT publish to a Kafka consumer, 1,000 a second',
+    name: 'MQTT-to-Kafka latency, 1,000 messages/s',
     load: {
-      ...load({ qos: 1, subscribers: 0, more: PACED }),
+      ...load({ qos: 1, subscribers: 0, extraArgs: PACED }),
       beside: { generator: 'kafka-load', args: ['--mode', 'arrivals'] },
     },
     records: 5_000,
@@ -114,11 +112,11 @@ export const mqttScenarios: readonly LoadScenario[] = [
     notFor: MOSQUITTO_AND_AEDES,
   },
   {
-    name: 'from a Kafka produce to an MQTT subscriber, 1,000 a second',
+    name: 'Kafka-to-MQTT latency, 1,000 records/s',
     load: {
       generator: 'kafka-load',
       args: ['--mode', 'paced', '--size', '64', ...PACED],
-      beside: load({ qos: 1, publishers: 0, more: PACED }),
+      beside: load({ qos: 1, publishers: 0, extraArgs: PACED }),
     },
     records: 5_000,
     metric: 'p99Ms',
@@ -126,8 +124,8 @@ export const mqttScenarios: readonly LoadScenario[] = [
     notFor: MOSQUITTO_AND_AEDES,
   },
   {
-    name: 'five minutes with 5,000 clients, 5,000 messages a second',
-    load: load({ qos: 1, publishers: 50, subscribers: 1, more: ['--idle', '4949', '--rate', '5000'] }),
+    name: 'five minutes with 5,000 clients, 5,000 messages/s',
+    load: load({ qos: 1, publishers: 50, subscribers: 1, extraArgs: ['--idle', '4949', '--rate', '5000'] }),
     records: 1_500_000,
     metric: 'residentGrowthMiB',
     bars: [{ metric: 'residentGrowthMiB', atMost: GROWTH_MIB_MAX }],

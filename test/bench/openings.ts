@@ -1,5 +1,4 @@
-// Openings of a store that several measurements look at: of a large log after a clean stop and after SIGKILL, of a thousand
-// partitions, and of many that nobody uses.
+// Measures opening a store: after a clean shutdown, after SIGKILL, and with many partitions.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,7 +9,7 @@ import { openBenchStore } from './bench-store.ts';
 import { benchPartition, CountingFileSystem, dropFromCache, logFilesIn } from './filled-store.ts';
 import type { IdlePartitions } from './idle-partitions.ts';
 
-/** Set in the environment of the program that is to die. */
+/** Environment variable that makes storage-open.ts append and then kill itself. */
 export const VICTIM = 'POLYLOG_BENCH_VICTIM';
 const KIB = 1024;
 
@@ -19,11 +18,11 @@ export interface Reopening {
   readonly segments: number;
   readonly readKiB: number;
   readonly ms: number;
-  /** Without the index, which all logs share. */
+  /** Time to open the log, excluding the shared index database. */
   readonly logMs: number;
 }
 
-/** Of the log that {@link benchPartition} 0 names; nothing of it is in the page cache. */
+/** Reopens partition 0 with a cold page cache. */
 export async function reopenAfterCleanStop(directory: string): Promise<Reopening> {
   dropFromCache(logFilesIn(directory, 0));
   const counting = new CountingFileSystem();
@@ -50,21 +49,22 @@ export interface Recovery {
   readonly flushMs: number;
 }
 
-/** Of a log that a process appended to until it was killed in the middle of it. */
+/** Reopens a log whose writer was killed. */
 export async function reopenAfterKill(directory: string): Promise<Recovery> {
   const script = join(import.meta.dirname, 'storage-open.ts');
   const child = spawnSync(process.execPath, [...process.execArgv, script, '--directory', directory], {
     env: { ...process.env, [VICTIM]: '1' },
     stdio: ['ignore', 'ignore', 'inherit'],
   });
-  if (child.signal !== 'SIGKILL') throw new Error(`the child ended with ${child.status}`);
-  // Epochs are seconds: that of this opening is to be above that of the process which died.
+  if (child.signal !== 'SIGKILL')
+    throw new Error(`expected SIGKILL, but the child exited with ${child.status}`);
+  // The leader epoch is the time in seconds and must exceed that of the killed process.
   await setTimeout(1_000);
   const counting = new CountingFileSystem();
   const store = await openBenchStore(directory, { fileSystem: counting.fileSystem });
   const startedMs = performance.now();
   const log = await store.openPartition(benchPartition(1));
-  // What the killed process left in memory goes to the disk first: that is the disk's time.
+  // Exclude the time spent flushing the killed process's dirty pages.
   const seconds = (performance.now() - startedMs - counting.datasyncMs) / 1_000;
   const { recoveredBytes } = store.counters;
   const recovery = {
@@ -77,18 +77,18 @@ export async function reopenAfterKill(directory: string): Promise<Recovery> {
   return recovery;
 }
 
-/** Milliseconds for a thousand at once, of numbers from `first` on: new ones, or those of an earlier call. */
+/** Opens or creates 1,000 partitions concurrently, numbered from `first`. Returns milliseconds. */
 export async function openThousand(directory: string, first: number): Promise<number> {
   const partitions = Array.from({ length: 1_000 }, (_, index) => index + first);
   const store = await openBenchStore(directory);
   const startedMs = performance.now();
-  await Promise.all(partitions.map((each) => store.openPartition(benchPartition(each))));
+  await Promise.all(partitions.map((partition) => store.openPartition(benchPartition(partition))));
   const ms = performance.now() - startedMs;
   await store.close();
   return ms;
 }
 
-/** Measured by idle-partitions.ts, compiled as what is shipped is. */
+/** Compiles idle-partitions.ts with tsc and runs it. */
 export function measureIdlePartitions(count: number): IdlePartitions {
   const root = fileURLToPath(new URL('../..', import.meta.url));
   const output = mkdtempSync(join(tmpdir(), 'polylog-bench-'));
@@ -111,10 +111,10 @@ export function measureIdlePartitions(count: number): IdlePartitions {
     symlinkSync(join(root, 'node_modules'), join(output, 'node_modules'));
     execFileSync(join(root, 'node_modules/.bin/tsc'), ['-p', project], { stdio: 'inherit' });
     const script = join(output, 'test/bench/idle-partitions.js');
-    const said = execFileSync(process.execPath, [script, String(count)], {
+    const stdout = execFileSync(process.execPath, [script, String(count)], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
-    return JSON.parse(said.toString()) as IdlePartitions; // what it prints
+    return JSON.parse(stdout.toString()) as IdlePartitions;
   } finally {
     rmSync(output, { recursive: true, force: true });
   }

@@ -1,4 +1,4 @@
-// The brokers that `npm run bench` measures beside the hub, in turns with it, on the same machine.
+// Peers are the other brokers that the benchmarks compare with the hub.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
@@ -9,39 +9,39 @@ export interface Target {
   readonly name: string;
   readonly kafkaPort?: number;
   readonly mqttPort?: number;
-  /** Whose CPU time and memory are read. */
+  /** Used to read CPU time and memory. */
   readonly pid: number;
   stop(): Promise<void>;
 }
 
 export interface Peer {
   readonly name: string;
-  /** Where it is measured beside the hub in every row; probes ask for it by name. */
+  /** The suite that runs this peer in every row. Probes select peers by name instead. */
   readonly suite: 'kafka' | 'mqtt';
-  /** Why it cannot be measured here; undefined when it can. */
+  /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
   start(directory: string): Promise<Target>;
 }
 
-/** Apache Kafka 4.4, one node, with the settings that its own start script gives its virtual machine. */
+/** Single-node Apache Kafka 4.4 with the JVM options of its start script. */
 function kafka(name: string, settings: Readonly<Record<string, string | number>>): Peer {
   return {
     name,
     suite: 'kafka',
     missing: prepareKafkaBroker,
     async start() {
-      const { port, pid, stop } = await startKafkaBroker(settings, VIRTUAL_MACHINE);
+      const { port, pid, stop } = await startKafkaBroker(settings, JVM_OPTIONS);
       return { name, kafkaPort: port, pid, stop };
     },
   };
 }
 
-/** They live through the whole run. */
-const LIFE_MS_MAX = 3_600_000;
+/** Long enough for a whole suite. */
+const TIMEOUT_MS = 3_600_000;
 
-const VIRTUAL_MACHINE = ['-Xms1g', '-Xmx1g', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20'];
+const JVM_OPTIONS = ['-Xms1g', '-Xmx1g', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20'];
 
-/** Mosquitto, in memory only, with no bound on its queues: what it does by default but for dropping nothing. */
+/** Mosquitto without persistence. Its queues are unbounded so that it drops no messages. */
 const mosquitto: Peer = {
   name: 'mosquitto',
   suite: 'mqtt',
@@ -60,9 +60,9 @@ const mosquitto: Peer = {
       'max_inflight_messages 0',
     ];
     writeFileSync(join(folder, 'mosquitto.conf'), `${lines.join('\n')}\n`);
-    const child = new Child('mosquitto', ['-c', join(folder, 'mosquitto.conf')], { timeoutMs: LIFE_MS_MAX });
+    const child = new Child('mosquitto', ['-c', join(folder, 'mosquitto.conf')], { timeoutMs: TIMEOUT_MS });
     await child.waitFor(/running/);
-    return { name: 'mosquitto', mqttPort: port, pid: child.pid, stop: () => stopped(child) };
+    return { name: 'mosquitto', mqttPort: port, pid: child.pid, stop: () => kill(child) };
   },
 };
 
@@ -74,32 +74,32 @@ const aedes: Peer = {
   },
   async start() {
     const program = join(import.meta.dirname, 'aedes-peer.ts');
-    const child = new Child(process.execPath, ['--import', 'tsx', program], { timeoutMs: LIFE_MS_MAX });
+    const child = new Child(process.execPath, ['--import', 'tsx', program], { timeoutMs: TIMEOUT_MS });
     const port = Number((await child.waitFor(/listening on (\d+)/))[1]);
-    return { name: 'aedes', mqttPort: port, pid: child.pid, stop: () => stopped(child) };
+    return { name: 'aedes', mqttPort: port, pid: child.pid, stop: () => kill(child) };
   },
 };
 
 const PEERS: readonly Peer[] = [
-  // Each batch is on disk before it is acknowledged, as it is with the hub.
+  // Flushes each batch before acknowledging it, like the hub.
   kafka('kafka', { 'log.flush.interval.messages': 1 }),
   kafka('kafka-page-cache', {}),
   mosquitto,
   aedes,
 ];
 
-/** Those of a run: a name that is asked for stands for all peers that begin with it (`kafka` for both of Kafka's). */
+/** The peers selected for a run. Names match by prefix: `kafka` also selects `kafka-page-cache`. */
 export class Peers {
-  readonly #asked: readonly string[];
-  readonly #tell: (text: string) => void;
+  readonly #requested: readonly string[];
+  readonly #report: (text: string) => void;
   readonly #problems = new Map<string, Promise<string | undefined>>();
 
-  /** @param asked none = all that can be found; `none` = none of them */
-  constructor(asked: readonly string[], tell: (text: string) => void) {
-    this.#asked = asked;
-    this.#tell = tell;
+  /** @param requested peer names; an empty list selects all available peers, and `none` selects none */
+  constructor(asked: readonly string[], report: (text: string) => void) {
+    this.#requested = asked;
+    this.#report = report;
     for (const name of asked) {
-      if (name !== 'none' && !PEERS.some((peer) => isMeant(peer, name))) tell(`there is no peer ${name}`);
+      if (name !== 'none' && !PEERS.some((peer) => matchesName(peer, name))) report(`unknown peer "${name}"`);
     }
   }
 
@@ -111,28 +111,28 @@ export class Peers {
     return this.#available(({ name }) => names.includes(name));
   }
 
-  /** Why one cannot be measured is told once. */
+  /** Reports each unavailable peer once. */
   async #available(isWanted: (peer: Peer) => boolean): Promise<Peer[]> {
     const available: Peer[] = [];
     for (const peer of PEERS.filter(isWanted)) {
-      if (this.#asked.length > 0 && !this.#asked.some((name) => isMeant(peer, name))) continue;
+      if (this.#requested.length > 0 && !this.#requested.some((name) => matchesName(peer, name))) continue;
       const known = this.#problems.get(peer.name);
       const problem = known ?? peer.missing();
       this.#problems.set(peer.name, problem);
       const missing = await problem;
       if (missing === undefined) available.push(peer);
-      else if (known === undefined) this.#tell(`${peer.name} is not measured: ${missing}`);
+      else if (known === undefined) this.#report(`skipping ${peer.name}: ${missing}`);
     }
     return available;
   }
 }
 
-function isMeant({ name }: Peer, given: string): boolean {
+function matchesName({ name }: Peer, given: string): boolean {
   return name === given || name.startsWith(`${given}-`);
 }
 
-async function stopped(child: Child): Promise<void> {
-  // They keep nothing, and mosquitto forgets a SIGTERM that comes just after it has started.
+async function kill(child: Child): Promise<void> {
+  // These peers have no state to save, and mosquitto ignores a SIGTERM just after start-up.
   child.kill('SIGKILL');
   await child.finished;
 }

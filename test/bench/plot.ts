@@ -1,12 +1,11 @@
-// Draws figures as SVG, for documents: curves over logarithmic axes with the spread of each point, and plain series over
-// time. The picture follows the reader's light or dark scheme by itself. Pure: numbers in, text out.
+// Renders SVG plots: log-log curves with error bars, and linear time series. Supports light and dark colour schemes.
 import { scaleLinear, scaleLog } from 'd3-scale';
 import { line } from 'd3-shape';
 
 export interface PlotPoint {
   readonly x: number;
   readonly y: number;
-  /** Of the measurements whose median is `y`. */
+  /** Range of the samples whose median is `y`. */
   readonly lowest?: number;
   readonly highest?: number;
 }
@@ -17,11 +16,11 @@ export interface PlotSeries {
 }
 
 export interface PlotAxis {
-  /** With its unit. */
+  /** Includes the unit. */
   readonly label: string;
-  /** How a tick is written; with three digits that count unless told. */
+  /** Formats a tick label. Defaults to three significant digits. */
   readonly format?: (value: number) => string;
-  /** Where ticks are; else where round numbers are. */
+  /** Tick positions. Defaults to round numbers. */
   readonly ticks?: readonly number[];
 }
 
@@ -34,7 +33,7 @@ export interface Plot {
 
 const WIDTH = 820;
 const HEIGHT = 420;
-/** On the right stand the names of the lines. */
+/** The right margin holds the series labels. */
 const MARGIN = { left: 78, right: 248, top: 48, bottom: 56 } as const;
 const FRAME = {
   left: MARGIN.left,
@@ -43,10 +42,10 @@ const FRAME = {
   bottom: HEIGHT - MARGIN.bottom,
 };
 const NAME_SPACING = 17;
-/** More points than these are a line alone: markers would cover it. */
+/** Longer series have no markers, which would hide the line. */
 const MARKED_POINTS_MAX = 40;
 
-/** Each is told from its neighbours by people who see no red or no green as well. */
+/** A colour-blind-safe palette of [light, dark] pairs. */
 const COLOURS = [
   ['#0068a8', '#5cb6f2'],
   ['#c44e00', '#ff9a52'],
@@ -64,7 +63,7 @@ interface Scales {
   readonly yTicks: readonly number[];
 }
 
-/** Both axes logarithmic. Points at or below zero have no place on them and are left out. */
+/** Draws a log-log plot. Points at or below zero are omitted. */
 export function plotCurves(plot: Plot): string {
   const series = plot.series.map(({ name, points }) => ({
     name,
@@ -77,7 +76,7 @@ export function plotCurves(plot: Plot): string {
     ),
   );
   const x = scaleLog([xLow, Math.max(xHigh, xLow * 10)], [FRAME.left + 14, FRAME.right - 14]);
-  // At least two decades, and one more than is needed: a flat line must look flat.
+  // Span at least two decades, with padding, so that noise does not look like a trend.
   const middle = Math.log10(yLow * yHigh) / 2;
   const decades = Math.max(2, Math.log10(yHigh / yLow) + 0.6) / 2;
   const y = scaleLog([10 ** (middle - decades), 10 ** (middle + decades)], [FRAME.bottom, FRAME.top]);
@@ -95,7 +94,7 @@ export function plotCurves(plot: Plot): string {
   );
 }
 
-/** Both axes linear, from zero: what changes over time. */
+/** Draws a time series on linear axes that start at zero. */
 export function plotSeries(plot: Plot): string {
   const points = plot.series.flatMap((series) => series.points);
   const [, xHigh] = extent(points.map(({ x }) => x));
@@ -154,16 +153,16 @@ function drawSeries(points: readonly PlotPoint[], index: number, { x, y }: Scale
   return `<g class="series c${index % COLOURS.length}"><path d="${path ?? ''}"/>${isMarked ? marks.join('') : ''}</g>`;
 }
 
-/** Beside the ends of the lines, moved apart where these are close. */
+/** Draws a label at the end of each line, avoiding overlaps. */
 function drawNames(series: readonly PlotSeries[], { y }: Scales): string[] {
   const names = series
     .map(({ name, points }, index) => ({ name, index, at: y(points.at(-1)?.y ?? 1) }))
     .sort((left, right) => left.at - right.at);
   let free = FRAME.top + 4;
-  const placed = names.map((each) => {
-    const at = Math.max(each.at + 4, free);
+  const placed = names.map((label) => {
+    const at = Math.max(label.at + 4, free);
     free = at + NAME_SPACING;
-    return { ...each, at };
+    return { ...label, at };
   });
   const tooLow = Math.max(0, free - NAME_SPACING - FRAME.bottom);
   return placed.map(

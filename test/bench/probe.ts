@@ -1,4 +1,4 @@
-// A measurement that is code: several ways to do something, taken in turns.
+// A probe is a scenario implemented in code, as opposed to a LoadScenario, which runs a load generator.
 import type { Generators } from './generators.ts';
 import type { Peer } from './peers.ts';
 import type { LoadScenario, Measurement, Result } from './scenario.ts';
@@ -11,25 +11,25 @@ export type Scenario = LoadScenario | Probe;
 
 export const isProbe = (scenario: Scenario): scenario is Probe => 'open' in scenario;
 
-/** What a probe may use. */
+/** Resources available to a probe. */
 export interface Bench {
   readonly generators: Generators;
-  /** An empty one, of the probe's own. */
+  /** An empty directory private to the probe. */
   readonly directory: string;
-  /** Of the suite: what one row has made others may use. */
+  /** A directory shared by all rows of the suite. */
   readonly suiteDirectory: string;
-  /** Multiplies counts and durations, for a quick look. */
+  /** Multiplier for counts and durations. */
   readonly scale: number;
-  /** Of what is to be a large log. */
+  /** Size of the large log in GiB. */
   readonly gib: number;
-  /** Those that are asked for and can be started; why others cannot has been told. */
+  /** Returns those of the named peers that are selected and available. */
   peers(...names: readonly string[]): Promise<readonly Peer[]>;
 }
 
-/** Takes one measurement; what was measured before it in this round is known. */
+/** Takes one measurement. `round` holds the earlier results of the same round. */
 export type Way = (round: Readonly<Partial<Record<string, Result>>>) => Promise<Result>;
 
-/** What is measured in turns, in this order; `hub` is what the row is about. */
+/** The runners of a row, executed in order in every round. `hub` is the subject; the others are baselines. */
 export interface Probing {
   readonly ways: Readonly<Record<string, Way>>;
   close(): Promise<void>;

@@ -1,16 +1,15 @@
-// What a process has cost so far, by /proc; zeros where there is none.
+// Reads the CPU time and memory of a process from /proc. Returns zero if /proc is unavailable.
 import { existsSync, readFileSync } from 'node:fs';
 
-/** User and system time, which the system counts in hundredths of a second. */
+/** User plus system time, with 10 ms resolution. */
 export function processCpuSeconds(pid: number): number {
-  // The name in parentheses may hold anything; the fields after it are counted from its end.
+  // The command name in parentheses may contain any character, so count fields from its end.
   const fields = read(pid, 'stat').split(') ').at(-1)?.split(' ') ?? [];
   return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / 100;
 }
 
 export const residentMiB = (pid: number): number => statusMiB(pid, 'VmRSS');
 
-/** The most that it ever was. */
 export const peakResidentMiB = (pid: number): number => statusMiB(pid, 'VmHWM');
 
 function statusMiB(pid: number, name: string): number {

@@ -1,15 +1,15 @@
-// Medians of the rounds, the bars that they are held to, and how both are shown.
+// Summarises rounds, checks the performance targets and prints the results.
 import { type Bar, METRICS, type Metric, type Result, type SeriesPoint } from './scenario.ts';
 import { median, rounded, shown } from './statistics.ts';
 
 export interface Measured {
-  /** Median, lowest and highest of what the row is about. */
+  /** Median of the row's primary metric. */
   readonly value: number;
   readonly lowest: number;
   readonly highest: number;
-  /** Medians of all that was reported. */
+  /** Medians of all reported metrics. */
   readonly metrics: Readonly<Partial<Record<Metric, number>>>;
-  /** Lowest and highest of hub / this, round by round. */
+  /** Range of the per-round hub / baseline ratios. */
   readonly ratioLowest?: number;
   readonly ratioHighest?: number;
   readonly brokerCpuMicrosPerRecord?: number;
@@ -18,7 +18,7 @@ export interface Measured {
 
 export interface BarResult {
   readonly bar: Bar;
-  /** hub / peer, or the hub's number; undefined when the peer was not measured. */
+  /** The hub / peer ratio or the hub's absolute value. Undefined if the peer was not measured. */
   readonly reached: number | undefined;
   readonly holds: boolean | undefined;
 }
@@ -28,29 +28,29 @@ export interface Row {
   readonly scenario: string;
   readonly metric: Metric;
   readonly hub: Measured;
-  /** Other brokers, plain Node, and the hub itself in other ways. */
+  /** Baselines: other brokers, plain Node, and the hub under other loads. */
   readonly peers: Readonly<Record<string, Measured>>;
   readonly bars: readonly BarResult[];
   readonly series?: readonly SeriesPoint[];
 }
 
-/** What `--json` holds. */
+/** The format of `--json` output. */
 export interface Run {
   readonly machine: Readonly<Record<string, string | number>>;
   readonly rounds: number;
   readonly scale: number;
-  /** What could not be measured, and why. */
+  /** Skipped or failed measurements, with reasons. */
   readonly missing: readonly string[];
   readonly rows: readonly Row[];
 }
 
-const METRIC_NAMES = Object.keys(METRICS) as Metric[]; // what the table has
+const METRIC_NAMES = Object.keys(METRICS) as Metric[];
 
 export function say(text: string): void {
   process.stderr.write(`${text}\n`);
 }
 
-/** @param hub of the same rounds, when this is what the hub is compared with */
+/** @param hub the hub's results from the same rounds, if `results` belong to a baseline */
 export function summarise(metric: Metric, results: readonly Result[], hub: readonly Result[] = []): Measured {
   const values = results.map((result) => result[metric] ?? 0);
   const perRecord = (name: 'brokerCpuSeconds' | 'loadCpuSeconds'): number | undefined =>
@@ -64,7 +64,8 @@ export function summarise(metric: Metric, results: readonly Result[], hub: reado
     const value = medianOf(results, (result) => result[name]);
     return value === undefined ? [] : [[name, value] as const];
   });
-  const ratios = hub.length !== values.length ? [] : hub.map((each, at) => (each[metric] ?? 0) / values[at]!);
+  const ratios =
+    hub.length !== values.length ? [] : hub.map((result, at) => (result[metric] ?? 0) / values[at]!);
   return {
     ...{ value: median(values), lowest: Math.min(...values), highest: Math.max(...values) },
     metrics: Object.fromEntries(metrics),
@@ -79,31 +80,31 @@ export function summarise(metric: Metric, results: readonly Result[], hub: reado
 /** Undefined when any result lacks it. */
 function medianOf(
   results: readonly Result[],
-  of: (result: Result) => number | undefined,
+  select: (result: Result) => number | undefined,
 ): number | undefined {
-  const values = results.map(of);
+  const values = results.map(select);
   return values.every((value) => value !== undefined) ? rounded(median(values)) : undefined;
 }
 
-/** @param rows measured before, which the hub may be held to as well */
+/** @param rows earlier rows, for targets that use `againstRow` */
 export function barResults(
-  bars: readonly Bar[],
+  targets: readonly Bar[],
   { hub, peers }: Omit<Row, 'bars'>,
   rows: readonly Row[],
 ): BarResult[] {
-  const otherOf = ({ against, againstRow, againstSlowest, metric }: Bar): number | undefined => {
+  const baselineOf = ({ against, againstRow, againstSlowest, metric }: Bar): number | undefined => {
     if (against !== undefined) return peers[against]?.metrics[metric];
     if (againstSlowest) return slowest(peers, metric);
     if (againstRow === undefined) return 1;
     return rows.find(({ scenario }) => scenario === againstRow)?.hub.metrics[metric];
   };
-  return bars.map((bar) => {
-    const own = hub.metrics[bar.metric];
-    const other = otherOf(bar);
-    if (own === undefined || other === undefined || other === 0) {
+  return targets.map((bar) => {
+    const hubValue = hub.metrics[bar.metric];
+    const other = baselineOf(bar);
+    if (hubValue === undefined || other === undefined || other === 0) {
       return { bar, reached: undefined, holds: undefined };
     }
-    const reached = rounded(own / other);
+    const reached = rounded(hubValue / other);
     const holds =
       reached >= (bar.atLeast ?? Number.NEGATIVE_INFINITY) &&
       reached <= (bar.atMost ?? Number.POSITIVE_INFINITY);
@@ -120,12 +121,12 @@ export function printRow(row: Row): void {
   say(row.scenario);
   say(line('hub', row.hub, row.metric));
   for (const [name, measured] of Object.entries(row.peers)) say(peerLine(row, name, measured));
-  for (const result of row.bars) say(`    ${barText(result)}`);
+  for (const result of row.bars) say(`    ${formatTargetResult(result)}`);
   say('');
 }
 
 function peerLine({ hub, metric }: Row, name: string, measured: Measured): string {
-  // What the row is about need not be asked of the others: then what they did is told.
+  // A baseline may lack the primary metric. Show another of its metrics instead.
   if (!hasFigure(measured, metric)) return line(name, ...substitute(measured));
   const { ratioLowest, ratioHighest } = measured;
   const ratio = shown(hub.value / measured.value);
@@ -144,46 +145,50 @@ function substitute(measured: Measured): [Measured, Metric] {
   return [{ ...measured, value, lowest: value, highest: value }, other];
 }
 
-function line(name: string, { value, lowest, highest, ...more }: Measured, metric: Metric): string {
-  const { p50Ms, p99Ms, brokerResidentMiB } = more.metrics;
+function line(name: string, { value, lowest, highest, ...details }: Measured, metric: Metric): string {
+  const { p50Ms, p99Ms, brokerResidentMiB } = details.metrics;
   return [
     `  ${name.padEnd(16)} ${shown(value).padStart(11)} ${METRICS[metric]} (${shown(lowest)} – ${shown(highest)})`,
-    ...(more.brokerCpuMicrosPerRecord === undefined ? [] : [`${shown(more.brokerCpuMicrosPerRecord)} µs`]),
-    ...(more.loadCpuMicrosPerRecord === undefined ? [] : [`load ${shown(more.loadCpuMicrosPerRecord)} µs`]),
+    ...(details.brokerCpuMicrosPerRecord === undefined
+      ? []
+      : [`${shown(details.brokerCpuMicrosPerRecord)} µs`]),
+    ...(details.loadCpuMicrosPerRecord === undefined
+      ? []
+      : [`load ${shown(details.loadCpuMicrosPerRecord)} µs`]),
     ...(brokerResidentMiB === undefined ? [] : [`${shown(brokerResidentMiB)} MiB`]),
     ...(p50Ms === undefined || p99Ms === undefined ? [] : [`p50 ${shown(p50Ms)} ms, p99 ${shown(p99Ms)} ms`]),
   ].join('  ');
 }
 
-/** What the bar asks for, without what was reached. */
+/** Formats a target's threshold. */
 export function limitText(bar: Bar): string {
   const limit = bar.atLeast === undefined ? `≤ ${shown(bar.atMost ?? 0)}` : `≥ ${shown(bar.atLeast)}`;
-  const other = bar.against ?? bar.againstRow ?? (bar.againstSlowest ? 'the slowest side alone' : undefined);
+  const other = bar.against ?? bar.againstRow ?? (bar.againstSlowest ? 'slower side' : undefined);
   return other === undefined
     ? `${limit} ${METRICS[bar.metric]}`
     : `${limit} × ${other} (${METRICS[bar.metric]})`;
 }
 
-function barText({ bar, reached, holds }: BarResult): string {
-  if (reached === undefined) return `bar ${limitText(bar)}: not measured`;
-  return `bar ${limitText(bar)}: ${shown(reached)}, ${holds === true ? 'holds' : 'DOES NOT HOLD'}`;
+function formatTargetResult({ bar, reached, holds }: BarResult): string {
+  if (reached === undefined) return `target ${limitText(bar)}: not measured`;
+  return `target ${limitText(bar)}: ${shown(reached)}, ${holds === true ? 'met' : 'MISSED'}`;
 }
 
-/** Every bar beside what was reached. */
+/** Prints every target with its result. */
 export function printSummary(rows: readonly Row[]): void {
-  const bars = rows.flatMap((row) => row.bars.map((result) => ({ row, result })));
-  if (bars.length === 0) return;
-  const words = bars.map(({ row, result: { bar, reached, holds } }) => [
+  const targets = rows.flatMap((row) => row.bars.map((result) => ({ row, result })));
+  if (targets.length === 0) return;
+  const table = targets.map(({ row, result: { bar, reached, holds } }) => [
     holds === undefined ? '  -  ' : holds ? ' ok  ' : 'MISS ',
     `${row.suite}: ${row.scenario}`,
     limitText(bar),
     reached === undefined ? 'not measured' : shown(reached),
   ]);
-  const widths = [0, 1, 2].map((column) => Math.max(...words.map((line) => line[column]!.length))); // three of four
-  for (const line of words) say(line.map((word, column) => word.padEnd(widths[column] ?? 0)).join('  '));
-  const missed = bars.filter(({ result }) => result.holds === false).length;
-  const open = bars.filter(({ result }) => result.holds === undefined).length;
+  const widths = [0, 1, 2].map((column) => Math.max(...table.map((line) => line[column]!.length)));
+  for (const line of table) say(line.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
+  const missed = targets.filter(({ result }) => result.holds === false).length;
+  const unmeasured = targets.filter(({ result }) => result.holds === undefined).length;
   say(
-    `${bars.length - missed - open} of ${bars.length} bars hold, ${missed} do not, ${open} were not measured`,
+    `${targets.length - missed - unmeasured} of ${targets.length} targets met, ${missed} missed, ${unmeasured} not measured`,
   );
 }

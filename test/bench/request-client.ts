@@ -1,5 +1,4 @@
-// One connection to the hub, and requests of any API by its schema, for benchmarks that are about what is asked and not
-// about records.
+// A minimal Kafka client that sends any request, given its schema.
 import { connect, type Socket } from 'node:net';
 import { FrameReader } from '../../protocols/kafka/framing.ts';
 import { writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';

@@ -1,7 +1,4 @@
-// `npm run bench [-- SUITE …]`, suites being storage, kafka, mqtt, bridge, memory and start-up: puts loads to the built hub,
-// durable as it is by default, and to its peers in turns, all on empty directories. What comes out: medians as a table on
-// stderr, every bar beside what was reached, and JSON on stdout (or in the file). `npm run bench -- guard` and
-// `scale` are other things: guard/guard.ts, scale/run.ts.
+// Entry point of `npm run bench`; see docs/benchmarks.md. Prints tables to stderr and JSON to stdout or a file.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -19,17 +16,17 @@ import { isSuite, SUITES, type SuiteName } from './suites.ts';
 import { measureScenario } from './turns.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|scale …] [options]
-  --peers NAME,…   kafka, mosquitto, aedes; none; those that can be found unless told
-  --only TEXT      rows whose names hold the text
-  --rounds N       that count; 5 unless told
-  --scale F        multiplies counts and durations: 0.02 for a quick look
-  --gib N          of what is to be a large log; 1 unless told, the bars are of 10
-  --json FILE      the figures, instead of on stdout
-  --compare FILE   against the figures of an earlier run
-  --to N           scale: points up to it
-  --write          scale: keeps the figures, makes the plots and the README's tables of them`;
+  --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
+  --only TEXT      run only rows whose name contains TEXT
+  --rounds N       measured rounds (default: 5)
+  --scale F        multiply counts and durations by F (0.02 for a quick run)
+  --gib N          size of the large log in GiB (default: 1; the targets assume 10)
+  --json FILE      write the results to FILE instead of stdout
+  --compare FILE   compare with the results of an earlier run
+  --to N           scale: skip points above N
+  --write          scale: update measured.json, docs/benchmarks.md and its plots`;
 
-const END_TOLD_MS = 200;
+const EXIT_EVENT_DELAY_MS = 200;
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -65,7 +62,7 @@ async function main(): Promise<void> {
     process.exitCode = options.help ? 0 : 2;
     return;
   }
-  // Before what takes an hour.
+  // Read the file first, so that a bad path fails before the long run.
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   const directory = temporaryDirectory();
   try {
@@ -77,10 +74,10 @@ async function main(): Promise<void> {
         .map(([name, value]) => `${name} ${value}`)
         .join(', '),
     );
-    say(`medians of ${rounds} in turns (lowest – highest); µs = CPU of the broker a record\n`);
+    say(`medians of ${rounds} interleaved rounds (min – max); µs = broker CPU time per record\n`);
     const peers = new Peers(
       options.peers.split(',').filter((name) => name !== ''),
-      tellMissing,
+      reportMissing,
     );
     const rows: Row[] = [];
     for (const suite of suites)
@@ -103,10 +100,10 @@ async function guard(): Promise<void> {
 }
 
 function readRun(file: string): Run {
-  return JSON.parse(readFileSync(file, 'utf8')) as Run; // what `--json` writes
+  return JSON.parse(readFileSync(file, 'utf8')) as Run;
 }
 
-function tellMissing(text: string): void {
+function reportMissing(text: string): void {
   missing.push(text.trim());
   say(`bench: ${text}`);
 }
@@ -150,7 +147,7 @@ function benchOf({ generators, peers }: Tools, suiteDirectory: string, index: nu
   return { generators, directory, suiteDirectory, scale, gib, peers: named };
 }
 
-/** Undefined when it was not measured; why has been told. */
+/** Reports the reason and returns undefined if the row is skipped or fails. */
 async function measureRow(
   scenario: Scenario,
   surroundings: Parameters<typeof measureScenario>[1],
@@ -159,7 +156,7 @@ async function measureRow(
     ? undefined
     : surroundings.bench.generators.missing(scenario.load.generator);
   if (problem !== undefined) {
-    tellMissing(`${scenario.name}: not measured: ${problem}\n`);
+    reportMissing(`${scenario.name}: not measured: ${problem}\n`);
     return undefined;
   }
   try {
@@ -167,12 +164,12 @@ async function measureRow(
     printRow(row);
     return row;
   } catch (error) {
-    // The other rows are worth having; the hub has to do this one.
+    // Fail the run, but continue with the remaining rows.
     process.exitCode = 1;
-    // Whoever lost a connection to it may hear of that before we hear of its end.
-    await delay(END_TOLD_MS);
+    // A client may see its connection close before the hub's exit event arrives.
+    await delay(EXIT_EVENT_DELAY_MS);
     const reasons = [error instanceof Error ? error.message : `${error}`, ...takeOwnEnds()];
-    tellMissing(`${scenario.name}: FAILED: ${reasons.join('\n')}\n`);
+    reportMissing(`${scenario.name}: FAILED: ${reasons.join('\n')}\n`);
     return undefined;
   }
 }

@@ -1,52 +1,51 @@
-// What a measurement is, as data: a load, the number of its result that counts, and the bars that it is held to. Those that
-// are code are probes (probe.ts).
+// Declarative scenarios: a load, its primary metric and its performance targets. See probe.ts for scenarios in code.
 
-/** The load generators of load/, and Apache's own clients. */
+/** The generators in load/ and Apache Kafka's performance tools. */
 export type Generator = 'kafka-load' | 'transaction-load' | 'mqtt-load' | 'producer-perf' | 'consumer-perf';
 
-/** The numbers of a result that may be compared, each with what it is told in. */
+/** The metrics and their display units. */
 export const METRICS = {
   recordsPerSecond: 'records/s',
   deliveredPerSecond: 'deliveries/s',
   megabytesPerSecond: 'MB/s',
-  batchesPerFlush: 'batches a flush',
+  batchesPerFlush: 'batches/flush',
   p50Ms: 'ms p50',
   p99Ms: 'ms p99',
-  p99BeyondFlushMs: 'ms p99 beyond the flush',
+  p99BeyondFlushMs: 'ms p99 above flush',
   ms: 'ms',
-  moreMs: 'ms more',
+  moreMs: 'ms extra',
   readKiB: 'KiB read',
   indexPercent: '% of the log',
   brokerResidentMiB: 'MiB',
-  peakResidentMiB: 'MiB at most',
-  residentGrowthMiB: 'MiB grown',
-  idleConnectionKiB: 'KiB a connection',
-  partitionKiB: 'KiB a partition',
+  peakResidentMiB: 'MiB peak',
+  residentGrowthMiB: 'MiB growth',
+  idleConnectionKiB: 'KiB/connection',
+  partitionKiB: 'KiB/partition',
   openFiles: 'files',
   megabytes: 'MB',
-  cpuPercent: '% of a processor',
+  cpuPercent: '% CPU',
 } as const;
 
 export type Metric = keyof typeof METRICS;
 
 export interface Bar {
-  /** Name of the peer, or of another way of the row … */
+  /** Compares with this peer or variant. A target without any `against*` field is absolute. */
   readonly against?: string;
-  /** … or of another row, for the hub against itself; without either the hub's number is held to another number. */
+  /** Compares with the hub's result in this earlier row. */
   readonly againstRow?: string;
-  /** … or to the slowest of what else the row measures. */
+  /** Compares with the slowest baseline of the row. */
   readonly againstSlowest?: true;
   readonly metric: Metric;
-  /** Of hub / peer, or of the hub's number: at least, or at most, so much. */
+  /** Bounds on the ratio or absolute value. */
   readonly atLeast?: number;
   readonly atMost?: number;
 }
 
 export interface Load {
   readonly generator: Generator;
-  /** Without port, topic, process and count. */
+  /** Arguments other than the port, topic, process ID and record count. */
   readonly args: readonly string[];
-  /** Runs beside the load until it has seen as many records: its result is the row's. */
+  /** A concurrent generator that receives all records of the load. Its result is reported. */
   readonly beside?: { readonly generator: Generator; readonly args: readonly string[] };
 }
 
@@ -54,27 +53,26 @@ export interface Measurement {
   readonly name: string;
   readonly metric: Metric;
   readonly bars: readonly Bar[];
-  /** In one round, without one before that does not count: what is asked is what a fresh broker does. */
+  /** Runs a single round without warm-up, to measure a fresh broker. */
   readonly isOnce?: boolean;
-  /** Takes minutes: measured only when `--only` names it. */
+  /** Takes minutes, so it runs only if `--only` selects it. */
   readonly isLong?: boolean;
 }
 
 export interface LoadScenario extends Measurement {
-  /** What must be in the topic before. */
+  /** A load that fills the topic first. */
   readonly prepare?: Load;
   readonly load: Load;
-  /** Records (of `transaction-load`: transactions) of one measured run at most; loads that can be cut short end after {@link SECONDS_MAX}. */
+  /** Maximum records (or transactions) per run. Unthrottled loads also stop after {@link SECONDS_MAX}. */
   readonly records: number;
-  /** Peers that cannot do it, or that nobody asks about. */
   readonly notFor?: readonly string[];
-  /** Other loads that the hub has in the same turns, before this one, each with what fills its topic. */
+  /** Baseline loads that run against the hub earlier in each round. */
   readonly variants?: Readonly<Record<string, Pick<LoadScenario, 'load' | 'prepare'>>>;
-  /** The load keeps a pace: such a share of the rate that a variant has just reached. */
+  /** Limits the rate to `share` of what the variant `of` achieved in the same round. */
   readonly pace?: { readonly of: string; readonly share: number };
   /**
-   * What plain Node would do: so many groups of so many bytes, each written and then fdatasynced. A group is
-   * what the clients keep in flight, the most that one flush can serve. With a pace, what has come shares a flush.
+   * The unit that the plain Node baseline writes and fdatasyncs: everything the clients keep in flight, which is the
+   * most one flush can cover. With `throttle`, all pending records share a flush.
    */
   readonly baseline?: Group;
 }
@@ -84,12 +82,11 @@ export interface Group {
   readonly groupRecords: number;
 }
 
-/** What a load, or a way, reports. */
+/** The result of one load or runner. */
 export interface Result extends Readonly<Partial<Record<Metric, number>>> {
   readonly records?: number;
   readonly loadCpuSeconds?: number;
   readonly brokerCpuSeconds?: number;
-  /** How something went over time. */
   readonly series?: readonly SeriesPoint[];
 }
 
@@ -101,5 +98,5 @@ export interface SeriesPoint {
 
 export const PLAIN_NODE = 'plain Node';
 
-/** Of one run of a closed loop: a broker that is ten times slower is measured for as long as a fast one. */
+/** Time limit of a closed-loop run, so that a slow broker does not prolong the benchmark. */
 export const SECONDS_MAX = 3;

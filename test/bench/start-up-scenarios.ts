@@ -1,5 +1,4 @@
-// What `npm run bench -- start-up` measures: starts, the checks before them, and the end under load. `--gib 10` is the size
-// that the bar of a start on a large log is about.
+// The start-up suite: start, `polylog check`, installation and shutdown. The large-log target assumes `--gib 10`.
 import { copyFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
@@ -15,26 +14,26 @@ const repository = join(import.meta.dirname, '..', '..');
 const program = join(repository, 'dist', 'command', 'main.cjs');
 const GIB = 1024 ** 3;
 const VALUE_BYTES = 1000;
-const NONE_KNOWN = 'none known';
+const NO_IDS = 'no ids';
 const noEnd = async (): Promise<void> => undefined;
 
 const atMost = (ms: number): Probe['bars'] => [{ metric: 'ms', atMost: ms }];
 
 export const startUpScenarios: readonly Probe[] = [
   {
-    name: 'start on an empty directory, until it is ready',
+    name: 'start on an empty directory',
     metric: 'ms',
     bars: [],
     open: openStarts,
   },
   {
-    name: 'start on a large log, cleanly stopped, until it is ready',
+    name: 'start on a large log after a clean stop',
     metric: 'ms',
     bars: atMost(500),
     open: openLargeStart,
   },
   {
-    name: 'start that finds 10,000 transactional ids',
+    name: 'start with 10,000 transactional ids',
     metric: 'moreMs',
     bars: [{ metric: 'moreMs', atMost: 1_000 }],
     open: openTransactionalIds,
@@ -57,7 +56,7 @@ export const startUpScenarios: readonly Probe[] = [
     open: openMetrics,
   },
   {
-    name: 'npm ci of what it needs to run',
+    name: 'npm ci of production dependencies',
     metric: 'ms',
     bars: [
       { metric: 'ms', atMost: 60_000 },
@@ -68,18 +67,18 @@ export const startUpScenarios: readonly Probe[] = [
     async open({ directory }) {
       for (const file of ['package.json', 'package-lock.json', '.npmrc'])
         copyFileSync(join(repository, file), join(directory, file));
-      return { ways: { hub: () => installed(directory) }, close: noEnd };
+      return { ways: { hub: () => measureInstall(directory) }, close: noEnd };
     },
   },
   {
-    name: 'stop under load, with 1,000 MQTT and 50 Kafka clients',
+    name: 'stop with 1,000 MQTT and 50 Kafka clients active',
     metric: 'ms',
     bars: atMost(5_000),
     open: openStops,
   },
 ];
 
-async function installed(directory: string): Promise<Result> {
+async function measureInstall(directory: string): Promise<Result> {
   const options = { workingDirectory: directory, timeoutMs: 300_000 };
   const args = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund'];
   const result = await timed(() => run('npm', args, options));
@@ -96,7 +95,7 @@ async function timed(work: () => Promise<unknown>): Promise<Result> {
   return { ms: performance.now() - startedMs };
 }
 
-/** A directory of its own each time. */
+/** Uses a new directory for each start. */
 async function openStarts(bench: Bench): Promise<Probing> {
   let starts = 0;
   const folder = (): string => join(bench.directory, String(starts++));
@@ -136,10 +135,10 @@ async function openTransactionalIds({ directory, scale }: Bench): Promise<Probin
   await hub.stop();
   return {
     ways: {
-      [NONE_KNOWN]: async () => ({ ms: (await startOnce(none)).ms }),
+      [NO_IDS]: async () => ({ ms: (await startOnce(none)).ms }),
       hub: async (round) => {
         const { ms } = await startOnce(many);
-        return { ms, moreMs: ms - (round[NONE_KNOWN]?.ms ?? 0) };
+        return { ms, moreMs: ms - (round[NO_IDS]?.ms ?? 0) };
       },
     },
     close: noEnd,
@@ -149,12 +148,12 @@ async function openTransactionalIds({ directory, scale }: Bench): Promise<Probin
 async function openMetrics({ directory }: Bench): Promise<Probing> {
   const { hub } = await timedStart(directory);
   await createTopic(hub.kafkaPort, 'thousand', 1_000);
-  const ask = async (): Promise<void> => {
+  const scrape = async (): Promise<void> => {
     const answer = await fetch(`${hub.adminUrl}/metrics`);
     const text = await answer.text();
-    if (answer.status !== 200) throw new Error(`/metrics answers ${answer.status}: ${text}`);
+    if (answer.status !== 200) throw new Error(`/metrics returned ${answer.status}: ${text}`);
   };
-  return { ways: { hub: () => timed(ask) }, close: async () => void (await hub.stop()) };
+  return { ways: { hub: () => timed(scrape) }, close: async () => void (await hub.stop()) };
 }
 
 async function openStops({ scale }: Bench): Promise<Probing> {

@@ -1,4 +1,4 @@
-// Medians and how numbers are shown.
+// Statistics and number formatting.
 
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((left, right) => left - right);
@@ -8,15 +8,15 @@ export function median(values: readonly number[]): number {
 }
 
 /** @param sorted ascending */
-export function percentile(sorted: ArrayLike<number>, share: number): number {
-  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
+export function percentile(sorted: ArrayLike<number>, quantile: number): number {
+  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * quantile))] ?? Number.NaN;
 }
 
 export function rounded(value: number): number {
   return Math.round(value * 100) / 100;
 }
 
-/** Three digits that count, with separators. */
+/** Formats with thousands separators and up to two decimals. */
 export function shown(value: number): string {
   return value.toLocaleString('en', { maximumFractionDigits: value < 10 ? 2 : value < 100 ? 1 : 0 });
 }

@@ -1,5 +1,4 @@
-// Clients that keep a hub busy until it stops them: MQTT at QoS 1, Kafka producers and consumers. They count what was
-// acknowledged, and hold nothing against a connection that ends.
+// MQTT QoS 1 clients and Kafka producers and consumers that load a hub until it closes their connections.
 import { connect, type Socket } from 'node:net';
 import mqttPacket from 'mqtt-packet';
 import { FrameReader } from '../../protocols/kafka/framing.ts';
@@ -9,11 +8,11 @@ import { batchOf } from './kafka-batches.ts';
 import { requestFrame } from './request-client.ts';
 
 export interface Counts {
-  /** Publishes that were answered with PUBACK, and records whose batch was answered. */
+  /** Acknowledged MQTT messages and Kafka records. */
   acknowledged: number;
-  /** Messages and answers to fetches with records. */
+  /** MQTT messages and Fetch responses received. */
   received: number;
-  /** Connections that have ended. */
+  /** Closed connections. */
   ended: number;
 }
 
@@ -28,17 +27,14 @@ export interface MqttClientOptions {
   readonly port: number;
   readonly clientId: string;
   readonly version: 4 | 5;
-  /** Its session outlives it. */
+  /** Uses a persistent session. */
   readonly isDurable: boolean;
   readonly publishesTo: string;
   readonly subscribesTo: string;
   readonly payloadBytes: number;
 }
 
-/**
- * Once told to, publishes one message after the other, and acknowledges what it is sent.
- * Resolves when it is subscribed.
- */
+/** Resolves once subscribed. After `begin` resolves, publishes one message at a time and acknowledges deliveries. */
 export function startMqttClient(
   options: MqttClientOptions,
   begin: Promise<void>,
@@ -47,7 +43,7 @@ export function startMqttClient(
   const { port, clientId, version, isDurable, publishesTo, subscribesTo, payloadBytes } = options;
   const generate = (packet: mqttPacket.Packet): Buffer =>
     mqttPacket.generate(packet, { protocolVersion: version });
-  const hello = generate({
+  const connectPacket = generate({
     ...{
       cmd: 'connect',
       protocolId: 'MQTT',
@@ -67,7 +63,7 @@ export function startMqttClient(
   });
   return new Promise((resolve) => {
     const socket = openSocket(port, counts, resolve);
-    socket.write(hello);
+    socket.write(connectPacket);
     let rest: Buffer = Buffer.alloc(0);
     socket.on('data', (chunk: Buffer) => {
       const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
@@ -92,7 +88,7 @@ export function startMqttClient(
   });
 }
 
-/** Undefined while the packet is not whole. */
+/** Returns undefined if the packet is incomplete. */
 function packetEnd(bytes: Buffer, at: number): number | undefined {
   let length = 0;
   for (let index = 1; index <= 4; index++) {
@@ -104,10 +100,10 @@ function packetEnd(bytes: Buffer, at: number): number | undefined {
       return end <= bytes.length ? end : undefined;
     }
   }
-  throw new Error('a length of more than four bytes');
+  throw new Error('Remaining Length exceeds four bytes');
 }
 
-/** Short messages: their length takes one byte or two. */
+/** Assumes a Remaining Length of one or two bytes. */
 function pubackFor(bytes: Buffer, at: number): Buffer {
   const topicAt = at + (bytes[at + 1]! < 0x80 ? 2 : 3);
   const idAt = topicAt + 2 + bytes.readUInt16BE(topicAt);
@@ -118,7 +114,7 @@ const PRODUCE = { key: 0, version: 9 };
 const FETCH = { key: 1, version: 12 };
 const RECORDS = 10;
 
-/** Appends a batch to each of the topics in turn, with one request on its way. */
+/** Produces to the topics round-robin, with one request in flight. */
 export function startProducer(port: number, topics: readonly string[], counts: Counts): void {
   const records = batchOf(RECORDS, 0, 100);
   const frames = topics.map((name) =>
@@ -127,12 +123,12 @@ export function startProducer(port: number, topics: readonly string[], counts: C
       topicData: [{ name, partitionData: [{ index: 0, records }] }],
     }),
   );
-  startAsking(port, frames, counts, () => {
+  startRequestLoop(port, frames, counts, () => {
     counts.acknowledged += RECORDS;
   });
 }
 
-/** Fetches from the beginning of all the topics, again and again. */
+/** Repeatedly fetches all topics from offset 0. */
 export function startConsumer(port: number, topics: readonly string[], counts: Counts): void {
   const frame = requestFrame(FETCH.key, FETCH.version, FetchRequest, {
     ...{ maxWaitMs: 500, minBytes: 1, maxBytes: 64 * 1024 },
@@ -141,31 +137,36 @@ export function startConsumer(port: number, topics: readonly string[], counts: C
       partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 16 * 1024 }],
     })),
   });
-  startAsking(port, [frame], counts, () => {
+  startRequestLoop(port, [frame], counts, () => {
     counts.received++;
   });
 }
 
-function startAsking(port: number, frames: readonly Buffer[], counts: Counts, onAnswer: () => void): void {
+function startRequestLoop(
+  port: number,
+  frames: readonly Buffer[],
+  counts: Counts,
+  onAnswer: () => void,
+): void {
   const socket = openSocket(port, counts);
   const answers = new FrameReader(1 << 30);
   let next = 0;
-  const ask = (): void => {
-    socket.write(frames[next++ % frames.length]!); // there is one
+  const sendNext = (): void => {
+    socket.write(frames[next++ % frames.length]!);
   };
-  ask();
+  sendNext();
   socket.on('data', (chunk: Buffer) => {
     answers.push(chunk);
     for (let answer = answers.next(); answer !== undefined; answer = answers.next()) {
       onAnswer();
-      ask();
+      sendNext();
     }
   });
 }
 
 function openSocket(port: number, counts: Counts, onEnded: () => void = () => undefined): Socket {
   const socket = connect({ port, host: '127.0.0.1', noDelay: true });
-  // A reset is an end like others.
+  // A connection reset counts as a normal close.
   socket.on('error', () => undefined);
   socket.on('close', () => {
     counts.ended++;

@@ -1,6 +1,6 @@
-// How long a hub takes to stop while a thousand MQTT clients and fifty Kafka clients keep it busy on four hundred topics;
-// and whether the next start finds all that was acknowledged, and nothing to recover.
-//   node --import tsx test/bench/stop-under-load.ts [--seconds N] [--mqtt N] [--kafka N] [--topics N]
+// Measures shutdown time with 1,000 MQTT and 50 Kafka clients active on 400 topics. Then restarts the hub and reports
+// whether all acknowledged records are present and whether recovery was needed.
+// Run: npx tsx test/bench/stop-under-load.ts [--seconds N] [--mqtt N] [--kafka N] [--topics N]
 
 import { setTimeout } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -21,19 +21,19 @@ export interface StopLoad {
 export const STOP_LOAD: StopLoad = { mqttClients: 1000, kafkaClients: 50, topics: 400, seconds: 5 };
 
 export interface StopFigures {
-  /** From the signal to the end of the process. */
+  /** Time from the signal to process exit. */
   readonly ms: number;
-  /** Processor time of that: what is left of `ms` on a machine that does nothing else, beside the disk. */
+  /** CPU time used during shutdown. */
   readonly cpuSeconds: number;
   readonly exitCode: number | null;
   readonly acknowledgedPerSecond: number;
-  /** Records that are there after the next start, less those that were acknowledged: never below 0. */
+  /** Stored minus acknowledged records. A negative value means data loss. */
   readonly spareRecords: number;
   readonly recoveredBytes: number;
   readonly wasClean: boolean;
   readonly topics: number;
-  /** What the hub told of the stop. */
-  readonly told: readonly string[];
+  /** The hub's shutdown log lines. */
+  readonly logLines: readonly string[];
 }
 
 export async function measureStop(load: StopLoad): Promise<StopFigures> {
@@ -48,27 +48,27 @@ export async function measureStop(load: StopLoad): Promise<StopFigures> {
     const stoppedAtMs = performance.now();
     const cpuBefore = processCpuSeconds(hub.pid);
     let cpuSeconds = 0;
-    // It is not told any more once the process is gone.
-    const looking = setInterval(() => {
+    // Poll, because the /proc entry disappears when the process exits.
+    const poller = setInterval(() => {
       cpuSeconds = Math.max(cpuSeconds, processCpuSeconds(hub.pid) - cpuBefore);
     }, 20);
     const { code, stderr } = await hub.stop();
     const ms = performance.now() - stoppedAtMs;
-    clearInterval(looking);
-    const told = stderr
+    clearInterval(poller);
+    const logLines = stderr
       .toString()
       .split('\n')
       .filter((line) => /"event":"(?:stopped|stop-|stopping)/.test(line));
     return {
-      ...{ ms: Math.round(ms), cpuSeconds, exitCode: code, acknowledgedPerSecond, told },
-      ...(await whatIsThere(directory.path, counts)),
+      ...{ ms: Math.round(ms), cpuSeconds, exitCode: code, acknowledgedPerSecond, logLines },
+      ...(await inspectAfterRestart(directory.path, counts)),
     };
   } finally {
     directory.remove();
   }
 }
 
-/** All are there before any of them begins. Opened a hundred at a time, so that no backlog overflows. */
+/** Connects all MQTT clients before the load begins, 100 at a time so that the listen backlog does not overflow. */
 async function startClients(
   { mqttPort, kafkaPort }: { readonly mqttPort: number; readonly kafkaPort: number },
   { mqttClients, kafkaClients, topics }: StopLoad,
@@ -102,8 +102,8 @@ async function startClients(
   }
   begin();
   for (let index = 0; index < kafkaClients; index++) {
-    const own = Array.from({ length: 16 }, (_, each) => topicOf(index * 16 + each));
-    (index % 2 === 0 ? startProducer : startConsumer)(kafkaPort, own, counts);
+    const clientTopics = Array.from({ length: 16 }, (_, slot) => topicOf(index * 16 + slot));
+    (index % 2 === 0 ? startProducer : startConsumer)(kafkaPort, clientTopics, counts);
   }
 }
 
@@ -118,10 +118,11 @@ async function createTopics(kafkaPort: number, names: readonly string[]): Promis
   const answer = await client.ask(key, version, [CreateTopicsRequest, CreateTopicsResponse], { topics });
   client.close();
   const failed = answer.topics.find(({ errorCode }) => errorCode !== 0);
-  if (failed !== undefined) throw new Error(`topic ${failed.name} was not made: error ${failed.errorCode}`);
+  if (failed !== undefined)
+    throw new Error(`failed to create topic ${failed.name}: error ${failed.errorCode}`);
 }
 
-async function whatIsThere(
+async function inspectAfterRestart(
   directory: string,
   counts: Counts,
 ): Promise<Pick<StopFigures, 'spareRecords' | 'recoveredBytes' | 'wasClean' | 'topics'>> {
@@ -134,10 +135,10 @@ async function whatIsThere(
     const page = (await answer.json()) as {
       items: { records: number; internal: boolean }[];
       next: string | null;
-    }; // the API's schema
-    const own = page.items.filter(({ internal }) => !internal);
-    records += own.reduce((sum, topic) => sum + topic.records, 0);
-    topics += own.length;
+    };
+    const userTopics = page.items.filter(({ internal }) => !internal);
+    records += userTopics.reduce((sum, topic) => sum + topic.records, 0);
+    topics += userTopics.length;
     next = page.next;
   }
   const { stderr } = await hub.stop();
@@ -145,7 +146,7 @@ async function whatIsThere(
   const { recoveredBytes, previousStopWasClean } = JSON.parse(started) as {
     recoveredBytes: number;
     previousStopWasClean: boolean;
-  }; // the fields of the event
+  };
   return {
     spareRecords: records - counts.acknowledged,
     recoveredBytes,

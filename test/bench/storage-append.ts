@@ -1,6 +1,5 @@
-// What the store makes of a disk: durable appends by one and by many waiting appenders, throughput against plain
-// writes flushed as often, reads from memory and from files, openings of many partitions.
-// Run: npx tsx test/bench/storage-append.ts [directory]. Ratios within one run are what counts.
+// Measures durable appends, throughput relative to plain writes, reads from memory and files, and opening partitions.
+// Run: npx tsx test/bench/storage-append.ts [directory]
 import { statSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,7 +10,7 @@ import { openBenchStore } from './bench-store.ts';
 import { appendFor, partitionOf, plainReads, plainWritesFor } from './storage-loads.ts';
 
 const SECONDS = 2;
-const TURNS = 10;
+const ROUNDS = 10;
 const directory = await mkdtemp(join(process.argv[2] ?? tmpdir(), 'polylog-bench-'));
 const openStore = (): Promise<LogStore> => openBenchStore(directory);
 
@@ -26,35 +25,35 @@ async function appenders(
   console.log(
     `${String(count).padStart(4)} appenders × ${String(records).padStart(3)} records: ` +
       `${Math.round((batches * records) / seconds).toLocaleString('en')} records/s, ` +
-      `${Math.round(batches / seconds).toLocaleString('en')} batches/s, ${(batches / flushes).toFixed(1)} batches a flush, ` +
-      `${(bytes / seconds / 1e6).toFixed(1)} MB/s, ${Math.round(bytes / flushes).toLocaleString('en')} bytes a flush`,
+      `${Math.round(batches / seconds).toLocaleString('en')} batches/s, ${(batches / flushes).toFixed(1)} batches/flush, ` +
+      `${(bytes / seconds / 1e6).toFixed(1)} MB/s, ${Math.round(bytes / flushes).toLocaleString('en')} bytes/flush`,
   );
   return batches / seconds;
 }
 
 /**
- * Appends of batches of 100 records against plain sequential writes that are flushed after as many bytes. They take
- * turns of a fraction of a second: a disk is not the same from one second to the next.
+ * Compares appends of 100-record batches with plain writes of the same flush size. The two alternate in short rounds,
+ * because disk speed varies from second to second.
  */
 async function againstPlainWrites(store: LogStore, log: PartitionLog, count: number): Promise<void> {
   const file = await open(join(directory, 'plain'), 'w');
-  const ofAppends = { bytes: 0, seconds: 0 };
-  const ofWrites = { bytes: 0, seconds: 0 };
-  const durationMs = (SECONDS * 1_000) / TURNS;
-  for (let turn = 0; turn < TURNS; turn++) {
+  const appendTotals = { bytes: 0, seconds: 0 };
+  const writeTotals = { bytes: 0, seconds: 0 };
+  const durationMs = (SECONDS * 1_000) / ROUNDS;
+  for (let round = 0; round < ROUNDS; round++) {
     const appended = await appendFor(store, log, { appenders: count, records: 100, durationMs });
-    ofAppends.bytes += appended.bytes;
-    ofAppends.seconds += appended.seconds;
+    appendTotals.bytes += appended.bytes;
+    appendTotals.seconds += appended.seconds;
     const blockBytes = Math.round(appended.bytes / appended.flushes);
     const written = await plainWritesFor(file, blockBytes, durationMs);
-    ofWrites.bytes += written.bytes;
-    ofWrites.seconds += written.seconds;
+    writeTotals.bytes += written.bytes;
+    writeTotals.seconds += written.seconds;
   }
   await file.close();
-  const appended = ofAppends.bytes / ofAppends.seconds / 1e6;
-  const written = ofWrites.bytes / ofWrites.seconds / 1e6;
+  const appended = appendTotals.bytes / appendTotals.seconds / 1e6;
+  const written = writeTotals.bytes / writeTotals.seconds / 1e6;
   console.log(
-    `${String(count).padStart(4)} appenders × 100 records in turns with plain writes, flushed as often: ` +
+    `${String(count).padStart(4)} appenders × 100 records vs. plain writes with the same flush size: ` +
       `${appended.toFixed(1)} MB/s and ${written.toFixed(1)} MB/s, ${((100 * appended) / written).toFixed(0)} %`,
   );
 }
@@ -81,9 +80,9 @@ async function scan(log: PartitionLog, from: number, what: string): Promise<void
 try {
   let store = await openStore();
   const log = await store.openPartition(partitionOf(0));
-  const one = await appenders(store, log, 1, 1);
-  const many = await appenders(store, log, 64, 1);
-  console.log(`64 appenders reach ${(many / one).toFixed(1)} times what one does`);
+  const singleRate = await appenders(store, log, 1, 1);
+  const concurrentRate = await appenders(store, log, 64, 1);
+  console.log(`64 appenders reach ${(concurrentRate / singleRate).toFixed(1)} times the throughput of one`);
   await appenders(store, log, 16, 100);
   await appenders(store, log, 256, 100);
   await againstPlainWrites(store, log, 16);
@@ -96,14 +95,14 @@ try {
 
   const partitions = Array.from({ length: 1000 }, (_, index) => index + 1);
   let started = performance.now();
-  await Promise.all(partitions.map((each) => store.openPartition(partitionOf(each))));
+  await Promise.all(partitions.map((partition) => store.openPartition(partitionOf(partition))));
   console.log(`1,000 new partitions: ${(performance.now() - started).toFixed(0)} ms`);
   started = performance.now();
   await store.close();
   console.log(`closing them: ${(performance.now() - started).toFixed(0)} ms`);
   started = performance.now();
   store = await openStore();
-  await Promise.all(partitions.map((each) => store.openPartition(partitionOf(each, 2))));
+  await Promise.all(partitions.map((partition) => store.openPartition(partitionOf(partition, 2))));
   console.log(`opening them again: ${(performance.now() - started).toFixed(0)} ms`);
   await store.close();
 } finally {

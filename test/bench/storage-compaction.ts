@@ -1,7 +1,6 @@
-// What a compaction takes from those who append meanwhile: p99 of durable appends to another partition before, during
-// and after it, and its own speed.
+// Measures compaction speed and its effect on the p99 append latency of another partition.
 // Run: npx tsx test/bench/storage-compaction.ts [--mib 256] [--appenders 8] [--rate 64] [--directory DIR]
-// (`--mib 1024` is the bar's size; `--rate` in MiB per second, 0 = as fast as it goes.) The ratio is what counts.
+// The target assumes `--mib 1024`. `--rate` is in MiB/s; 0 means unlimited.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -38,10 +37,10 @@ try {
   row('idle before', idleBefore);
   row('during compaction', during);
   row('idle after', idleAfter);
-  console.log(`p99 during / idle  ${(percentile(during, 0.99) / idleP99).toFixed(2)} (bar: 3)`);
+  console.log(`p99 during / idle  ${(percentile(during, 0.99) / idleP99).toFixed(2)} (target: 3)`);
   console.log(
     `compaction         ${(bytesBefore / MIB).toFixed(0)} → ${(bytesAfter / MIB).toFixed(0)} MiB in ${(tookMs / 1000).toFixed(1)} s: ` +
-      `${(bytesBefore / MIB / (tookMs / 1000)).toFixed(0)} MB/s of log; CPU of the process meanwhile ${(cpuMs / tookMs).toFixed(2)}`,
+      `${(bytesBefore / MIB / (tookMs / 1000)).toFixed(0)} MB/s of log; CPU utilisation ${(cpuMs / tookMs).toFixed(2)}`,
   );
 } finally {
   await rm(directory, { recursive: true, force: true });

@@ -1,5 +1,5 @@
-// What one record costs in the store without a disk: encoding into a chunk with its checksum, and a cursor's scan.
-// Run: npx tsx test/bench/storage-encode.ts. Prints ns per record and million records a second, of the best round.
+// Measures the per-record cost of encoding (including the checksum) and of a cursor scan, without disk I/O.
+// Run: npx tsx test/bench/storage-encode.ts
 import { BatchCursor } from '../../storage/batch-cursor.ts';
 import { NO_OPTIONS } from '../../storage/batch-frame.ts';
 import { BatchWriter } from '../../storage/batch-writer.ts';
@@ -20,10 +20,10 @@ interface Shape {
 
 function encode({ records, headers, staged }: Shape, batches: number): { ns: number; last: Chunk } {
   let chunk = new Chunk(pool.take(CHUNK_BYTES_MAX), owner);
-  const next = (room: number): Chunk => {
-    // As in a store whose cache is full and whose readers are done: the memory of an old chunk is used again.
+  const next = (capacity: number): Chunk => {
+    // Reuse the old chunk's buffer, as a store with a full cache does.
     pool.giveBack(chunk.bytes);
-    chunk = new Chunk(pool.take(Math.max(room, CHUNK_BYTES_MAX)), owner);
+    chunk = new Chunk(pool.take(Math.max(capacity, CHUNK_BYTES_MAX)), owner);
     return chunk;
   };
   const writer = new BatchWriter(chunk, next);
@@ -76,7 +76,7 @@ const show = (what: string, ns: number): void => {
   );
 };
 
-/** The best of some rounds: what else runs on the machine only makes it slower. */
+/** Takes the fastest round, since machine noise only adds time. */
 function best(round: () => number): number {
   return Math.min(...Array.from({ length: 15 }, round));
 }
@@ -88,7 +88,7 @@ for (const shape of [
   { records: 1, headers: 0, staged: true },
   { records: 1, headers: 0, staged: false },
 ]) {
-  const name = `${shape.records} a batch, ${shape.headers} headers, ${shape.staged ? 'staged' : 'not staged'}`;
+  const name = `${shape.records} per batch, ${shape.headers} headers, ${shape.staged ? 'staged' : 'not staged'}`;
   const batches = Math.ceil(50_000 / shape.records);
   const { last } = encode(shape, 4 * batches);
   show(

@@ -1,4 +1,4 @@
-// Appends to a log and reads of it as loads that several measurements put to a store, and the same bytes in plain Node.
+// Append and read loads for the storage benchmarks, with their plain Node baselines.
 import { execFileSync } from 'node:child_process';
 import { type FileHandle, open } from 'node:fs/promises';
 import { BatchCursor } from '../../storage/batch-cursor.ts';
@@ -27,9 +27,9 @@ function appendBatch(log: PartitionLog, records: number): Promise<unknown> {
 }
 
 export interface Appends {
-  /** Each waits for its own. */
+  /** Concurrent appenders, each with one append in flight. */
   readonly appenders: number;
-  /** Of 100 bytes, in a batch. */
+  /** Number of 100-byte records per batch. */
   readonly records: number;
   readonly durationMs: number;
 }
@@ -59,7 +59,7 @@ export async function appendFor(store: LogStore, log: PartitionLog, appends: App
   };
 }
 
-/** Writes a block, flushes it, writes the next behind it. @returns what was written and in which time */
+/** Appends and flushes one block at a time for `durationMs`. */
 export async function plainWritesFor(
   file: FileHandle,
   blockBytes: number,
@@ -77,7 +77,7 @@ export async function plainWritesFor(
   return { seconds: (performance.now() - startedMs) / 1_000, bytes: bytes - first };
 }
 
-// Reads of all of it, once; milliseconds.
+// The next three functions read all data once and return the elapsed milliseconds.
 
 export function catFiles(paths: readonly string[]): number {
   const startedMs = performance.now();
@@ -100,7 +100,7 @@ export async function plainReads(paths: readonly string[]): Promise<number> {
   return performance.now() - startedMs;
 }
 
-/** @param withRecords each of them is stepped to */
+/** @param withRecords also iterate over the records */
 export async function logReads(log: PartitionLog, maxBytes: number, withRecords: boolean): Promise<number> {
   const cursor = new BatchCursor();
   const end = log.flushedOffset;
@@ -117,7 +117,7 @@ export async function logReads(log: PartitionLog, maxBytes: number, withRecords:
   return performance.now() - startedMs;
 }
 
-/** Milliseconds of so many reads by offset at random places, one after the other, sorted. */
+/** Returns the sorted latencies, in milliseconds, of `count` serial reads at random offsets. */
 export async function randomReads(log: PartitionLog, count: number): Promise<number[]> {
   const end = log.flushedOffset;
   const timesMs: number[] = [];
@@ -126,7 +126,7 @@ export async function randomReads(log: PartitionLog, count: number): Promise<num
     const startedMs = performance.now();
     const range = await log.read(offset, 1, end);
     timesMs.push(performance.now() - startedMs);
-    if (range.nextOffset <= offset) throw new Error(`nothing at ${offset}`);
+    if (range.nextOffset <= offset) throw new Error(`no records at offset ${offset}`);
     range.release?.();
   }
   return timesMs.sort((one, other) => one - other);

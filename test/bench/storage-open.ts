@@ -1,6 +1,6 @@
-// Openings: of a large log after a clean stop and after SIGKILL, of a thousand partitions, and what twenty thousand
-// idle ones take of memory and of open files.
-// Run: npx tsx test/bench/storage-open.ts [--gib 1] [--directory DIR]. Each figure stands beside its bar.
+// Measures reopening a large log after a clean stop and after SIGKILL, opening 1,000 partitions, and the memory and
+// file descriptors of idle partitions.
+// Run: npx tsx test/bench/storage-open.ts [--gib 1] [--directory DIR]
 import { openBenchStore } from './bench-store.ts';
 import { type BenchOptions, benchOptions, benchPartition, fill, judge } from './filled-store.ts';
 import {
@@ -19,15 +19,15 @@ async function afterCleanStop({ directory, gib }: BenchOptions): Promise<void> {
   const { logBytes, segments, readKiB, ms, logMs } = await reopenAfterCleanStop(directory);
   judge(
     `reopening ${(logBytes / GIB).toFixed(1)} GiB in ${segments} segments after a clean stop`,
-    `read ${readKiB.toFixed(1)} KiB in ${ms.toFixed(0)} ms, ${logMs.toFixed(0)} of them without the index`,
+    `read ${readKiB.toFixed(1)} KiB in ${ms.toFixed(0)} ms, ${logMs.toFixed(0)} ms excluding the index`,
     'less than 1 MiB in less than 200 ms',
     readKiB < 1024 && ms < 200,
   );
-  if (gib < 10) console.log('       (the bar is of 10 GiB: --gib 10)');
+  if (gib < 10) console.log('       (the target assumes --gib 10)');
 }
 
-/** Appends a gigabyte at most and dies of SIGKILL in between. */
-async function victim({ directory }: BenchOptions): Promise<void> {
+/** Appends 0.3 GiB, then kills this process without closing the store. */
+async function appendAndCrash({ directory }: BenchOptions): Promise<void> {
   const store = await openBenchStore(directory);
   const log = await store.openPartition(benchPartition(1));
   await fill(log, { gib: log.byteSize / GIB + 0.3, batchRecords: 16 });
@@ -55,15 +55,15 @@ function idlePartitions(count: number): void {
   const { bytesEach, openFilesMax, openFiles, msPerThousand } = measureIdlePartitions(count);
   judge(
     `${count.toLocaleString('en')} idle partitions, each with a segment`,
-    `${(bytesEach / 1024).toFixed(2)} KiB of memory each; ${openFilesMax} files open while all were appended to, ${openFiles} now`,
+    `${(bytesEach / 1024).toFixed(2)} KiB of memory each; ${openFilesMax} files open at peak, ${openFiles} when idle`,
     'less than 4 KiB each, 1,000 files',
     bytesEach < 4096 && openFilesMax < 1000,
   );
-  judge('opening a thousand of them', `${msPerThousand.toFixed(0)} ms`, '< 1 s', msPerThousand < 1000);
+  judge('opening 1,000 idle partitions', `${msPerThousand.toFixed(0)} ms`, '< 1 s', msPerThousand < 1000);
 }
 
 if (process.env[VICTIM] !== undefined) {
-  await victim(options);
+  await appendAndCrash(options);
 } else {
   try {
     const store = await openBenchStore(options.directory);

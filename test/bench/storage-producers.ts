@@ -1,6 +1,6 @@
-// What it costs a batch that its producer is looked after: appends with and without an identity, in turn, in one run.
-// Run: npx tsx test/bench/storage-producers.ts [directory]. The ratio counts. Only the synchronous part of an append is
-// timed: the flush is the same.
+// Measures the overhead of producer state tracking by alternating appends with and without a producer ID. Only the
+// synchronous part is timed, because the flush is identical.
+// Run: npx tsx test/bench/storage-producers.ts [directory]
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -44,7 +44,7 @@ async function round(
   return (tookMs * 1e6) / batches;
 }
 
-/** The fastest round: what else runs on the machine only ever adds. */
+/** Takes the fastest round, since machine noise only adds time. */
 const fastest = (values: readonly number[]): number => Math.min(...values);
 
 let logId = 0;
@@ -56,18 +56,18 @@ for (const records of [1, 16, 100]) {
     const options = { topic: 'bench', topicId: 'bench', partition, logId: partition, leaderEpoch: 1 };
     logs.push(await store.openPartition({ ...options, config: DEFAULT_LOG_CONFIG }));
   }
-  const took = kinds.map((): number[] => []);
+  const timings = kinds.map((): number[] => []);
   const sequences = kinds.map((): number[] => []);
-  for (let turn = 0; turn < ROUNDS; turn++) {
+  for (let iteration = 0; iteration < ROUNDS; iteration++) {
     for (const [kind, producers] of kinds.entries()) {
-      const own = sequences[kind] ?? [];
-      took[kind]?.push(await round(logs[kind] as PartitionLog, records, producers, own)); // opened above
+      const logSequences = sequences[kind] ?? [];
+      timings[kind]?.push(await round(logs[kind] as PartitionLog, records, producers, logSequences));
     }
   }
-  const [plain = 0, one = 0, many = 0] = took.map((each) => fastest(each.slice(10)));
+  const [plain = 0, single = 0, many = 0] = timings.map((samples) => fastest(samples.slice(10)));
   const percent = (value: number): string => `${(100 * (value / plain - 1)).toFixed(1)} %`;
   console.log(
-    `${records} records: ${plain.toFixed(0)} ns a batch; one producer ${(one - plain).toFixed(0)} ns (${percent(one)}), 1,000 producers ${(many - plain).toFixed(0)} ns (${percent(many)})`,
+    `${records} records: ${plain.toFixed(0)} ns per batch; one producer ${(single - plain).toFixed(0)} ns (${percent(single)}), 1,000 producers ${(many - plain).toFixed(0)} ns (${percent(many)})`,
   );
 }
 await store.close();

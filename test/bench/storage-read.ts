@@ -1,6 +1,5 @@
-// Reads of a large log from its files: sequential against `cat` and against plain reads of node, at random places by
-// offset, with the page cache warm and cold; and what its index takes.
-// Run: npx tsx test/bench/storage-read.ts [--gib 1] [--batch 16] [--directory DIR]. Each figure stands beside its bar.
+// Measures sequential and random reads of a large log with a warm and a cold page cache, and the index size.
+// Run: npx tsx test/bench/storage-read.ts [--gib 1] [--batch 16] [--directory DIR]
 import { join } from 'node:path';
 import type { LogStore, PartitionLog } from '../../storage/index.ts';
 import { openBenchStore } from './bench-store.ts';
@@ -23,19 +22,19 @@ async function sequential(log: PartitionLog, paths: readonly string[], cold: boo
   const bytes = log.byteSize;
   const ways: readonly (readonly [string, () => number | Promise<number>])[] = [
     ['cat', () => catFiles(paths)],
-    ['node, 1 MiB a read', () => plainReads(paths)],
-    ['log, 1 MiB a read', () => logReads(log, MIB, false)],
-    ['log, 64 KiB a read', () => logReads(log, 64 * 1024, false)],
-    ['log, 1 MiB a read, each record', () => logReads(log, MIB, true)],
+    ['node, 1 MiB reads', () => plainReads(paths)],
+    ['log, 1 MiB reads', () => logReads(log, MIB, false)],
+    ['log, 64 KiB reads', () => logReads(log, 64 * 1024, false)],
+    ['log, 1 MiB reads, each record', () => logReads(log, MIB, true)],
   ];
   const best = ways.map(() => Number.POSITIVE_INFINITY);
-  // Of a large log each pass is long enough to say something by itself.
+  // One pass over a large log is long enough to be representative.
   const rounds = options.gib > 4 ? 1 : 3;
   for (let round = 0; round < rounds; round++) {
     for (const [index, [, run]] of ways.entries()) {
       if (cold && !dropFromCache(paths))
-        return console.log('the page cache cannot be dropped here: no cold figures');
-      best[index] = Math.min(best[index]!, await run()); // as long as `ways`
+        return console.log('cannot drop the page cache; skipping cold reads');
+      best[index] = Math.min(best[index]!, await run());
     }
   }
   const state = cold ? 'cold' : 'warm';
@@ -43,18 +42,18 @@ async function sequential(log: PartitionLog, paths: readonly string[], cold: boo
     console.log(`       ${state} page cache, ${name}: ${(bytes / best[index]! / 1e6).toFixed(2)} GB/s`);
   }
   const ratio = best[2]! / best[0]!;
-  judge(`sequential, ${state}: time of the log against cat`, `${ratio.toFixed(2)}×`, '≤ 1.5×', ratio <= 1.5);
+  judge(`sequential, ${state}: read time relative to cat`, `${ratio.toFixed(2)}×`, '≤ 1.5×', ratio <= 1.5);
   const ratioOfNode = best[2]! / best[1]!;
-  console.log(`       the same against node's plain reads: ${ratioOfNode.toFixed(2)}×`);
+  console.log(`       relative to plain Node reads: ${ratioOfNode.toFixed(2)}×`);
 }
 
 async function atRandom(log: PartitionLog, paths: readonly string[], cold: boolean): Promise<void> {
   if (cold && !dropFromCache(paths)) return;
   const times = await randomReads(log, cold ? 2000 : 10_000);
   const [p50, p99] = [percentile(times, 0.5), percentile(times, 0.99)];
-  const barMs = cold ? 5 : 0.3;
-  const what = `get by offset at a random place, ${cold ? 'cold' : 'warm'} page cache`;
-  judge(what, `p50 ${p50.toFixed(3)} ms, p99 ${p99.toFixed(3)} ms`, `p99 < ${barMs} ms`, p99 < barMs);
+  const targetMs = cold ? 5 : 0.3;
+  const what = `random read, ${cold ? 'cold' : 'warm'} page cache`;
+  judge(what, `p50 ${p50.toFixed(3)} ms, p99 ${p99.toFixed(3)} ms`, `p99 < ${targetMs} ms`, p99 < targetMs);
 }
 
 async function reopened(): Promise<{ readonly store: LogStore; readonly log: PartitionLog }> {

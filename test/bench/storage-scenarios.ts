@@ -1,5 +1,4 @@
-// What `npm run bench -- storage` measures: the store without a hub around it, in this process, against plain Node on the
-// same disk and against itself. `--gib 10` is the size that the bars of a large log are about.
+// The storage suite, which runs the log store in this process without a hub. The large-log targets assume `--gib 10`.
 import { existsSync, mkdirSync, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -30,7 +29,7 @@ const noEnd = async (): Promise<void> => undefined;
 
 export const storageScenarios: readonly Probe[] = [
   {
-    name: 'durable appends of one record by 64 who wait for their own',
+    name: 'single-record appends, 64 appenders',
     metric: 'recordsPerSecond',
     bars: [
       { against: ONE_APPENDER, metric: 'recordsPerSecond', atLeast: 20 },
@@ -38,8 +37,8 @@ export const storageScenarios: readonly Probe[] = [
     ],
     open: (bench) =>
       withStore(bench, (append) => ({
-        [ONE_APPENDER]: async () => ofAppends(await append(1, 1), 1),
-        hub: async () => ofAppends(await append(64, 1), 1),
+        [ONE_APPENDER]: async () => appendResult(await append(1, 1), 1),
+        hub: async () => appendResult(await append(64, 1), 1),
       })),
   },
   againstPlainWrites(16),
@@ -53,11 +52,11 @@ export const storageScenarios: readonly Probe[] = [
     ],
     async open(bench) {
       const directory = await largeLog(bench);
-      return { ways: { hub: async () => ofReopening(directory) }, close: noEnd };
+      return { ways: { hub: async () => measureReopen(directory) }, close: noEnd };
     },
   },
   {
-    name: 'reopening a log after SIGKILL: what it scans',
+    name: 'recovery scan after SIGKILL',
     metric: 'megabytesPerSecond',
     bars: [{ metric: 'megabytesPerSecond', atLeast: 500 }],
     async open({ directory }) {
@@ -69,29 +68,29 @@ export const storageScenarios: readonly Probe[] = [
     },
   },
   {
-    name: 'opening a thousand partitions at once',
+    name: 'opening 1,000 partitions',
     metric: 'ms',
     bars: [{ metric: 'ms', atMost: 1000 }],
     async open({ directory }) {
       let first = 1000;
-      const made = async () => ({ ms: await openThousand(directory, first) });
+      const measure = async () => ({ ms: await openThousand(directory, first) });
       return {
         ways: {
-          // Another thousand each time; those are then opened again.
-          'new ones': async () => {
+          // Each round creates 1,000 partitions, which `hub` then reopens.
+          creation: async () => {
             first += 1000;
-            return made();
+            return measure();
           },
-          hub: made,
+          hub: measure,
         },
         close: noEnd,
       };
     },
   },
-  randomly('warm'),
-  randomly('cold'),
+  randomReadProbe('warm'),
+  randomReadProbe('cold'),
   {
-    name: 'index of a log of 1 KiB records in batches of 16',
+    name: 'index size, 1 KiB × 16 batches',
     metric: 'indexPercent',
     bars: [{ metric: 'indexPercent', atMost: 0.5 }],
     isOnce: true,
@@ -105,14 +104,13 @@ export const storageScenarios: readonly Probe[] = [
     },
   },
   {
-    name: 'a large log read from its files, 1 MiB a read',
+    name: 'sequential 1 MiB reads',
     metric: 'megabytesPerSecond',
-    // One and a half times as long.
     bars: [{ against: 'cat', metric: 'megabytesPerSecond', atLeast: 1 / 1.5 }],
     open: openSequential,
   },
   {
-    name: 'durable appends beside a compaction of 1 KiB records, a tenth of them with a key of their own',
+    name: 'append latency during compaction',
     metric: 'p99Ms',
     bars: [{ against: 'idle', metric: 'p99Ms', atMost: 3 }],
     isOnce: true,
@@ -124,27 +122,27 @@ type AppendOnce = (appenders: number, records: number) => Promise<Appended>;
 
 async function withStore(
   { directory, scale }: Bench,
-  waysOf: (append: AppendOnce) => Probing['ways'],
+  createRunners: (append: AppendOnce) => Probing['ways'],
 ): Promise<Probing> {
   const store = await openBenchStore(directory);
   const log = await store.openPartition(partitionOf(0));
   const durationMs = Math.max(50, APPEND_MS * scale);
   const append: AppendOnce = (appenders, records) =>
     appendFor(store, log, { appenders, records, durationMs });
-  return { ways: waysOf(append), close: () => store.close() };
+  return { ways: createRunners(append), close: () => store.close() };
 }
 
-const ofAppends = ({ batches, bytes, flushes, seconds }: Appended, records: number): Result => ({
+const appendResult = ({ batches, bytes, flushes, seconds }: Appended, records: number): Result => ({
   records: batches * records,
   recordsPerSecond: (batches * records) / seconds,
   megabytesPerSecond: bytes / seconds / 1e6,
   batchesPerFlush: batches / flushes,
 });
 
-/** Blocks as large as what the store has just flushed at once. */
+/** The baseline writes blocks of the store's average flush size in the same round. */
 function againstPlainWrites(appenders: number): Probe {
   return {
-    name: `durable appends of 100 records by ${appenders} who wait for their own`,
+    name: `100-record appends, ${appenders} appenders`,
     metric: 'megabytesPerSecond',
     bars: [{ against: PLAIN_NODE, metric: 'megabytesPerSecond', atLeast: 0.6 }],
     async open(bench) {
@@ -155,7 +153,7 @@ function againstPlainWrites(appenders: number): Probe {
         hub: async () => {
           const appended = await append(appenders, 100);
           blockBytes = Math.round(appended.bytes / appended.flushes);
-          return ofAppends(appended, 100);
+          return appendResult(appended, 100);
         },
         [PLAIN_NODE]: async () => {
           const { bytes, seconds } = await plainWritesFor(file, blockBytes, durationMs);
@@ -173,7 +171,7 @@ function againstPlainWrites(appenders: number): Probe {
   };
 }
 
-/** Filled once for all rows of a run. */
+/** Creates the large log once per suite. */
 async function largeLog({ suiteDirectory, gib, scale }: Bench): Promise<string> {
   const directory = join(suiteDirectory, 'large-log');
   if (existsSync(directory)) return directory;
@@ -184,14 +182,14 @@ async function largeLog({ suiteDirectory, gib, scale }: Bench): Promise<string> 
   return directory;
 }
 
-async function ofReopening(directory: string): Promise<Result> {
+async function measureReopen(directory: string): Promise<Result> {
   const { ms, readKiB } = await reopenAfterCleanStop(directory);
   return { ms, readKiB };
 }
 
-function randomly(cache: 'warm' | 'cold'): Probe {
+function randomReadProbe(cache: 'warm' | 'cold'): Probe {
   return {
-    name: `one read by offset at a random place of a large log, page cache ${cache}`,
+    name: `random read, page cache ${cache}`,
     metric: 'p99Ms',
     bars: [{ metric: 'p99Ms', atMost: cache === 'warm' ? 0.3 : 5 }],
     async open(bench) {
@@ -216,7 +214,7 @@ async function openSequential(bench: Bench): Promise<Probing> {
   const directory = await largeLog(bench);
   const paths = logFilesIn(directory, 0);
   const bytes = paths.reduce((sum, path) => sum + statSync(path).size, 0);
-  // Files are what is read here, not the store's memory.
+  // Disable the tail cache so that reads go to the files.
   const store = await openBenchStore(directory, { tailCacheBytes: 0 });
   const log = await store.openPartition(benchPartition(0));
   const rate = (ms: number): Result => ({ megabytesPerSecond: bytes / ms / 1e3 });
@@ -225,7 +223,7 @@ async function openSequential(bench: Bench): Promise<Probing> {
       cat: async () => rate(catFiles(paths)),
       [PLAIN_NODE]: async () => rate(await plainReads(paths)),
       hub: async () => rate(await logReads(log, MIB, false)),
-      'each record looked at': async () => rate(await logReads(log, MIB, true)),
+      'with decoding': async () => rate(await logReads(log, MIB, true)),
     },
     close: () => store.close(),
   };

@@ -1,6 +1,5 @@
-// What looking after many logs costs those who append meanwhile: a round of maintenance over idle partitions, and the
-// deletion of thousands of topics, as append latency and as delay of the event loop.
-// Run: npx tsx test/bench/storage-upkeep.ts [--topics N] [--partitions N] [directory]
+// Measures append latency and event-loop delay during a maintenance cycle and during the deletion of many topics.
+// Run: npx tsx test/bench/storage-maintenance.ts [--topics N] [--partitions N] [directory]
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +14,7 @@ const { values, positionals } = parseArgs({
 });
 const TOPICS = Number(values.topics);
 const PARTITIONS = Number(values.partitions);
-const OPENING_AT_ONCE = 32;
+const CONCURRENCY = 32;
 
 const directory = await mkdtemp(join(positionals[0] ?? tmpdir(), 'polylog-bench-'));
 const store = await openBenchStore(directory, { checkIntervalMs: 0 });
@@ -37,15 +36,15 @@ function append(log: PartitionLog): Promise<unknown> {
   }).flushed;
 }
 
-async function eachOf(count: number, work: (index: number) => Promise<unknown>): Promise<void> {
+async function forEachConcurrently(count: number, work: (index: number) => Promise<unknown>): Promise<void> {
   let next = 0;
   const worker = async (): Promise<void> => {
     for (let index = next++; index < count; index = next++) await work(index);
   };
-  await Promise.all(Array.from({ length: OPENING_AT_ONCE }, worker));
+  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
 }
 
-/** Appends one by one to a partition of its own until `work` is done. */
+/** Appends single records to `busy` until `work` finishes, and prints the latencies. */
 async function appendingDuring(
   what: string,
   busy: PartitionLog,
@@ -83,12 +82,12 @@ const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 try {
   const busy = await open(TOPICS, 0);
   const openedMs = performance.now();
-  await eachOf(TOPICS * PARTITIONS, async (index) => {
+  await forEachConcurrently(TOPICS * PARTITIONS, async (index) => {
     const log = await open(Math.floor(index / PARTITIONS), index % PARTITIONS);
     if (index % PARTITIONS === 0) await append(log);
   });
   console.log(
-    `${TOPICS} topics of ${PARTITIONS} partitions made in ${((performance.now() - openedMs) / 1000).toFixed(1)} s`,
+    `${TOPICS} topics of ${PARTITIONS} partitions created in ${((performance.now() - openedMs) / 1000).toFixed(1)} s`,
   );
   await appendingDuring('idle', busy, () => pause(2000));
   for (let round = 1; round <= 3; round++) {
@@ -97,16 +96,14 @@ try {
     await store.maintain();
     const { user, system } = process.cpuUsage(before);
     const tookMs = performance.now() - startMs;
-    console.log(
-      `a round of maintenance: ${tookMs.toFixed(0)} ms, CPU ${((user + system) / 1000).toFixed(0)} ms`,
-    );
+    console.log(`maintenance cycle: ${tookMs.toFixed(0)} ms, CPU ${((user + system) / 1000).toFixed(0)} ms`);
   }
-  await appendingDuring('a round of maintenance', busy, () => store.maintain());
+  await appendingDuring('maintenance cycle', busy, () => store.maintain());
   const deleteTopic = (topic: number): Promise<void> => store.deleteTopic(`topic-${topic}`, `id-${topic}`);
-  await appendingDuring('deletion, all asked for at once', busy, () =>
+  await appendingDuring('concurrent deletion of all topics', busy, () =>
     Promise.all(Array.from({ length: TOPICS }, (_, topic) => deleteTopic(topic))),
   );
-  await appendingDuring('the files go behind it', busy, () => pause(3000));
+  await appendingDuring('background file removal', busy, () => pause(3000));
 } finally {
   await store.close();
   await rm(directory, { recursive: true, force: true });

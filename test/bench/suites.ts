@@ -9,7 +9,7 @@ import { storageScenarios } from './storage-scenarios.ts';
 
 export interface Suite {
   readonly scenarios: readonly Scenario[];
-  /** A hub, and the peers of this suite, run through all of it; probes start what they need. */
+  /** Whether one hub and its peers run for the whole suite. Otherwise each probe starts its own. */
   readonly hasBrokers: boolean;
 }
 

@@ -1,5 +1,4 @@
-// How much longer the hub takes to start when it knows ten thousand transactional ids than when it knows none: two hubs
-// in turns, each stopped and started again; and what the ids take of its memory.
+// Measures the additional start-up time and memory of a hub with 10,000 transactional ids.
 // Run: npm run build && npx tsx test/bench/transactional-ids.ts [ids] [rounds]
 import { join } from 'node:path';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
@@ -22,15 +21,15 @@ try {
     starts.none.push(await startOnce(none));
     starts.many.push(await startOnce(many));
   }
-  const of = (which: readonly Start[], what: keyof Start): number =>
-    median(which.map((start) => start[what]));
-  const moreMs = of(starts.many, 'ms') - of(starts.none, 'ms');
-  const moreCpuMs = of(starts.many, 'cpuMs') - of(starts.none, 'cpuMs');
-  const moreMib = of(starts.many, 'mib') - of(starts.none, 'mib');
+  const medianOf = (samples: readonly Start[], metric: keyof Start): number =>
+    median(samples.map((start) => start[metric]));
+  const moreMs = medianOf(starts.many, 'ms') - medianOf(starts.none, 'ms');
+  const moreCpuMs = medianOf(starts.many, 'cpuMs') - medianOf(starts.none, 'cpuMs');
+  const moreMib = medianOf(starts.many, 'mib') - medianOf(starts.none, 'mib');
   judge(
-    `start with ${IDS.toLocaleString('en')} transactional ids known`,
-    `${of(starts.many, 'ms').toFixed(0)} ms, with none ${of(starts.none, 'ms').toFixed(0)} ms: ${moreMs.toFixed(0)} ms, ${moreCpuMs.toFixed(0)} ms of CPU and ${moreMib.toFixed(0)} MiB more`,
-    'less than a second more',
+    `start with ${IDS.toLocaleString('en')} transactional ids`,
+    `${medianOf(starts.many, 'ms').toFixed(0)} ms, with none ${medianOf(starts.none, 'ms').toFixed(0)} ms: ${moreMs.toFixed(0)} ms, ${moreCpuMs.toFixed(0)} ms of CPU and ${moreMib.toFixed(0)} MiB more`,
+    '< 1 s extra',
     moreMs < 1_000,
   );
 } finally {

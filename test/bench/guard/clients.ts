@@ -1,5 +1,5 @@
-// The guard's clients, in plain Node: the same code, and but for greetings the same bytes, against the hub and against
-// plain-server.ts, so that what they cost is in both sides of a ratio.
+// Clients for the regression guard. After the handshake they send the same bytes to the hub and to plain-server.ts, so
+// client overhead affects both sides of a ratio equally.
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import mqttPacket, { type Packet } from 'mqtt-packet';
@@ -17,17 +17,17 @@ export async function openSocket(port: number): Promise<Socket> {
 export async function openPlain(
   port: number,
   mode: PlainMode,
-  number: number,
+  byteLength: number,
   isAnswered = false,
 ): Promise<Socket> {
   const socket = await openSocket(port);
   const head = Buffer.from([mode.charCodeAt(0), isAnswered ? 1 : 0, 0, 0, 0, 0]);
-  head.writeUInt32BE(number, 2);
+  head.writeUInt32BE(byteLength, 2);
   socket.write(head);
   return socket;
 }
 
-/** A client of the hub's, greeted and, with a topic, subscribed. */
+/** Connects to the hub and subscribes to `topic`, if given. */
 export async function openMqtt(
   port: number,
   clientId: string,
@@ -35,17 +35,17 @@ export async function openMqtt(
   qos: 0 | 1 = 0,
 ): Promise<Socket> {
   const socket = await openSocket(port);
-  await answered(
+  await roundTrip(
     socket,
     { cmd: 'connect', protocolId: 'MQTT', protocolVersion: 4, clientId, clean: true },
     4,
   );
   if (topic !== undefined)
-    await answered(socket, { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] }, 5);
+    await roundTrip(socket, { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] }, 5);
   return socket;
 }
 
-async function answered(socket: Socket, packet: Packet, answerBytes: number): Promise<void> {
+async function roundTrip(socket: Socket, packet: Packet, answerBytes: number): Promise<void> {
   socket.write(mqttPacket.generate(packet));
   let received = 0;
   while (received < answerBytes) {
@@ -54,7 +54,7 @@ async function answered(socket: Socket, packet: Packet, answerBytes: number): Pr
   }
 }
 
-/** Runs for so many milliseconds. @returns units a second, what was in flight at the end waited for */
+/** `run` sends for `durationMs`, waits for in-flight work and returns operations per second. */
 export interface Client {
   run(durationMs: number): Promise<number>;
   close(): void;
@@ -62,15 +62,18 @@ export interface Client {
 
 const STALL_MS = 30_000;
 
-/** Waits for the end of a turn, which comes soon unless the other side has stopped to answer. */
-class Turn {
-  readonly over: Promise<void>;
+/** Signals the end of a sample, or times out if the server stops responding. */
+class Completion {
+  readonly done: Promise<void>;
   #resolve: () => void = () => undefined;
 
-  /** @param left what is still to come */
-  constructor(durationMs: number, left: () => string) {
-    this.over = new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`no end: ${left()}`)), durationMs + STALL_MS);
+  /** @param describePending describes the outstanding work for the timeout error */
+  constructor(durationMs: number, describePending: () => string) {
+    this.done = new Promise((resolve, reject) => {
+      const timer = setTimeout(
+        () => reject(new Error(`timed out: ${describePending()}`)),
+        durationMs + STALL_MS,
+      );
       this.#resolve = () => {
         clearTimeout(timer);
         resolve();
@@ -83,7 +86,7 @@ class Turn {
   }
 }
 
-/** Each connection keeps so many requests in flight; unit: a request. */
+/** Keeps `inFlight` requests outstanding per connection and counts responses. */
 export class RequestLoop implements Client {
   readonly #sockets: readonly Socket[];
   readonly #requests: Buffer;
@@ -91,8 +94,8 @@ export class RequestLoop implements Client {
   readonly #inFlight: number;
   #untilMs = 0;
   #outstanding = 0;
-  #answered = 0;
-  #turn: Turn | undefined;
+  #completed = 0;
+  #completion: Completion | undefined;
 
   constructor(sockets: readonly Socket[], request: Buffer, inFlight: number) {
     this.#sockets = sockets;
@@ -101,18 +104,18 @@ export class RequestLoop implements Client {
     this.#inFlight = inFlight;
     for (const socket of sockets) {
       const frames = new FrameCounter();
-      socket.on('data', (chunk) => this.#take(socket, frames.push(chunk)));
+      socket.on('data', (chunk) => this.#onData(socket, frames.push(chunk)));
     }
   }
 
   async run(durationMs: number): Promise<number> {
     const startedMs = performance.now();
     this.#untilMs = startedMs + durationMs;
-    this.#answered = 0;
-    this.#turn = new Turn(durationMs, () => `${this.#outstanding} requests are not answered`);
+    this.#completed = 0;
+    this.#completion = new Completion(durationMs, () => `${this.#outstanding} requests have no response`);
     for (const socket of this.#sockets) this.#send(socket, this.#inFlight);
-    await this.#turn.over;
-    return (this.#answered * 1_000) / (performance.now() - startedMs);
+    await this.#completion.done;
+    return (this.#completed * 1_000) / (performance.now() - startedMs);
   }
 
   close(): void {
@@ -124,12 +127,12 @@ export class RequestLoop implements Client {
     socket.write(this.#requests.subarray(0, count * this.#requestBytes));
   }
 
-  #take(socket: Socket, count: number): void {
+  #onData(socket: Socket, count: number): void {
     if (count === 0) return;
     this.#outstanding -= count;
-    this.#answered += count;
+    this.#completed += count;
     if (performance.now() < this.#untilMs) this.#send(socket, count);
-    else if (this.#outstanding === 0) this.#turn?.end();
+    else if (this.#outstanding === 0) this.#completion?.end();
   }
 }
 
@@ -144,69 +147,72 @@ export interface Publishing {
   readonly qos: 0 | 1;
 }
 
-/** One publisher, one subscriber, a window of a thousand; unit: a message that has arrived. */
+/** Runs one publisher and one subscriber with WINDOW messages in flight, and counts deliveries. */
 export class DeliveryLoop implements Client {
-  readonly #sides: Publishing;
+  readonly #endpoints: Publishing;
   readonly #blocks: readonly Buffer[];
   readonly #packetBytes: number;
-  /** Of the packet id in a packet of QoS 1. */
+  /** Position of the packet identifier in a QoS 1 PUBLISH. */
   readonly #idAt: number;
   #untilMs = 0;
   #sent = 0;
   #acknowledgedBytes = 0;
   #delivered = 0;
   #rest: Buffer = Buffer.alloc(0);
-  #turn: Turn | undefined;
+  #completion: Completion | undefined;
 
-  constructor(sides: Publishing) {
-    this.#sides = sides;
-    this.#blocks = blocksOf(sides);
-    this.#packetBytes = publishBytes(sides);
-    this.#idAt = 2 + 2 + Buffer.byteLength(sides.topic);
-    sides.publisher.on('data', (chunk) => {
+  constructor(endpoints: Publishing) {
+    this.#endpoints = endpoints;
+    this.#blocks = blocksOf(endpoints);
+    this.#packetBytes = publishBytes(endpoints);
+    this.#idAt = 2 + 2 + Buffer.byteLength(endpoints.topic);
+    endpoints.publisher.on('data', (chunk) => {
       this.#acknowledgedBytes += chunk.length;
       this.#sendMore();
     });
-    sides.subscriber.on('data', (chunk) => this.#take(chunk));
+    endpoints.subscriber.on('data', (chunk) => this.#onData(chunk));
   }
 
   async run(durationMs: number): Promise<number> {
     const startedMs = performance.now();
     this.#untilMs = startedMs + durationMs;
     const before = this.#delivered;
-    this.#turn = new Turn(durationMs, () => `${this.#sent - this.#confirmed} messages did not arrive`);
+    this.#completion = new Completion(
+      durationMs,
+      () => `${this.#sent - this.#confirmed} messages did not arrive`,
+    );
     this.#sendMore();
-    await this.#turn.over;
+    await this.#completion.done;
     return ((this.#delivered - before) * 1_000) / (performance.now() - startedMs);
   }
 
   close(): void {
-    this.#sides.publisher.destroy();
-    this.#sides.subscriber.destroy();
+    this.#endpoints.publisher.destroy();
+    this.#endpoints.subscriber.destroy();
   }
 
   get #confirmed(): number {
-    if (this.#sides.qos === 0) return this.#delivered;
+    if (this.#endpoints.qos === 0) return this.#delivered;
     return Math.min(this.#delivered, this.#acknowledgedBytes >> 2);
   }
 
   #sendMore(): void {
     if (performance.now() >= this.#untilMs) {
-      if (this.#confirmed === this.#sent) this.#turn?.end();
+      if (this.#confirmed === this.#sent) this.#completion?.end();
       return;
     }
     while (this.#sent + BLOCK_PACKETS - this.#confirmed <= WINDOW) {
-      this.#sides.publisher.write(this.#blocks[(this.#sent / BLOCK_PACKETS) % WINDOW_BLOCKS]!); // that many
+      this.#endpoints.publisher.write(this.#blocks[(this.#sent / BLOCK_PACKETS) % WINDOW_BLOCKS]!);
       this.#sent += BLOCK_PACKETS;
     }
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     const bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
     const count = Math.floor(bytes.length / this.#packetBytes);
     this.#rest = bytes.subarray(count * this.#packetBytes);
     this.#delivered += count;
-    if (this.#sides.qos === 1 && count > 0) this.#acknowledge(bytes, count);
+    if (this.#endpoints.qos === 1 && count > 0) this.#acknowledge(bytes, count);
     this.#sendMore();
   }
 
@@ -216,21 +222,21 @@ export class DeliveryLoop implements Client {
       const idAt = packet * this.#packetBytes + this.#idAt;
       packets[4 * packet] = 0x40;
       packets[4 * packet + 1] = 2;
-      packets[4 * packet + 2] = bytes[idAt]!; // a packet is as long as it says
+      packets[4 * packet + 2] = bytes[idAt]!;
       packets[4 * packet + 3] = bytes[idAt + 1]!;
     }
-    this.#sides.subscriber.write(packets);
+    this.#endpoints.subscriber.write(packets);
   }
 }
 
 const PAYLOAD = Buffer.alloc(64, 'x');
 
-/** One block after the other has other packet ids, as many as the window is wide. */
-function blocksOf(sides: Pick<Publishing, 'topic' | 'qos'>): Buffer[] {
+/** Encodes one window of PUBLISH packets with distinct packet identifiers. */
+function blocksOf(endpoints: Pick<Publishing, 'topic' | 'qos'>): Buffer[] {
   return Array.from({ length: WINDOW_BLOCKS }, (_, block) =>
     Buffer.concat(
       Array.from({ length: BLOCK_PACKETS }, (_each, packet) =>
-        publishOf(sides, block * BLOCK_PACKETS + packet + 1),
+        publishOf(endpoints, block * BLOCK_PACKETS + packet + 1),
       ),
     ),
   );
@@ -241,4 +247,5 @@ function publishOf({ topic, qos }: Pick<Publishing, 'topic' | 'qos'>, messageId:
   return mqttPacket.generate(qos === 0 ? packet : { ...packet, messageId });
 }
 
-export const publishBytes = (sides: Pick<Publishing, 'topic' | 'qos'>): number => publishOf(sides, 1).length;
+export const publishBytes = (endpoints: Pick<Publishing, 'topic' | 'qos'>): number =>
+  publishOf(endpoints, 1).length;

@@ -1,7 +1,6 @@
-// `npm run bench -- guard`: whether the hub has become slower. A few loads of a few seconds, each in turns with plain Node
-// that does the same bytes in the same run; the median of the turns' ratios is held to the one that is expected, and
-// fails below half of it. Never an absolute time: what slows the machine slows both. Needs no C compiler and no peer;
-// the clients are plain Node in this process, and what they cost is in both sides. Last line: `N passed, N failed`.
+// The performance regression guard: `npm run bench -- guard`. Short samples alternate between the hub and a plain Node
+// baseline, and a row fails if its median ratio is below half the expected ratio. Ratios make the result independent of
+// machine load. Needs no C compiler or peer. The last output line is `N passed, N failed`.
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child } from '../../helpers/child.ts';
@@ -11,16 +10,16 @@ import { say } from '../report.ts';
 import { median, shown } from '../statistics.ts';
 import { type GuardRow, guardRows, type Pair, type Surroundings } from './rows.ts';
 
-/** Of the expected ratio. */
-const FALL_MAX = 0.5;
-const TURN_MS = 100;
-const TURNS = 15;
-/** Compilers settle meanwhile. */
-const WARM_UP_TURNS = 6;
-/** A row that fails is measured again before it counts: where ten others want to run, fifteen turns may be unlucky. */
-const TURNS_AGAIN = 45;
+/** Lowest passing fraction of the expected ratio. */
+const PASS_FRACTION = 0.5;
+const SAMPLE_MS = 100;
+const SAMPLES = 15;
+/** Discarded while the JIT warms up. */
+const WARM_UP_SAMPLES = 6;
+/** Extra samples for a failing row, because 15 can be unrepresentative on a busy machine. */
+const EXTRA_SAMPLES = 45;
 
-interface Turn {
+interface Sample {
   readonly hub: number;
   readonly plain: number;
 }
@@ -29,12 +28,12 @@ export interface GuardResult {
   readonly name: string;
   readonly unit: string;
   readonly expected: number;
-  readonly turns: readonly Turn[];
+  readonly turns: readonly Sample[];
   readonly ratio: number;
   readonly holds: boolean;
 }
 
-/** @returns a row's figures each; the exit code is the caller's */
+/** Returns one result per row. The caller sets the exit code. */
 export async function runGuard(only: string): Promise<GuardResult[]> {
   const directory = temporaryDirectory();
   const plain = startPlain(directory.path);
@@ -48,7 +47,7 @@ export async function runGuard(only: string): Promise<GuardResult[]> {
       mkdirSync(folder);
       const result = await measureRow(row, { hub, plainPort, directory: folder });
       results.push(result);
-      tell(result);
+      printResult(result);
     }
     await hub.stop();
   } finally {
@@ -70,52 +69,60 @@ function startPlain(directory: string): Child {
 async function measureRow(row: GuardRow, surroundings: Surroundings): Promise<GuardResult> {
   const pair = await row.open(surroundings);
   try {
-    for (let turn = 0; turn < WARM_UP_TURNS; turn++) await takeTurn(pair);
-    const ownBefore = process.cpuUsage();
+    for (let sample = 0; sample < WARM_UP_SAMPLES; sample++) await takeSample(pair);
+    const clientBefore = process.cpuUsage();
     const hubBefore = processCpuSeconds(surroundings.hub.pid);
     const startedMs = performance.now();
-    let turns = await takeTurns(pair, TURNS);
+    let turns = await takeSamples(pair, SAMPLES);
     let result = resultOf(row, turns);
     if (!result.holds) {
-      turns = [...turns, ...(await takeTurns(pair, TURNS_AGAIN))];
+      turns = [...turns, ...(await takeSamples(pair, EXTRA_SAMPLES))];
       result = resultOf(row, turns);
     }
-    tellCosts(ownBefore, surroundings.hub.pid, hubBefore, startedMs);
+    printCpuTime(clientBefore, surroundings.hub.pid, hubBefore, startedMs);
     return result;
   } finally {
     await pair.close();
   }
 }
 
-async function takeTurns(pair: Pair, count: number): Promise<Turn[]> {
-  const turns: Turn[] = [];
-  for (let turn = 0; turn < count; turn++) turns.push(await takeTurn(pair));
+async function takeSamples(pair: Pair, count: number): Promise<Sample[]> {
+  const turns: Sample[] = [];
+  for (let sample = 0; sample < count; sample++) turns.push(await takeSample(pair));
   return turns;
 }
 
-async function takeTurn(pair: Pair): Promise<Turn> {
-  return { hub: await pair.hub(TURN_MS), plain: await pair.plain(TURN_MS) };
+async function takeSample(pair: Pair): Promise<Sample> {
+  return { hub: await pair.hub(SAMPLE_MS), plain: await pair.plain(SAMPLE_MS) };
 }
 
-function resultOf({ name, unit, expected }: GuardRow, turns: readonly Turn[]): GuardResult {
+function resultOf({ name, unit, expected }: GuardRow, turns: readonly Sample[]): GuardResult {
   const ratio = median(turns.map(({ hub, plain }) => hub / plain));
-  return { name, unit, expected, turns, ratio, holds: ratio >= expected * FALL_MAX };
+  return { name, unit, expected, turns, ratio, holds: ratio >= expected * PASS_FRACTION };
 }
 
-function tell({ name, unit, expected, turns, ratio, holds }: GuardResult): void {
-  const ratios = turns.map((turn) => turn.hub / turn.plain);
-  const [hub, plain] = [median(turns.map((turn) => turn.hub)), median(turns.map((turn) => turn.plain))];
+function printResult({ name, unit, expected, turns, ratio, holds }: GuardResult): void {
+  const ratios = turns.map((sample) => sample.hub / sample.plain);
+  const [hub, plain] = [
+    median(turns.map((sample) => sample.hub)),
+    median(turns.map((sample) => sample.plain)),
+  ];
   const spread = `${shown(Math.min(...ratios))} – ${shown(Math.max(...ratios))}`;
-  say(`${holds ? 'ok' : 'FELL'}: ${name}`);
+  say(`${holds ? 'ok' : 'REGRESSED'}: ${name}`);
   say(
-    `    hub ${shown(hub)}, plain Node ${shown(plain)} ${unit}; ratio ${shown(ratio)} (${spread}), expected ${expected}, at least ${expected * FALL_MAX}`,
+    `    hub ${shown(hub)}, plain Node ${shown(plain)} ${unit}; ratio ${shown(ratio)} (${spread}), expected ${expected}, at least ${expected * PASS_FRACTION}`,
   );
 }
 
-function tellCosts(ownBefore: NodeJS.CpuUsage, hubPid: number, hubBefore: number, startedMs: number): void {
-  const own = process.cpuUsage(ownBefore);
-  const ownSeconds = (own.user + own.system) / 1e6;
+function printCpuTime(
+  clientBefore: NodeJS.CpuUsage,
+  hubPid: number,
+  hubBefore: number,
+  startedMs: number,
+): void {
+  const clientUsage = process.cpuUsage(clientBefore);
+  const clientSeconds = (clientUsage.user + clientUsage.system) / 1e6;
   const seconds = (performance.now() - startedMs) / 1_000;
   const hubSeconds = processCpuSeconds(hubPid) - hubBefore;
-  say(`    CPU in ${shown(seconds)} s: clients ${shown(ownSeconds)} s, hub ${shown(hubSeconds)} s`);
+  say(`    CPU in ${shown(seconds)} s: clients ${shown(clientSeconds)} s, hub ${shown(hubSeconds)} s`);
 }

@@ -1,12 +1,11 @@
-// What the hub is held against by the guard: a server in a process of its own that does with the same bytes what plain
-// Node can do at best, and nothing else. What comes is written to one file and on disk before it is answered or passed
-// on; what comes meanwhile goes with the next write. `plain-server.ts FILE` prints its port.
+// The guard's baseline: a minimal Node server that writes its input durably to one file, with group commit, before it
+// responds or forwards. `plain-server.ts FILE` prints its port.
 //
-// A connection begins with six bytes: a letter, a flag and a number of four bytes.
-//   A  frames are written; each is answered by a frame of so many bytes
-//   F  frames are answered at once, by a frame of so many bytes
-//   P  packets of so many bytes are written and passed on to S; with the flag each is answered by four bytes
-//   S  what is passed on goes here
+// A connection starts with six bytes: a mode letter, a flag and a 32-bit length N.
+//   A  append: write each frame, then respond with an N-byte frame
+//   F  fetch: respond to each frame immediately with an N-byte frame
+//   P  publish: write N-byte packets and forward them to S; if the flag is set, send a 4-byte acknowledgement
+//   S  subscribe: receive the forwarded packets
 import { constants, openSync, writev } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { FrameCounter } from './frames.ts';
@@ -14,7 +13,7 @@ import { FrameCounter } from './frames.ts';
 const { O_WRONLY, O_CREAT, O_TRUNC, O_DSYNC } = constants;
 const HEAD_BYTES = 6;
 
-/** One write at a time, which is its own flush. */
+/** Issues one O_DSYNC write at a time. */
 class PlainLog {
   readonly #file: number;
   #waiting: { readonly bytes: Buffer; readonly done: () => void }[] = [];
@@ -49,9 +48,9 @@ let subscriber: Socket | undefined;
 function serveAppends(socket: Socket, answer: Buffer): (chunk: Buffer) => void {
   const frames = new FrameCounter();
   return (chunk) => {
-    const ended = frames.push(chunk);
+    const completed = frames.push(chunk);
     log.append(chunk, () => {
-      if (ended > 0) socket.write(repeated(answer, ended));
+      if (completed > 0) socket.write(repeated(answer, completed));
     });
   };
 }
@@ -59,7 +58,7 @@ function serveAppends(socket: Socket, answer: Buffer): (chunk: Buffer) => void {
 function serveFetches(socket: Socket, answer: Buffer): (chunk: Buffer) => void {
   const frames = new FrameCounter();
   return (chunk) => {
-    for (let ended = frames.push(chunk); ended > 0; ended--) socket.write(answer);
+    for (let completed = frames.push(chunk); completed > 0; completed--) socket.write(answer);
   };
 }
 
@@ -69,10 +68,10 @@ function servePublishes(socket: Socket, packetBytes: number, isAnswered: boolean
   return (chunk) => {
     const before = Math.floor(received / packetBytes);
     received += chunk.length;
-    const ended = Math.floor(received / packetBytes) - before;
+    const completed = Math.floor(received / packetBytes) - before;
     log.append(chunk, () => {
       subscriber?.write(chunk);
-      if (isAnswered && ended > 0) socket.write(repeated(acknowledgement, ended));
+      if (isAnswered && completed > 0) socket.write(repeated(acknowledgement, completed));
     });
   };
 }
@@ -89,27 +88,27 @@ function frameOf(byteLength: number): Buffer {
 
 function serve(socket: Socket, head: Buffer): (chunk: Buffer) => void {
   const mode = String.fromCharCode(head[0] ?? 0);
-  const number = head.readUInt32BE(2);
-  if (mode === 'A') return serveAppends(socket, frameOf(number));
-  if (mode === 'F') return serveFetches(socket, frameOf(number));
-  if (mode === 'P') return servePublishes(socket, number, head[1] === 1);
+  const byteLength = head.readUInt32BE(2);
+  if (mode === 'A') return serveAppends(socket, frameOf(byteLength));
+  if (mode === 'F') return serveFetches(socket, frameOf(byteLength));
+  if (mode === 'P') return servePublishes(socket, byteLength, head[1] === 1);
   subscriber = socket;
   return () => undefined;
 }
 
 const server = createServer({ noDelay: true }, (socket) => {
   let head = Buffer.alloc(0);
-  let take: ((chunk: Buffer) => void) | undefined;
+  let handler: ((chunk: Buffer) => void) | undefined;
   socket.on('error', () => undefined);
   socket.on('data', (chunk) => {
-    if (take !== undefined) {
-      take(chunk);
+    if (handler !== undefined) {
+      handler(chunk);
       return;
     }
     head = Buffer.concat([head, chunk]);
     if (head.length < HEAD_BYTES) return;
-    take = serve(socket, head);
-    if (head.length > HEAD_BYTES) take(head.subarray(HEAD_BYTES));
+    handler = serve(socket, head);
+    if (head.length > HEAD_BYTES) handler(head.subarray(HEAD_BYTES));
   });
 });
 server.listen(0, '127.0.0.1', () => {

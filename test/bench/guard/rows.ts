@@ -1,5 +1,5 @@
-// What the guard measures, and what it expects: the ratio of the hub's rate to plain Node's in the same turns. The ratios
-// are medians of runs on two cores on which up to twenty others wanted to run; what the guard refuses is half of them.
+// The guard's loads and their expected hub / baseline ratios. The ratios are medians from two cores with a load average
+// of up to 20.
 import { once } from 'node:events';
 import { open } from 'node:fs/promises';
 import type { Socket } from 'node:net';
@@ -23,11 +23,11 @@ import {
 export interface Surroundings {
   readonly hub: HubProcess;
   readonly plainPort: number;
-  /** Of the row's own. */
+  /** A directory private to the row. */
   readonly directory: string;
 }
 
-/** Both sides, each for so many milliseconds; the unit of their rates is the same. */
+/** Runs the hub or the baseline for `durationMs`. Both return a rate in the same unit. */
 export interface Pair {
   hub(durationMs: number): Promise<number>;
   plain(durationMs: number): Promise<number>;
@@ -37,7 +37,6 @@ export interface Pair {
 export interface GuardRow {
   readonly name: string;
   readonly expected: number;
-  /** Of the hub's rate, and of plain Node's. */
   readonly unit: string;
   open(surroundings: Surroundings): Promise<Pair>;
 }
@@ -50,37 +49,37 @@ const ANSWER_BYTES = 60;
 
 export const guardRows: readonly GuardRow[] = [
   {
-    name: 'store: 16 appenders of batches of 100 × 100 B, against writes that are flushed as often',
+    name: 'store: 16 appenders, batches of 100 × 100 B, vs. plain writes with the same flush size',
     expected: 0.55,
     unit: 'MB/s',
     open: openAppends,
   },
   {
-    name: 'store: a log of 1 KiB records read from its files, against reads of the files',
+    name: 'store: sequential read of 1 KiB records, vs. plain file reads',
     expected: 0.15,
     unit: 'logs/s',
     open: openReads,
   },
   {
-    name: 'produce 100 B × 10, 4 connections × 5 in flight, against writes that are answered',
+    name: 'produce 100 B × 10, 4 connections × 5 in flight, vs. write and respond',
     expected: 0.45,
     unit: 'requests/s',
     open: openProduce,
   },
   {
-    name: 'fetch 1 MiB of 100 B × 100 from memory, against a buffer that is sent',
+    name: 'fetch 1 MiB of 100 B × 100 from memory, vs. sending a static buffer',
     expected: 0.4,
     unit: 'requests/s',
     open: openFetch,
   },
   {
-    name: 'MQTT QoS 0, 1 → 1, against bytes that are written and passed on',
+    name: 'MQTT QoS 0, 1 → 1, vs. write and forward',
     expected: 0.5,
     unit: 'messages/s',
     open: (surroundings) => openDelivery(surroundings, 0),
   },
   {
-    name: 'MQTT QoS 1, 1 → 1, against bytes that are written, passed on and answered',
+    name: 'MQTT QoS 1, 1 → 1, vs. write, forward and acknowledge',
     expected: 0.45,
     unit: 'messages/s',
     open: (surroundings) => openDelivery(surroundings, 1),
@@ -114,7 +113,7 @@ async function openReads({ directory }: Surroundings): Promise<Pair> {
   const size = { gib: READ_GIB, batchRecords: 16 };
   await fill(await filled.openPartition(partitionOf(0)), size, () => undefined);
   await filled.close();
-  // Opened again, nothing of it is in memory.
+  // Reopen with an empty cache.
   const store = await openBenchStore(directory, { tailCacheBytes: 0 });
   const log = await store.openPartition(partitionOf(0, 2));
   const paths = logFilesIn(directory, 0);
@@ -150,9 +149,9 @@ async function openProduce({ hub, plainPort }: Surroundings): Promise<Pair> {
   const topic = 'guard-produce';
   await createTopic(hub.kafkaPort, topic, 1);
   const request = produceFrame(topic, batchOf(records, 0, bytes));
-  const ofHub = await sockets(connections, () => openSocket(hub.kafkaPort));
-  const ofPlain = await sockets(connections, () => openPlain(plainPort, 'A', ANSWER_BYTES));
-  return pairOf(new RequestLoop(ofHub, request, inFlight), new RequestLoop(ofPlain, request, inFlight));
+  const hubSide = await sockets(connections, () => openSocket(hub.kafkaPort));
+  const plainSide = await sockets(connections, () => openPlain(plainPort, 'A', ANSWER_BYTES));
+  return pairOf(new RequestLoop(hubSide, request, inFlight), new RequestLoop(plainSide, request, inFlight));
 }
 
 async function openFetch({ hub, plainPort }: Surroundings): Promise<Pair> {
@@ -161,13 +160,13 @@ async function openFetch({ hub, plainPort }: Surroundings): Promise<Pair> {
   for (let batch = 0; batch < 200; batch++) await append(hub.kafkaPort, topic, batchOf(100, 0, 100));
   const request = fetchFrame(topic, FETCH_BYTES);
   const answerBytes = await answerBytesOf(hub.kafkaPort, request);
-  if (answerBytes < FETCH_BYTES / 2) throw new Error(`a fetch was answered with ${answerBytes} bytes`);
-  const ofHub = await openSocket(hub.kafkaPort);
-  const ofPlain = await openPlain(plainPort, 'F', answerBytes);
-  return pairOf(new RequestLoop([ofHub], request, 1), new RequestLoop([ofPlain], request, 1));
+  if (answerBytes < FETCH_BYTES / 2) throw new Error(`Fetch response has only ${answerBytes} bytes`);
+  const hubSide = await openSocket(hub.kafkaPort);
+  const plainSide = await openPlain(plainPort, 'F', answerBytes);
+  return pairOf(new RequestLoop([hubSide], request, 1), new RequestLoop([plainSide], request, 1));
 }
 
-/** Without the four of its length. */
+/** Returns the response size, excluding the length prefix. */
 async function answerBytesOf(port: number, request: Buffer): Promise<number> {
   const socket = await openSocket(port);
   socket.write(request);
@@ -178,14 +177,14 @@ async function answerBytesOf(port: number, request: Buffer): Promise<number> {
 
 async function openDelivery({ hub, plainPort }: Surroundings, qos: 0 | 1): Promise<Pair> {
   const topic = `guard-qos${qos}/device/1/state`;
-  const ofHub = {
+  const hubSide = {
     subscriber: await openMqtt(hub.mqttPort, `guard-subscriber-${qos}`, topic, qos),
     publisher: await openMqtt(hub.mqttPort, `guard-publisher-${qos}`),
   };
   const packetBytes = publishBytes({ topic, qos });
-  const ofPlain = {
+  const plainSide = {
     subscriber: await openPlain(plainPort, 'S', 0),
     publisher: await openPlain(plainPort, 'P', packetBytes, qos === 1),
   };
-  return pairOf(new DeliveryLoop({ ...ofHub, topic, qos }), new DeliveryLoop({ ...ofPlain, topic, qos }));
+  return pairOf(new DeliveryLoop({ ...hubSide, topic, qos }), new DeliveryLoop({ ...plainSide, topic, qos }));
 }

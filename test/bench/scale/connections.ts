@@ -1,4 +1,4 @@
-// Cost against connections: very many that are idle beside one that works, and the same work spread over many.
+// Cost by connection count: one active connection among many idle ones, and a fixed load spread over many.
 import { ApiVersionsRequest, ApiVersionsResponse } from '../../../protocols/kafka/messages/api-versions.ts';
 import { batchOf } from '../kafka-batches.ts';
 import { type Curve, count, type Sample, type World } from './curve.ts';
@@ -36,7 +36,7 @@ async function openMqtt(port: number, connections: number, name: string): Promis
   return opened;
 }
 
-/** Each has asked something: it is known for a Kafka client. */
+/** Sends ApiVersions on each connection so that the hub treats it as established. */
 async function openKafka(port: number, connections: number): Promise<KafkaConnection[]> {
   const opened: KafkaConnection[] = [];
   await inParallel(connections, OPENED_AT_ONCE, async (index) => {
@@ -54,7 +54,7 @@ async function openIdleMqtt(idle: number, directory: string): Promise<MqttWorld>
   const subscribers = await openMqtt(hub.mqttPort, 1, 'subscriber');
   await subscribers[0]?.subscribe([`${TOPIC}/#`]);
   const close = async (): Promise<void> => {
-    for (const each of [...idlers, ...publishers, ...subscribers]) each.close();
+    for (const connection of [...idlers, ...publishers, ...subscribers]) connection.close();
     await hub.close();
   };
   return { hub, publishers, subscribers, close };
@@ -64,7 +64,7 @@ async function openActiveMqtt(active: number, directory: string): Promise<MqttWo
   const hub = await MeasuredHub.start(directory);
   const publishers = await openMqtt(hub.mqttPort, active, 'publisher');
   const close = async (): Promise<void> => {
-    for (const each of publishers) each.close();
+    for (const connection of publishers) connection.close();
     await hub.close();
   };
   return { hub, publishers, subscribers: [], close };
@@ -76,17 +76,17 @@ async function openKafkaWorld(idle: number, active: number, directory: string): 
   const idlers = await openKafka(hub.kafkaPort, idle);
   const producers = await openKafka(hub.kafkaPort, active);
   const close = async (): Promise<void> => {
-    for (const each of [...idlers, ...producers]) each.close();
+    for (const connection of [...idlers, ...producers]) connection.close();
     await hub.close();
   };
   return { hub, producers, close };
 }
 
 async function publish({ publishers, subscribers }: MqttWorld, inFlight: number): Promise<number> {
-  const each = Math.ceil(MESSAGES / publishers.length);
-  const publishes = publishesOf(each, () => `${TOPIC}/topic`, MESSAGE_BYTES);
+  const perPublisher = Math.ceil(MESSAGES / publishers.length);
+  const publishes = publishesOf(perPublisher, () => `${TOPIC}/topic`, MESSAGE_BYTES);
   await publishAll({ publishers, subscribers }, publishes, Math.ceil(inFlight / publishers.length));
-  return each * publishers.length;
+  return perPublisher * publishers.length;
 }
 
 async function append({ producers }: KafkaWorld, requests: number, inFlight: number): Promise<number> {
@@ -95,21 +95,19 @@ async function append({ producers }: KafkaWorld, requests: number, inFlight: num
   return requests;
 }
 
-/** What there are ever more of, and what that ought to do to the cost. */
-interface Crowd {
+interface ConnectionProfile {
   readonly points: readonly number[];
   readonly expectation: string;
-  /** Of all connections together. */
+  /** Total across all connections. */
   readonly inFlight: number;
 }
 
-const IDLE: Crowd = { points: [1, 10, 100, 1000, 10_000], expectation: 'flat', inFlight: 100 };
+const IDLE: ConnectionProfile = { points: [1, 10, 100, 1000, 10_000], expectation: 'flat', inFlight: 100 };
 
-/** The hub lets one MQTT client have no more in flight. */
-const ACTIVE: Crowd = {
+/** 1,000 is the hub's in-flight limit for one MQTT client. */
+const ACTIVE: ConnectionProfile = {
   points: [1, 10, 100, 1000],
-  expectation:
-    'the same thousand in flight, from ever more connections: what comes and goes in one read and one write of a socket is one message in the end, and a read and a write of a socket cost what ten messages do',
+  expectation: 'fewer messages share each socket read and write',
   inFlight: 1000,
 };
 
@@ -120,12 +118,12 @@ interface ConnectionCurve<W> {
   readonly figure: string;
   readonly unit: string;
   readonly open: (connections: number, directory: string) => Promise<W>;
-  /** @returns how many units it was */
+  /** @returns the number of units of work done */
   readonly work: (world: W, inFlight: number) => Promise<number>;
 }
 
 function curveOf<W extends MqttWorld | KafkaWorld>(
-  { points, expectation, inFlight }: Crowd,
+  { points, expectation, inFlight }: ConnectionProfile,
   { name, title, label, figure, unit, work, open }: ConnectionCurve<W>,
 ): Curve<W> {
   const measure = (world: W): Promise<Sample> => world.hub.sample(() => work(world, inFlight));
@@ -139,7 +137,7 @@ function curveOf<W extends MqttWorld | KafkaWorld>(
 export const idleMqtt = curveOf(IDLE, {
   name: 'idle-mqtt-connections',
   title: 'Idle MQTT connections',
-  label: 'connections that do nothing',
+  label: 'idle connections',
   figure: 'publish and deliver, QoS 1',
   unit: 'message',
   open: openIdleMqtt,
@@ -149,7 +147,7 @@ export const idleMqtt = curveOf(IDLE, {
 export const idleKafka = curveOf(IDLE, {
   name: 'idle-kafka-connections',
   title: 'Idle Kafka connections',
-  label: 'connections that do nothing',
+  label: 'idle connections',
   figure: 'append single records',
   unit: 'record',
   open: (idle, directory) => openKafkaWorld(idle, 1, directory),
@@ -159,7 +157,7 @@ export const idleKafka = curveOf(IDLE, {
 export const activeMqtt = curveOf(ACTIVE, {
   name: 'active-mqtt-connections',
   title: 'Active MQTT connections',
-  label: 'connections that publish',
+  label: 'publishing connections',
   figure: 'publish, QoS 1, 1,000 in flight',
   unit: 'message',
   open: openActiveMqtt,
@@ -169,7 +167,7 @@ export const activeMqtt = curveOf(ACTIVE, {
 export const activeKafka = curveOf(ACTIVE, {
   name: 'active-kafka-connections',
   title: 'Active Kafka connections',
-  label: 'connections that produce',
+  label: 'producing connections',
   figure: 'append single records, 1,000 in flight',
   unit: 'record',
   open: (active, directory) => openKafkaWorld(0, active, directory),

@@ -1,42 +1,41 @@
-// What a scale curve is, as data: something of which there may be much, and what a unit of work costs the hub beside it.
+// A scale curve measures the cost of a unit of work as one dimension, such as the partition count, grows.
 
-/** Work of a known size, and what it took. */
 export interface Sample {
-  /** Of all threads of the hub; the client's is not in it. */
+  /** CPU time of all hub threads, excluding the client. */
   readonly cpuMicroseconds: number;
   readonly wallMicroseconds: number;
-  /** Records, commits, starts: what the cost is a cost of. */
+  /** Number of records, commits or starts in the sample. */
   readonly units: number;
 }
 
-/** A hub with so many of something. */
+/** A running hub populated for one point of a curve. */
 export interface World {
   close(): Promise<void>;
 }
 
 export interface Figure<W extends World = World> {
   readonly name: string;
-  /** Cost of one of these. */
+  /** The unit of work, such as "record". */
   readonly unit: string;
-  /** `flat`, or why it is not. */
+  /** `flat`, or the reason why the cost is expected to grow. */
   readonly expectation: string;
-  /** What is measured is a start: there is nothing to warm up. */
+  /** Skips warm-up. Used for start-up measurements. */
   readonly isCold?: boolean;
-  // A method, so that figures of any world can stand in one list.
+  // Method syntax is bivariant, which lets figures with different fixture types share a list.
   measure(world: W): Promise<Sample>;
 }
 
 export interface Curve<W extends World = World> {
-  /** Names its plot as well. */
+  /** Also the file name of the plot. */
   readonly name: string;
   readonly title: string;
-  /** What grows. */
+  /** The dimension that grows. */
   readonly axis: { readonly label: string; readonly format: (value: number) => string };
-  /** The first is what the others are compared with. */
+  /** The first point is the baseline. */
   readonly points: readonly number[];
-  /** In the order in which they are measured. */
+  /** Measured in order. */
   readonly figures: readonly Figure<W>[];
-  /** The cost per unit is told for so much of something as well: a second plot. */
+  /** Adds a second plot with the cost in another unit. */
   readonly alsoPer?: { readonly unit: string; readonly perUnit: (point: number) => number };
   open(point: number, directory: string): Promise<W>;
 }
@@ -45,7 +44,7 @@ export function count(value: number): string {
   return value.toLocaleString('en');
 }
 
-/** Powers of ten. */
+/** Formats a size in decimal units. */
 export function byteSize(value: number): string {
   const units = ['B', 'kB', 'MB', 'GB'];
   const index = Math.min(units.length - 1, Math.floor(Math.log10(value) / 3 + 1e-9));

@@ -1,5 +1,5 @@
-// Cost against MQTT filters that clients subscribe to: messages of one topic again and again, messages of a topic each of
-// its own, which no memory of earlier matches helps, and subscriptions made and ended.
+// Cost by MQTT filter count: publishing to one topic, publishing to unique topics (no match cache hits), and
+// subscribing.
 import { type Curve, count, type World } from './curve.ts';
 import { MeasuredHub } from './measured-hub.ts';
 import { MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
@@ -14,7 +14,7 @@ interface FiltersWorld extends World {
   readonly hub: MeasuredHub;
   readonly publisher: MqttConnection;
   readonly subscriber: MqttConnection;
-  /** Number of the message that comes next: its topic has not been there. */
+  /** Next unused topic number. */
   nextTopic: number;
 }
 
@@ -25,16 +25,16 @@ async function openFilters(filters: number, directory: string): Promise<FiltersW
     Array.from({ length: HOLDERS }, (_, index) => MqttConnection.open(port, { clientId: `holder-${index}` })),
   );
   for (const [index, holder] of holders.entries()) {
-    const own = Array.from({ length: filters }, (_, filter) => filter).filter(
+    const assigned = Array.from({ length: filters }, (_, filter) => filter).filter(
       (filter) => filter % HOLDERS === index,
     );
-    await holder.subscribe(own.map((filter) => `plant/${filter % 1000}/+/of/${filter}`));
+    await holder.subscribe(assigned.map((filter) => `plant/${filter % 1000}/+/of/${filter}`));
   }
   const publisher = await MqttConnection.open(port, { clientId: 'publisher' });
   const subscriber = await MqttConnection.open(port, { clientId: 'subscriber' });
   await subscriber.subscribe(['plant/#']);
   const close = async (): Promise<void> => {
-    for (const each of [...holders, publisher, subscriber]) each.close();
+    for (const connection of [...holders, publisher, subscriber]) connection.close();
     await hub.close();
   };
   return { hub, publisher, subscriber, nextTopic: 0, close };
@@ -49,7 +49,7 @@ function publish(world: FiltersWorld, topicOf: (index: number) => string): () =>
   };
 }
 
-async function subscribeAndEnd({ subscriber }: FiltersWorld): Promise<number> {
+async function subscribeAndUnsubscribe({ subscriber }: FiltersWorld): Promise<number> {
   for (let number = 0; number < SUBSCRIPTIONS; number++) {
     const filter = `plant/${number}/+/of/nobody`;
     await subscriber.subscribe([filter]);
@@ -71,7 +71,7 @@ export const filterCount: Curve<FiltersWorld> = {
       measure: (world) => world.hub.sample(publish(world, () => 'plant/7/line/of/work')),
     },
     {
-      name: 'publish and deliver, each a topic of its own',
+      name: 'publish and deliver, unique topics',
       unit: 'message',
       expectation: 'flat',
       measure: (world) => {
@@ -86,7 +86,7 @@ export const filterCount: Curve<FiltersWorld> = {
       name: 'subscribe and unsubscribe',
       unit: 'pair',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => subscribeAndEnd(world)),
+      measure: (world) => world.hub.sample(() => subscribeAndUnsubscribe(world)),
     },
   ],
   open: openFilters,

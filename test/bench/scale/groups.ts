@@ -1,5 +1,4 @@
-// Cost against consumer groups, each with a member and a committed offset: commits and heartbeats of one, another one
-// that comes and goes, and the hub's start.
+// Cost by consumer group count. Each group has one member and one committed offset.
 import { HeartbeatRequest, HeartbeatResponse } from '../../../protocols/kafka/messages/heartbeat.ts';
 import { JoinGroupRequest, JoinGroupResponse } from '../../../protocols/kafka/messages/join-group.ts';
 import { LeaveGroupRequest, LeaveGroupResponse } from '../../../protocols/kafka/messages/leave-group.ts';
@@ -36,12 +35,12 @@ const LEAVE_GROUP = {
 const SYNC_GROUP = { key: 14, version: 3, request: SyncGroupRequest, response: SyncGroupResponse } as const;
 const TOPIC = 'work';
 const MEMBER_ID_REQUIRED = 79;
-/** Nobody is heard of in between, and nobody is out for that. */
+/** Long enough that members do not expire without heartbeats. */
 const SESSION_MS = 1_800_000;
 const IN_FLIGHT = 20;
 const COMMITS = 1000;
 const HEARTBEATS = 10_000;
-const COMINGS = 100;
+const JOINS = 100;
 
 interface Membership {
   readonly groupId: string;
@@ -58,13 +57,13 @@ async function openGroups(groups: number, directory: string): Promise<GroupsWorl
   const hub = await MeasuredHub.start(directory);
   await createTopic(hub.kafkaPort, TOPIC, 1);
   const first = await withKafka(hub.kafkaPort, async (connection) => {
-    const made: Membership[] = [];
+    const members: Membership[] = [];
     for (let index = 0; index < groups; index++) {
       const member = await join(connection, `group-${index}`);
       await connection.ask(OFFSET_COMMIT, commitOf(member, index));
-      made.push(member);
+      members.push(member);
     }
-    return made[0]!; // there is one group at least
+    return members[0]!;
   });
   return { hub, first, close: () => hub.close() };
 }
@@ -107,7 +106,7 @@ async function commit({ hub, first }: GroupsWorld): Promise<number> {
   return COMMITS;
 }
 
-async function beat({ hub, first }: GroupsWorld): Promise<number> {
+async function sendHeartbeats({ hub, first }: GroupsWorld): Promise<number> {
   const frame = requestFrame(HEARTBEAT, first);
   const check = (answer: Buffer): void => {
     const { errorCode } = answerOf(HEARTBEAT, answer);
@@ -119,15 +118,15 @@ async function beat({ hub, first }: GroupsWorld): Promise<number> {
   return HEARTBEATS;
 }
 
-async function comeAndGo({ hub }: GroupsWorld): Promise<number> {
+async function joinAndLeave({ hub }: GroupsWorld): Promise<number> {
   await withKafka(hub.kafkaPort, async (connection) => {
-    for (let index = 0; index < COMINGS; index++) {
+    for (let index = 0; index < JOINS; index++) {
       const { groupId, memberId } = await join(connection, 'another');
       const left = await connection.ask(LEAVE_GROUP, { groupId, members: [{ memberId }] });
       if (left.errorCode !== 0) throw new Error(`LeaveGroup: error ${left.errorCode}`);
     }
   });
-  return COMINGS;
+  return JOINS;
 }
 
 export const groupCount: Curve<GroupsWorld> = {
@@ -146,18 +145,18 @@ export const groupCount: Curve<GroupsWorld> = {
       name: 'heartbeat',
       unit: 'heartbeat',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => beat(world)),
+      measure: (world) => world.hub.sample(() => sendHeartbeats(world)),
     },
     {
       name: 'join, sync and leave',
       unit: 'member',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => comeAndGo(world)),
+      measure: (world) => world.hub.sample(() => joinAndLeave(world)),
     },
     {
-      name: 'start after a stop',
+      name: 'clean restart',
       unit: 'start',
-      expectation: 'a start reads each group and its offsets once',
+      expectation: 'start-up reads every group and its offsets',
       isCold: true,
       measure: ({ hub }) => hub.restart('stopped'),
     },

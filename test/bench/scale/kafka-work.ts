@@ -1,5 +1,4 @@
-// Kafka clients that do a known amount of work: Produce requests that are encoded beforehand, Fetch requests by offset, and
-// any request again and again. One connection each, so many requests in flight on it.
+// Kafka clients that perform a fixed amount of work with pre-encoded, pipelined requests.
 import { connect, type Socket } from 'node:net';
 import { FrameReader } from '../../../protocols/kafka/framing.ts';
 import {
@@ -25,7 +24,7 @@ const CREATE_TOPICS = {
 const ANSWER_BYTES_MAX = 1 << 30;
 const ADDRESSES = 8;
 
-/** A request and its answer, in one version. */
+/** The request and response schemas of one API version. */
 export interface Api<Req extends Fields, Res extends Fields> {
   readonly key: number;
   readonly version: number;
@@ -36,7 +35,7 @@ export interface Api<Req extends Fields, Res extends Fields> {
 export class KafkaConnection {
   readonly #socket: Socket;
   readonly #frames = new FrameReader(ANSWER_BYTES_MAX);
-  /** Gets each answer, in the order of the requests; its bytes are looked at before it returns. */
+  /** Called for each response in request order. The frame is valid only during the call. */
   onAnswer: (frame: Buffer) => void = () => undefined;
   onLost: (error: Error) => void = () => undefined;
 
@@ -53,7 +52,7 @@ export class KafkaConnection {
     socket.once('close', () => this.onLost(new Error('the hub closed the connection')));
   }
 
-  /** @param number gives it one of several addresses: the ports of one are too few for very many */
+  /** @param number selects a loopback source address, to avoid exhausting ephemeral ports */
   static open(port: number, number = 0): Promise<KafkaConnection> {
     return new Promise((resolve, reject) => {
       const socket = connect({ port, host: '127.0.0.1', localAddress: addressOf(number), noDelay: true });
@@ -66,7 +65,7 @@ export class KafkaConnection {
     this.#socket.write(bytes);
   }
 
-  /** For one request at a time. */
+  /** Sends one request. Calls must not overlap. */
   async ask<Req extends Fields, Res extends Fields>(
     api: Api<Req, Res>,
     body: StructInput<Req>,
@@ -107,13 +106,13 @@ export function answerOf<Req extends Fields, Res extends Fields>(
   { version, response }: Api<Req, Res>,
   frame: Buffer,
 ): StructValue<Res> {
-  // An answer of very many partitions is no attack: without the limits on what a request may take.
+  // Responses can list very many partitions, so the request size limits do not apply.
   const reader = new WireReader(frame).again(4, frame.length);
   if (response.hasFlexibleHeader(version)) reader.skipTaggedFields();
   return response.read(reader, version);
 }
 
-/** Uses a connection for one piece of work. */
+/** Runs `work` on a temporary connection. */
 export async function withKafka<Result>(
   port: number,
   work: (connection: KafkaConnection) => Promise<Result>,
@@ -130,27 +129,27 @@ export async function createTopic(port: number, name: string, numPartitions: num
   const topic = { name, numPartitions, replicationFactor: -1, assignments: [], configs: [] };
   const body = { topics: [topic], timeoutMs: 120_000, validateOnly: false };
   const { topics } = await withKafka(port, (connection) => connection.ask(CREATE_TOPICS, body));
-  const [made] = topics;
-  if (made === undefined || made.errorCode !== 0)
-    throw new Error(`${name} was not made: ${made?.errorMessage}`);
+  const [created] = topics;
+  if (created === undefined || created.errorCode !== 0)
+    throw new Error(`failed to create topic ${name}: ${created?.errorMessage}`);
 }
 
 export interface RequestsInTurns {
   readonly requests: number;
-  /** On each connection. */
+  /** Requests in flight per connection. */
   readonly inFlight: number;
   readonly request: (index: number) => Buffer;
-  /** Throws when the answer is none. */
+  /** Throws if the response reports an error. */
   readonly check: (frame: Buffer) => void;
 }
 
-/** A closed loop: whichever connection has an answer sends the next request. */
+/** Runs a closed loop: a connection sends its next request when it receives a response. */
 export function requestInTurns(
   connections: readonly KafkaConnection[],
   { requests, inFlight, request, check }: RequestsInTurns,
 ): Promise<void> {
   let sent = 0;
-  let answered = 0;
+  let completed = 0;
   return new Promise((resolve, reject) => {
     for (const connection of connections) {
       const sendNext = (): void => {
@@ -163,7 +162,7 @@ export function requestInTurns(
         } catch (error) {
           reject(error);
         }
-        if (++answered === requests) resolve();
+        if (++completed === requests) resolve();
         sendNext();
       };
     }
@@ -184,10 +183,10 @@ export function produceFrame(topic: string, partition: number, records: Buffer):
 
 export function checkProduced(frame: Buffer): void {
   const error = answerOf(PRODUCE, frame).responses[0]?.partitionResponses[0]?.errorCode;
-  if (error !== 0) throw new Error(`a batch was refused: error ${error}`);
+  if (error !== 0) throw new Error(`Produce failed: error ${error}`);
 }
 
-/** The same batch so many times. */
+/** Sends the same Produce frame repeatedly. */
 export function produce(
   connections: readonly KafkaConnection[],
   frame: Buffer,
@@ -203,7 +202,7 @@ export interface PartitionPlace {
 }
 
 interface FetchLimits {
-  /** At most; the first batch comes whole. */
+  /** The first batch is returned whole even if it exceeds this limit. */
   readonly bytesMax: number;
   readonly waitMs?: number;
 }
@@ -214,7 +213,7 @@ export interface Fetched {
   readonly sessionId: number;
 }
 
-/** One request of one partition, without a session. */
+/** Fetches one partition without a session. */
 export async function fetchOnce(
   connection: KafkaConnection,
   place: PartitionPlace,
@@ -223,7 +222,7 @@ export async function fetchOnce(
   return fetchInSession(connection, [place], { bytesMax, waitMs, sessionId: 0, sessionEpoch: -1 });
 }
 
-/** KIP-227: epoch 0 makes a session of all that is named; later ones name what has changed. */
+/** KIP-227: epoch 0 creates a session for the listed partitions; later epochs list only changes. */
 export async function fetchInSession(
   connection: KafkaConnection,
   places: readonly PartitionPlace[],
@@ -261,7 +260,7 @@ export async function fetchInSession(
   };
 }
 
-/** One past the last offset of whole v2 batches. */
+/** Returns the offset after the last complete batch. */
 function endOf(records: Buffer, offset: number): number {
   let end = offset;
   for (let at = 0; at + 27 <= records.length && at + 12 + records.readInt32BE(at + 8) <= records.length; ) {
@@ -271,7 +270,6 @@ function endOf(records: Buffer, offset: number): number {
   return end;
 }
 
-/** From `place` up to `untilOffset`. */
 export async function fetchUntil(
   connection: KafkaConnection,
   place: PartitionPlace,
@@ -279,7 +277,7 @@ export async function fetchUntil(
 ): Promise<void> {
   for (let offset = place.offset; offset < untilOffset; ) {
     const { nextOffset } = await fetchOnce(connection, { ...place, offset }, { bytesMax });
-    if (nextOffset <= offset) throw new Error(`nothing came at offset ${offset}`);
+    if (nextOffset <= offset) throw new Error(`no records at offset ${offset}`);
     offset = nextOffset;
   }
 }

@@ -1,5 +1,4 @@
-// Cost against the size of a partition's log: appends, reads at its end and somewhere in it, starts. Everything that is
-// stored is in the system's page cache where there is memory for it: the disk's own time is the disk's.
+// Cost by log size: appends, tail reads, random reads and restarts. Data stays in the page cache if memory allows.
 import { batchOf } from '../kafka-batches.ts';
 import { byteSize, type Curve, type World } from './curve.ts';
 import {
@@ -15,7 +14,7 @@ import { MeasuredHub } from './measured-hub.ts';
 
 const TOPIC = 'log';
 const FILL = { records: 64, valueBytes: 1000, inFlight: 16 } as const;
-/** Batches like these make the samples: small, so that a small log stays one. */
+/** Samples use small batches so that a small log stays small. */
 const SMALL = { records: 10, valueBytes: 100 } as const;
 const APPENDS = 1000;
 const APPENDS_IN_FLIGHT = 20;
@@ -27,7 +26,7 @@ const RANDOM_READS = 400;
 
 interface LogWorld extends World {
   readonly hub: MeasuredHub;
-  /** Offsets below it are those of batches of 64 kB. */
+  /** End offset of the initial 64 kB batches. */
   readonly filledEnd: number;
 }
 
@@ -73,7 +72,7 @@ async function readTail(port: number): Promise<number> {
   });
 }
 
-async function readAnywhere(port: number, filledEnd: number): Promise<number> {
+async function readRandom(port: number, filledEnd: number): Promise<number> {
   return withKafka(port, async (connection) => {
     for (let read = 0; read < RANDOM_READS; read++) {
       const offset = Math.floor(Math.random() * filledEnd);
@@ -85,7 +84,7 @@ async function readAnywhere(port: number, filledEnd: number): Promise<number> {
 
 export const logSize: Curve<LogWorld> = {
   name: 'log-size',
-  title: 'Size of the log',
+  title: 'Log size',
   axis: { label: 'bytes in the partition', format: byteSize },
   points: [1e6, 1e7, 1e8, 1e9, 1e10],
   figures: [
@@ -102,21 +101,20 @@ export const logSize: Curve<LogWorld> = {
       measure: ({ hub }) => hub.sample(() => readTail(hub.kafkaPort)),
     },
     {
-      name: 'read 64 kB anywhere',
+      name: 'random 64 kB read',
       unit: 'read',
-      expectation:
-        'one step, where the log outgrows the cache of its tail (64 MiB): from there on a read is one of a file, with a look-up in the index before it, and its checksum is looked at',
-      measure: ({ hub, filledEnd }) => hub.sample(() => readAnywhere(hub.kafkaPort, filledEnd)),
+      expectation: 'beyond the 64 MiB tail cache, reads need the index, the file and a checksum',
+      measure: ({ hub, filledEnd }) => hub.sample(() => readRandom(hub.kafkaPort, filledEnd)),
     },
     {
-      name: 'start after a stop',
+      name: 'clean restart',
       unit: 'start',
       expectation: 'flat',
       isCold: true,
       measure: ({ hub }) => hub.restart('stopped'),
     },
     {
-      name: 'start after a kill, 1 MB appended',
+      name: 'restart after SIGKILL, 1 MB new',
       unit: 'start',
       expectation: 'flat',
       isCold: true,

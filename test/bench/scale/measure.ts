@@ -1,6 +1,5 @@
-// Measures a curve: at each point a hub with so much of what grows, and beside it one with as little as there can be; both
-// are warmed up alike and then measured in turns, so that what the machine does meanwhile hits both. The first point is
-// measured against a second hub of its own kind: how far its ratio is from 1 is what ratios are worth on this machine.
+// Measures a curve. At each point, samples alternate between a hub of that size and a hub of the smallest size, so that
+// machine noise affects both. The first point compares two identical hubs and therefore shows the noise level.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { endOthers, runningChildren } from '../../helpers/child.ts';
@@ -17,10 +16,10 @@ export interface Spread {
 
 export interface MeasuredPoint {
   readonly point: number;
-  /** Microseconds a unit. */
+  /** Microseconds per unit of work. */
   readonly cpu: Spread;
   readonly wall: Spread;
-  /** To the smallest, measured in turns with it: the medians of the pairs. */
+  /** Median of the per-round ratios to the smallest hub. */
   readonly cpuRatio: number;
   readonly wallRatio: number;
 }
@@ -40,9 +39,9 @@ export interface MeasuredCurve {
 
 export interface CurveOptions {
   readonly rounds: number;
-  /** Larger points are left out. */
+  /** Larger points are skipped. */
   readonly pointMax: number;
-  /** For the data of the hubs; empty again afterwards. */
+  /** Holds the hubs' data, and is emptied afterwards. */
   readonly directory: string;
   readonly say: (line: string) => void;
 }
@@ -58,7 +57,7 @@ export async function measureCurve(curve: Curve, options: CurveOptions): Promise
       const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
       options.say(`  ${curve.axis.format(point)}: measured in ${seconds} s`);
     } catch (error) {
-      // The other points are worth having.
+      // Continue with the remaining points.
       const message = error instanceof Error ? error.message : String(error);
       failed.push({ point, message });
       options.say(`  ${curve.axis.format(point)}: FAILED: ${message}`);
@@ -95,7 +94,7 @@ async function measurePoint(
       onMeasured(index, await measureFigure(figure, worlds, point, rounds));
   } finally {
     for (const world of worlds) await world.close();
-    // A world that could not be made whole has left its hub behind.
+    // A fixture whose setup failed leaves its hub running.
     await endOthers(before);
     for (const name of ['smallest', 'measured'])
       rmSync(join(directory, name), { recursive: true, force: true });
@@ -109,13 +108,13 @@ async function measureFigure(
   rounds: number,
 ): Promise<MeasuredPoint> {
   if (smallest === undefined || measured === undefined) throw new Error('two hubs are needed');
-  // A single round is a trial whether it works.
+  // A single round is a smoke test and needs no warm-up.
   const warmUps = figure.isCold === true ? 0 : Math.min(WARM_UPS, rounds - 1);
   for (let round = 0; round < warmUps; round++)
     for (const world of [smallest, measured]) await figure.measure(world);
   const pairs: { readonly base: Sample; readonly sample: Sample }[] = [];
   for (let round = 0; round < rounds; round++) {
-    // Each of both is the first as often as the other.
+    // Alternate the order to cancel its effect.
     const isBaseFirst = round % 2 === 0;
     const first = await figure.measure(isBaseFirst ? smallest : measured);
     const second = await figure.measure(isBaseFirst ? measured : smallest);

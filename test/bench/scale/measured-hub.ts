@@ -1,10 +1,10 @@
-// The built hub as a process whose CPU time is read: what it takes for a piece of work, and for a start.
+// Runs the built hub in a child process and measures its CPU time.
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { type HubProcess, startHubProcess } from '../../helpers/hub-process.ts';
 import type { Sample } from './curve.ts';
 
-/** Limits that are not what is measured are out of the way. */
+/** Raises limits that would interfere with the measurements. */
 const CONFIG = `
 [[listener]]
 name = "kafka"
@@ -54,7 +54,7 @@ export class MeasuredHub {
     return this.#process.mqttPort;
   }
 
-  /** What `work` takes, once the hub has nothing left to do of what was before. `work` says how many units it was. */
+  /** Waits until the hub is idle, then measures `work`, which returns the number of units done. */
   async sample(work: () => Promise<number>): Promise<Sample> {
     await this.whenQuiet();
     const cpuBefore = cpuMicroseconds(this.#process.pid);
@@ -67,7 +67,7 @@ export class MeasuredHub {
     };
   }
 
-  /** Ends it, as it should be ended or as it should not, and starts it again: what it takes until it serves. */
+  /** Stops or kills the hub, then measures its next start. */
   async restart(how: 'stopped' | 'killed'): Promise<Sample> {
     if (how === 'killed') await this.#process.kill();
     else await this.#process.stop();
@@ -80,7 +80,7 @@ export class MeasuredHub {
     };
   }
 
-  /** Work behind what was answered is done, or there is no end to it. */
+  /** Waits for background work to finish, for at most QUIET_WAIT_MS. */
   async whenQuiet(): Promise<void> {
     const untilMs = performance.now() + QUIET_WAIT_MS;
     let before = cpuMicroseconds(this.#process.pid);
@@ -92,13 +92,13 @@ export class MeasuredHub {
     }
   }
 
-  /** What it had is thrown away: it may as well be killed. */
+  /** Kills the hub, since its data is discarded. */
   async close(): Promise<void> {
     await this.#process.kill();
   }
 }
 
-/** Of all threads so far, in nanoseconds where the scheduler tells, else in ticks. */
+/** Total CPU time of all threads. Uses schedstat (nanosecond resolution) if available, otherwise clock ticks. */
 function cpuMicroseconds(pid: number): number {
   let nanoseconds = 0;
   for (const thread of readdirSync(`/proc/${pid}/task`)) {

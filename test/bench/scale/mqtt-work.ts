@@ -1,23 +1,21 @@
-// MQTT 5 clients that do a known amount of work: publishes that are encoded beforehand, and subscribers that count and
-// acknowledge what comes.
+// MQTT 5 clients that perform a fixed amount of work with pre-encoded packets.
 import { connect, type Socket } from 'node:net';
 import mqttPacket, { type Packet } from 'mqtt-packet';
 import { FRAME, type FrameBounds, findFrame, PACKET_TYPE } from '../../../protocols/mqtt/framing.ts';
 import { addressOf } from './kafka-work.ts';
 
 const PACKET_BYTES_MAX = 1 << 28;
-/** Ids are those of the places in a list of packets: a list longer than this begins again at 1. */
+/** Packet identifiers wrap to 1 after this value. */
 const PACKET_IDS = 60_000;
-/** In one SUBSCRIBE. */
-const FILTERS_AT_ONCE = 500;
+const FILTERS_PER_SUBSCRIBE = 500;
 
 export interface MqttClientOptions {
   readonly clientId: string;
-  /** 0 = there is nothing left of it when it goes. */
+  /** Session Expiry Interval. Defaults to 0. */
   readonly expirySeconds?: number;
-  /** It takes up what an earlier connection has left. */
+  /** Connects with Clean Start = 0. */
   readonly isBack?: boolean;
-  /** Gives it one of several addresses: the ports of one are too few for very many. */
+  /** Selects a loopback source address, to avoid exhausting ephemeral ports. */
   readonly number?: number;
 }
 
@@ -25,29 +23,29 @@ export class MqttConnection {
   readonly #socket: Socket;
   #rest: Buffer = Buffer.alloc(0);
   readonly #bounds: FrameBounds = { bodyStart: 0, bodyEnd: 0 };
-  #answered: (() => void) | undefined;
+  #onAck: (() => void) | undefined;
   #lost: (error: Error) => void = () => undefined;
-  /** PUBACKs. */
+  /** Number of PUBACK packets received. */
   acknowledged = 0;
-  /** PUBLISHes. */
+  /** Number of PUBLISH packets received. */
   received = 0;
-  /** Called when either has grown. */
+  /** Called when `acknowledged` or `received` increases. */
   onProgress: () => void = () => undefined;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on('data', (bytes: Buffer) => this.#take(bytes));
+    socket.on('data', (bytes: Buffer) => this.#onData(bytes));
     socket.on('error', () => undefined);
     socket.once('close', () => this.#lost(new Error('the hub closed the connection')));
   }
 
-  /** Resolves with CONNACK. */
+  /** Resolves on CONNACK. */
   static async open(port: number, options: MqttClientOptions): Promise<MqttConnection> {
     const localAddress = addressOf(options.number ?? 0);
     const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject));
     const connection = new MqttConnection(socket);
-    await connection.#ask({
+    await connection.#request({
       ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, keepalive: 0 },
       ...{ clientId: options.clientId, clean: options.isBack !== true },
       properties: { sessionExpiryInterval: options.expirySeconds ?? 0 },
@@ -56,14 +54,16 @@ export class MqttConnection {
   }
 
   async subscribe(filters: readonly string[], qos: 0 | 1 = 1): Promise<void> {
-    for (let from = 0; from < filters.length; from += FILTERS_AT_ONCE) {
-      const subscriptions = filters.slice(from, from + FILTERS_AT_ONCE).map((topic) => ({ topic, qos }));
-      await this.#ask({ cmd: 'subscribe', messageId: 1, subscriptions });
+    for (let from = 0; from < filters.length; from += FILTERS_PER_SUBSCRIBE) {
+      const subscriptions = filters
+        .slice(from, from + FILTERS_PER_SUBSCRIBE)
+        .map((topic) => ({ topic, qos }));
+      await this.#request({ cmd: 'subscribe', messageId: 1, subscriptions });
     }
   }
 
   unsubscribe(filter: string): Promise<void> {
-    return this.#ask({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [filter] });
+    return this.#request({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [filter] });
   }
 
   send(bytes: Buffer): void {
@@ -77,7 +77,7 @@ export class MqttConnection {
     });
   }
 
-  /** As a client that goes; what it has asked to be kept is kept. */
+  /** Sends DISCONNECT and waits for the socket to close. */
   async disconnect(): Promise<void> {
     this.#lost = () => undefined;
     const closed = new Promise((resolve) => this.#socket.once('close', resolve));
@@ -90,16 +90,16 @@ export class MqttConnection {
     this.#socket.destroy();
   }
 
-  async #ask(packet: Packet): Promise<void> {
-    const answered = new Promise<void>((resolve, reject) => {
-      this.#answered = resolve;
+  async #request(packet: Packet): Promise<void> {
+    const acknowledgement = new Promise<void>((resolve, reject) => {
+      this.#onAck = resolve;
       this.#lost = reject;
     });
     this.send(encoded(packet));
-    await answered;
+    await acknowledgement;
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     const bytes = this.#rest.length > 0 ? Buffer.concat([this.#rest, chunk]) : chunk;
     const before = this.acknowledged + this.received;
     const acknowledgements: number[] = [];
@@ -130,10 +130,10 @@ export class MqttConnection {
       }
       case PACKET_TYPE.CONNACK:
         if (bytes[bodyStart + 1] !== 0) this.#lost(new Error(`CONNECT was refused: ${bytes[bodyStart + 1]}`));
-        else this.#answered?.();
+        else this.#onAck?.();
         return;
       default:
-        this.#answered?.();
+        this.#onAck?.();
     }
   }
 }
@@ -142,10 +142,10 @@ function encoded(packet: Packet): Buffer {
   return mqttPacket.generate(packet, { protocolVersion: 5 });
 }
 
-/** PUBLISHes of QoS 1 that lie one behind the other. */
+/** Concatenated QoS 1 PUBLISH packets. */
 export interface Publishes {
   readonly bytes: Buffer;
-  /** Where each begins, and where the last one ends. */
+  /** The start position of each packet, followed by the end of the last. */
   readonly starts: readonly number[];
 }
 
@@ -176,8 +176,8 @@ export function publishesOf(
 }
 
 /**
- * Each publisher sends all of `publishes`, at most `window` ahead of its acknowledgements and of the subscribers. Resolves
- * when all is acknowledged and every subscriber has got all of it.
+ * Each publisher sends all packets, at most `window` ahead of its acknowledgements and of the slowest subscriber.
+ * Resolves when all messages are acknowledged and delivered.
  */
 export async function publishAll(
   {
@@ -187,8 +187,8 @@ export async function publishAll(
   { bytes, starts }: Publishes,
   window: number,
 ): Promise<void> {
-  const each = starts.length - 1;
-  const toReceive = each * publishers.length;
+  const perPublisher = starts.length - 1;
+  const toReceive = perPublisher * publishers.length;
   const receivedBefore = subscribers.map(({ received }) => received);
   const senders = publishers.map((connection) => ({ connection, sent: 0, before: connection.acknowledged }));
   let sentTotal = 0;
@@ -200,11 +200,11 @@ export async function publishAll(
     );
   const sendMore = (sender: (typeof senders)[number]): void => {
     const { connection, sent, before } = sender;
-    const room = Math.min(
+    const quota = Math.min(
       window - (sent - (connection.acknowledged - before)),
       window - (sentTotal - slowest()),
     );
-    const upTo = Math.min(each, sent + room);
+    const upTo = Math.min(perPublisher, sent + quota);
     if (upTo <= sent) return;
     sender.sent = upTo;
     sentTotal += upTo - sent;
@@ -218,7 +218,7 @@ export async function publishAll(
     for (const sender of senders) {
       const { connection, before } = sender;
       connection.onProgress = () => {
-        if (connection.acknowledged - before === each) finish(connection);
+        if (connection.acknowledged - before === perPublisher) finish(connection);
         else sendMore(sender);
       };
     }
@@ -234,14 +234,14 @@ export async function publishAll(
   await Promise.race([done, ...[...publishers, ...subscribers].map((connection) => connection.whenLost())]);
 }
 
-/** So many pieces of work, at most so many at once. */
+/** Runs `work` for each index with bounded concurrency. */
 export async function inParallel(
   items: number,
-  atOnce: number,
+  concurrency: number,
   work: (index: number) => Promise<void>,
 ): Promise<void> {
   let next = 0;
-  const workers = Array.from({ length: Math.min(items, atOnce) }, async () => {
+  const workers = Array.from({ length: Math.min(items, concurrency) }, async () => {
     while (next < items) await work(next++);
   });
   await Promise.all(workers);

@@ -1,5 +1,4 @@
-// Cost against the number of partitions of a topic: when one is used and the others are there, when all are used, when a
-// consumer waits for all of them, and when the hub starts.
+// Cost by partition count: using one partition, appending to all, long-polling all, and restarting.
 import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
 import { batchOf } from '../kafka-batches.ts';
 import { type Curve, count, type World } from './curve.ts';
@@ -23,7 +22,7 @@ const LIST_OFFSETS = {
   response: ListOffsetsResponse,
 } as const;
 const LATEST = -1;
-/** One partition more, beside the topic of so many. */
+/** A separate single-partition topic. */
 const ALONE = 'alone';
 const MANY = 'many';
 const BATCH = { records: 10, valueBytes: 100 } as const;
@@ -39,7 +38,7 @@ const WAIT_MS = 30_000;
 interface PartitionsWorld extends World {
   readonly hub: MeasuredHub;
   readonly partitions: number;
-  /** One batch to each partition. */
+  /** One Produce frame per partition. */
   readonly frames: readonly Buffer[];
 }
 
@@ -51,7 +50,7 @@ async function openPartitions(partitions: number, directory: string): Promise<Pa
   const batch = batchOf(BATCH.records, 0, BATCH.valueBytes);
   const frames = Array.from({ length: partitions }, (_, index) => produceFrame(MANY, index, batch));
   const world = { hub, partitions, frames, close: () => hub.close() };
-  await spread(world, Math.max(partitions, SPREAD_APPENDS));
+  await appendRoundRobin(world, Math.max(partitions, SPREAD_APPENDS));
   await appendAlone(hub, Math.ceil(READ_RECORDS / BATCH.records));
   return world;
 }
@@ -75,9 +74,9 @@ async function readAlone(hub: MeasuredHub): Promise<number> {
   return READ_RECORDS;
 }
 
-/** Each batch to the next partition, whatever was written before. */
-async function spread({ hub, frames }: PartitionsWorld, appends: number): Promise<number> {
-  const request = (index: number): Buffer => frames[index % frames.length]!; // there is one at least
+/** Appends batches to all partitions round-robin. */
+async function appendRoundRobin({ hub, frames }: PartitionsWorld, appends: number): Promise<number> {
+  const request = (index: number): Buffer => frames[index % frames.length]!;
   await withKafka(hub.kafkaPort, (connection) =>
     requestInTurns([connection], {
       requests: appends,
@@ -89,11 +88,11 @@ async function spread({ hub, frames }: PartitionsWorld, appends: number): Promis
   return appends * BATCH.records;
 }
 
-/** A consumer that is assigned all partitions waits; a batch comes to one of them; and so on. */
+/** A consumer long-polls all partitions while a producer appends to one at a time. */
 async function waitForAll({ hub, partitions, frames }: PartitionsWorld): Promise<() => Promise<number>> {
   const consumer = await KafkaConnection.open(hub.kafkaPort);
   const producer = await KafkaConnection.open(hub.kafkaPort);
-  // At the ends of all: a partition that is behind would answer at once.
+  // Start at the end offsets; otherwise the fetch would return immediately.
   const places = (await endsOf(consumer, partitions)).map((offset, partition) => ({
     topic: MANY,
     partition,
@@ -105,16 +104,16 @@ async function waitForAll({ hub, partitions, frames }: PartitionsWorld): Promise
   return async () => {
     let changed: (typeof places)[number][] = [];
     for (let round = 0; round < WAITS; round++) {
-      const place = places[placeOf(round, partitions)]!; // below their number
+      const place = places[partitionForRound(round, partitions)]!;
       const waiting = fetchInSession(consumer, changed, {
         ...{ bytesMax: READ_BYTES_MAX, waitMs: WAIT_MS, sessionId, sessionEpoch: round + 1 },
       });
-      await produce([producer], frames[place.partition]!, { requests: 1, inFlight: 1 }); // one for each partition
+      await produce([producer], frames[place.partition]!, { requests: 1, inFlight: 1 });
       place.offset += BATCH.records;
       changed = [place];
       const { highWatermark } = await waiting;
       if (highWatermark !== place.offset)
-        throw new Error(`a wait ended at ${highWatermark}, not at ${place.offset}`);
+        throw new Error(`expected high watermark ${place.offset}, got ${highWatermark}`);
     }
     consumer.close();
     producer.close();
@@ -136,8 +135,8 @@ async function endsOf(connection: KafkaConnection, partitions: number): Promise<
   return ends;
 }
 
-/** Spread over all of them. */
-function placeOf(round: number, partitions: number): number {
+/** Distributes the rounds evenly over the partitions. */
+function partitionForRound(round: number, partitions: number): number {
   return Math.floor((round * partitions) / WAITS) % partitions;
 }
 
@@ -160,26 +159,24 @@ export const partitionCount: Curve<PartitionsWorld> = {
       measure: ({ hub }) => hub.sample(() => readAlone(hub)),
     },
     {
-      name: 'append to all in turns',
+      name: 'append to all, round-robin',
       unit: 'record',
-      expectation:
-        'each log has a write and a flush of its own: 100 requests in flight share one where they go to one partition, and none from 100 partitions on; above the number of files that are kept open each append opens one',
-      measure: (world) => world.hub.sample(() => spread(world, SPREAD_APPENDS)),
+      expectation: 'partitions do not share flushes, and files are reopened above the open-file limit',
+      measure: (world) => world.hub.sample(() => appendRoundRobin(world, SPREAD_APPENDS)),
     },
     {
-      name: 'wait for all, a batch to one',
+      name: 'long-poll all, append to one',
       unit: 'batch',
-      expectation:
-        'a fetch looks at each partition of its session before it waits and when it is woken, and listens to each of them meanwhile',
+      expectation: 'a fetch session tracks each of its partitions',
       measure: async (world) => {
         const wait = await waitForAll(world);
         return world.hub.sample(wait);
       },
     },
     {
-      name: 'start after a stop',
+      name: 'clean restart',
       unit: 'start',
-      expectation: 'a start opens each partition: its directory is read, and its manifest',
+      expectation: 'start-up reads the directory and manifest of every partition',
       isCold: true,
       measure: ({ hub }) => hub.restart('stopped'),
     },

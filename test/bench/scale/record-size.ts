@@ -1,4 +1,4 @@
-// Cost against the size of a record, per record and per megabyte: records in, records out, messages through.
+// Cost by record size, per record and per megabyte.
 import { batchOf } from '../kafka-batches.ts';
 import { byteSize, type Curve, type World } from './curve.ts';
 import { createTopic, fetchUntil, produce, produceFrame, withKafka } from './kafka-work.ts';
@@ -6,9 +6,9 @@ import { MeasuredHub } from './measured-hub.ts';
 import { MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
 
 const TOPIC = 'work';
-/** What Kafka's producers make batches of unless told. */
+/** The default batch.size of Kafka producers. */
 const BATCH_BYTES = 16_384;
-/** Of one sample: so many bytes, but no more records than these. */
+/** Bytes per sample, unless SAMPLE_RECORDS_MAX is reached first. */
 const SAMPLE_BYTES = 40_000_000;
 const SAMPLE_RECORDS_MAX = 300_000;
 const MESSAGES_MAX = 20_000;
@@ -51,7 +51,7 @@ async function append({ hub, valueBytes }: SizeWorld): Promise<number> {
   return requests * batchRecords;
 }
 
-/** The appends come first: there is as much as one of their samples. */
+/** Reads the records that the preceding append samples wrote. */
 async function read({ hub, valueBytes }: SizeWorld): Promise<number> {
   const untilOffset = Math.floor(recordsOf(valueBytes) * 0.9);
   const place = { topic: TOPIC, partition: 0, offset: 0 };
@@ -70,31 +70,30 @@ function publish({ publisher, subscriber, valueBytes }: SizeWorld): () => Promis
   };
 }
 
-const BYTES_WEIGH =
-  'below 1 kB a record costs what a record costs; above, its bytes weigh: they are copied, checked and written, and a socket takes them in pieces of 64 kB';
+const PER_BYTE_COST = 'copying and checksums dominate above 1 kB';
 
 export const recordSize: Curve<SizeWorld> = {
   name: 'record-size',
-  title: 'Size of a record',
-  axis: { label: 'bytes of a value', format: byteSize },
+  title: 'Record size',
+  axis: { label: 'value size', format: byteSize },
   points: [10, 100, 1000, 10_000, 100_000, 1_000_000],
   figures: [
     {
-      name: 'append, batches of 16 kB or one record',
+      name: 'append, batches of 16 kB or more',
       unit: 'record',
-      expectation: BYTES_WEIGH,
+      expectation: PER_BYTE_COST,
       measure: (world) => world.hub.sample(() => append(world)),
     },
     {
       name: 'read',
       unit: 'record',
-      expectation: BYTES_WEIGH,
+      expectation: PER_BYTE_COST,
       measure: (world) => world.hub.sample(() => read(world)),
     },
     {
       name: 'publish and deliver, QoS 1',
       unit: 'message',
-      expectation: BYTES_WEIGH,
+      expectation: PER_BYTE_COST,
       measure: (world) => world.hub.sample(publish(world)),
     },
   ],

@@ -1,23 +1,22 @@
-// What was measured, for people: tables and plots, and the part of a document that has them.
+// Renders scale results as tables, plots and a section of docs/benchmarks.md.
 import { type Plot, plotCurves } from '../plot.ts';
 import type { Curve } from './curve.ts';
 import type { MeasuredCurve, MeasuredFigure, MeasuredPoint } from './measure.ts';
 
-/** A cost that is so many times that of the smallest is not flat any more. */
+/** A curve is flat if no point costs more than this multiple of the smallest. */
 export const FLAT_RATIO_MAX = 1.3;
 
 export function isFlat({ points }: MeasuredFigure): boolean {
   return points.every(({ cpuRatio }) => cpuRatio <= FLAT_RATIO_MAX);
 }
 
-/** In a word; {@link reasonsOf} has the rest. */
-function verdictOf(figure: MeasuredFigure): string {
+function trendOf(figure: MeasuredFigure): string {
   if (figure.points.length === 0) return 'not measured';
   if (isFlat(figure)) return 'flat';
-  return figure.expectation === 'flat' ? '**not flat**' : 'explained';
+  return figure.expectation === 'flat' ? '**not flat**' : 'grows as expected';
 }
 
-/** Why what is not flat is not, as a list. */
+/** Lists the reasons for the curves that grow as expected. */
 export function reasonsOf({ figures }: MeasuredCurve): string {
   return figures
     .filter((figure) => !isFlat(figure) && figure.expectation !== 'flat')
@@ -26,7 +25,7 @@ export function reasonsOf({ figures }: MeasuredCurve): string {
 }
 
 export interface CurvePlot {
-  /** In plots/. */
+  /** File name in docs/images/. */
   readonly file: string;
   readonly svg: string;
 }
@@ -48,11 +47,11 @@ function plotOf(
   unit: string | undefined,
 ): Plot {
   const units = new Set(measured.figures.map((figure) => figure.unit));
-  const each = unit ?? (units.size === 1 ? [...units][0] : 'unit');
+  const unitLabel = unit ?? (units.size === 1 ? [...units][0] : 'unit');
   return {
-    title: `${curve.title}: CPU time of the hub a ${each}`,
+    title: `${curve.title}: hub CPU time per ${unitLabel}`,
     x: { label: curve.axis.label, format: curve.axis.format, ticks: curve.points },
-    y: { label: `CPU time a ${each}`, format: shortTime },
+    y: { label: `CPU time per ${unitLabel}`, format: shortTime },
     series: measured.figures.map((figure) => ({
       name: figure.name.length > 34 ? `${figure.name.slice(0, 33)}…` : figure.name,
       points: figure.points.map(({ point, cpu }) => {
@@ -71,15 +70,15 @@ function plotOf(
 /** A Markdown table: a row for each figure, a column for each point. */
 export function tableOf(curve: Curve, measured: MeasuredCurve): string {
   const points = curve.points.filter((point) =>
-    measured.figures.some((figure) => figure.points.some((each) => each.point === point)),
+    measured.figures.some((figure) => figure.points.some((result) => result.point === point)),
   );
   const rows = [
     ['CPU time', ...points.map(curve.axis.format), 'wall time, first to last', ''],
     ...measured.figures.map((figure) => [
-      `${figure.name}, a ${figure.unit}`,
-      ...points.map((point) => cellOf(figure.points.find((each) => each.point === point))),
+      `${figure.name}, per ${figure.unit}`,
+      ...points.map((point) => cellOf(figure.points.find((result) => result.point === point))),
       wallOf(figure.points),
-      verdictOf(figure),
+      trendOf(figure),
     ]),
   ];
   return markdown(rows);
@@ -96,7 +95,6 @@ function wallOf(points: readonly MeasuredPoint[]): string {
   return `${shortTime(first.wall.median)} – ${shortTime(last.wall.median)}`;
 }
 
-/** Columns as wide as their widest cell, as a formatter would have them. */
 function markdown(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) =>
     Math.max(3, ...rows.map((row) => (row[column] ?? '').length)),
@@ -121,15 +119,14 @@ export function shortTime(microseconds: number): string {
 
 const MARKED = /<!-- scale -->\n[\s\S]*?<!-- \/scale -->/;
 
-/** `document` with the tables and the plots between its marks made anew. */
+/** Replaces the summary table between the scale markers of `document`. */
 export function withScale(
   document: string,
   curves: readonly Curve[],
   measured: readonly MeasuredCurve[],
   machine: string,
 ): string {
-  if (!MARKED.test(document))
-    throw new Error('the document has no marks: <!-- scale --> and <!-- /scale -->');
+  if (!MARKED.test(document)) throw new Error('markers <!-- scale --> and <!-- /scale --> not found');
   const parts = curves.flatMap((curve) => {
     const found = measured.find(({ name }) => name === curve.name);
     if (found === undefined) return [];
@@ -139,6 +136,6 @@ export function withScale(
     );
   });
   const text = ['<!-- scale -->', machine, ...parts, '<!-- /scale -->'].join('\n\n');
-  // As a function: what a text has of `$` is not a pattern's.
+  // A replacer function prevents `$` from being interpreted.
   return document.replace(MARKED, () => text);
 }

@@ -1,8 +1,6 @@
-// Scale curves, after `npm run build`: `npx tsx test/bench/scale/run.ts [--only NAME] [--to N] [--rounds N]
-// [--json FILE] [--write | --render]`, or `npm run bench -- scale` with the same but the last.
-// Tables come on stderr, JSON on stdout or in the file. `--to` leaves out larger points. `--write` keeps what was measured in
-// measured.json beside what was there of other curves, and makes the plots and the tables of test/bench/README.md of it;
-// `--render` makes them of what is there. A point that fails is told, and the others follow.
+// Measures the scale curves: `npm run bench -- scale`. Prints tables to stderr and JSON to stdout or a file. `--write`
+// merges the results into measured.json and regenerates docs/benchmarks.md and its plots.
+// `npx tsx test/bench/scale/run.ts --render` regenerates them without measuring.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -19,7 +17,7 @@ import { recordSize } from './record-size.ts';
 import { plotsOf, reasonsOf, tableOf, withScale } from './report.ts';
 import { storedSessions } from './sessions.ts';
 
-/** Those that take longest come last. */
+/** The slowest curves run last. */
 export const CURVES: readonly Curve[] = [
   recordSize,
   groupCount,
@@ -33,14 +31,14 @@ export const CURVES: readonly Curve[] = [
   logSize,
 ];
 
-const README = join(import.meta.dirname, '..', 'README.md');
-const PLOTS = join(import.meta.dirname, 'plots');
+const DOCUMENT = join(import.meta.dirname, '../../../docs/benchmarks.md');
+const PLOTS = join(import.meta.dirname, '../../../docs/images');
 const MEASURED = join(import.meta.dirname, 'measured.json');
 
 export interface ScaleOptions {
-  /** Curves whose names hold the text. */
+  /** Runs only curves whose name contains this text. */
   readonly only?: string;
-  /** Larger points are left out. */
+  /** Larger points are skipped. */
   readonly pointMax?: number;
   readonly rounds?: number;
   readonly isWritten?: boolean;
@@ -61,24 +59,24 @@ export async function measureScale(options: ScaleOptions = {}): Promise<ScaleRes
     const directory = temporaryDirectory();
     const startMs = performance.now();
     try {
-      const each = await measureCurve(curve, { rounds, pointMax, directory: directory.path, say });
-      measured.push(each);
+      const result = await measureCurve(curve, { rounds, pointMax, directory: directory.path, say });
+      measured.push(result);
       say(
-        `\n${tableOf(curve, each)}\n${reasonsOf(each)}\nin ${((performance.now() - startMs) / 1000).toFixed(0)} s\n`,
+        `\n${tableOf(curve, result)}\n${reasonsOf(result)}\nin ${((performance.now() - startMs) / 1000).toFixed(0)} s\n`,
       );
     } finally {
       directory.remove();
     }
-    // At once: a run that is ended has kept what it had.
+    // Save after each curve so that an interrupted run keeps its results.
     if (options.isWritten === true) write({ machine, rounds, curves: measured });
   }
   return { machine, rounds, curves: measured };
 }
 
-/** Puts what was measured in the place of what was measured of the same curves before. */
+/** Replaces the stored results of the measured curves and keeps the others. */
 function write(result: ScaleResult): void {
   const before: ScaleResult | undefined = existsSync(MEASURED)
-    ? (JSON.parse(readFileSync(MEASURED, 'utf8')) as ScaleResult) // written below
+    ? (JSON.parse(readFileSync(MEASURED, 'utf8')) as ScaleResult)
     : undefined;
   const isNew = new Set(result.curves.map(({ name }) => name));
   const kept = before?.curves.filter(({ name }) => !isNew.has(name)) ?? [];
@@ -95,8 +93,8 @@ function render({ machine, rounds, curves }: ScaleResult): void {
     for (const { file, svg } of plotsOf(curve, found)) writeFileSync(join(PLOTS, file), svg);
   }
   const { processor, cores, memoryGiB, node, loadBefore } = machine;
-  const taken = `Medians of ${rounds} rounds on ${processor}, ${cores} cores, ${memoryGiB} GiB, Node ${node}; load before the run ${loadBefore}.`;
-  writeFileSync(README, withScale(readFileSync(README, 'utf8'), CURVES, curves, taken));
+  const caption = `Medians of ${rounds} rounds on ${processor}, ${cores} cores, ${memoryGiB} GiB, Node ${node}; load average before the run ${loadBefore}.`;
+  writeFileSync(DOCUMENT, withScale(readFileSync(DOCUMENT, 'utf8'), CURVES, curves, caption));
 }
 
 function say(line: string): void {
@@ -104,18 +102,17 @@ function say(line: string): void {
 }
 
 export interface ScaleCommand extends ScaleOptions {
-  /** Instead of stdout. */
+  /** Output file. Defaults to stdout. */
   readonly json?: string | undefined;
 }
 
-/** Measures, and tells: `npm run bench -- scale` as well. */
 export async function runScale({ json, ...options }: ScaleCommand): Promise<void> {
   const result = await measureScale(options);
   const text = `${JSON.stringify(result)}\n`;
   if (json === undefined) process.stdout.write(text);
   else writeFileSync(json, text);
   if (result.curves.length === 0)
-    say(`there is no curve ${options.only}: ${CURVES.map(({ name }) => name).join(', ')}`);
+    say(`no curve matches "${options.only}"; available: ${CURVES.map(({ name }) => name).join(', ')}`);
   if (result.curves.some(({ failed }) => failed.length > 0)) process.exitCode = 1;
 }
 
@@ -131,7 +128,7 @@ async function main(): Promise<void> {
     },
   });
   if (values.render) {
-    render(JSON.parse(readFileSync(MEASURED, 'utf8')) as ScaleResult); // written above
+    render(JSON.parse(readFileSync(MEASURED, 'utf8')) as ScaleResult);
     return;
   }
   await runScale({

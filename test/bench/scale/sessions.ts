@@ -1,15 +1,14 @@
-// Cost against MQTT sessions whose clients are away: messages that they do not want, messages that all of them want and
-// will get when they are back, a client that comes back, and the hub's start.
+// Cost by the number of offline MQTT sessions: publishing, resuming a session, and restarting.
 import { type Curve, count, type World } from './curve.ts';
 import { MeasuredHub } from './measured-hub.ts';
 import { inParallel, MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
 
 const STORED_AT_ONCE = 200;
 const EXPIRY_SECONDS = 86_400;
-/** Sessions that come back and go again; no message waits for them. */
+/** Number of sessions that reconnect. They have no pending messages. */
 const RETURNING = 50;
-const RETURNS = 300;
-const RETURNS_AT_ONCE = 10;
+const RECONNECTS = 300;
+const RECONNECT_CONCURRENCY = 10;
 const MESSAGES = 20_000;
 const MESSAGE_BYTES = 64;
 const IN_FLIGHT = 500;
@@ -53,45 +52,45 @@ async function publish({ hub }: SessionsWorld, topic: string): Promise<() => Pro
   };
 }
 
-async function comeBack({ hub }: SessionsWorld): Promise<number> {
-  await inParallel(RETURNS, RETURNS_AT_ONCE, async (index) => {
+async function reconnect({ hub }: SessionsWorld): Promise<number> {
+  await inParallel(RECONNECTS, RECONNECT_CONCURRENCY, async (index) => {
     const connection = await MqttConnection.open(hub.mqttPort, {
       ...{ clientId: `returning-${index % RETURNING}`, number: index },
       ...{ isBack: true, expirySeconds: EXPIRY_SECONDS },
     });
     await connection.disconnect();
   });
-  return RETURNS;
+  return RECONNECTS;
 }
 
 export const storedSessions: Curve<SessionsWorld> = {
   name: 'sessions',
   title: 'Stored MQTT sessions',
-  axis: { label: 'sessions whose clients are away', format: count },
+  axis: { label: 'offline sessions', format: count },
   points: [1, 10, 100, 1000, 10_000, 100_000],
   figures: [
     {
-      name: 'publish and deliver; none of them wants it',
+      name: 'publish, no offline subscriber',
       unit: 'message',
       expectation: 'flat',
       measure: async (world) => world.hub.sample(await publish(world, 'live/topic')),
     },
     {
-      name: 'a client comes back and goes',
-      unit: 'return',
+      name: 'resume and disconnect',
+      unit: 'reconnect',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => comeBack(world)),
+      measure: (world) => world.hub.sample(() => reconnect(world)),
     },
     {
-      name: 'publish and deliver; all of them want it',
+      name: 'publish, all sessions subscribed',
       unit: 'message',
       expectation: 'flat',
       measure: async (world) => world.hub.sample(await publish(world, 'fleet/topic')),
     },
     {
-      name: 'start after a stop',
+      name: 'clean restart',
       unit: 'start',
-      expectation: 'a start reads what is stored of every session once, to know who is there and until when',
+      expectation: 'start-up reads every stored session',
       isCold: true,
       measure: ({ hub }) => hub.restart('stopped'),
     },
