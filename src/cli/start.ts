@@ -4,10 +4,8 @@
 import { Configuration } from '../config/configuration.ts';
 import type { LoadedConfig } from '../config/load.ts';
 import { formatIssue } from '../config/sources.ts';
-import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type HubLog, openLog } from '../log/hub-log.ts';
 import type { Broker } from '../running-broker.ts';
-import { boundYoungGeneration } from '../young-generation.ts';
 import { banner } from './banner.ts';
 import { type ConfigOptions, configFromOptions, loadOptionsOf } from './config-option.ts';
 import { packageVersion } from './package-files.ts';
@@ -20,7 +18,6 @@ export async function start(told: ConfigOptions, surroundings: Surroundings): Pr
   const options = loadOptionsOf(told, surroundings);
   const config = await configFromOptions(options, surroundings);
   if (!config) return EXIT.failed;
-  boundYoungGeneration(SYSTEM_CLOCK);
   const log = await openLog({ ...config.log, output: process.stderr });
   endOnFault(log);
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
