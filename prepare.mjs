@@ -13,6 +13,16 @@ function npm(command) {
   });
 }
 
+// For `npm install -g <git URL>`, npm passes --global on to the install that it runs in its temporary clone (marked
+// by _PACOTE_NO_PREPARE_). That replaces the package being installed with a link to the clone, which npm then deletes.
+const { _PACOTE_NO_PREPARE_, npm_config_global, npm_config_install_links } = process.env;
+if (_PACOTE_NO_PREPARE_ && npm_config_global === 'true' && npm_config_install_links !== 'true') {
+  console.error(
+    'A global install from a git URL needs --install-links: npm install -g --install-links <URL>',
+  );
+  process.exit(1);
+}
+
 if (!isInstalled('typescript') || !isInstalled('esbuild')) {
   // `npm ci --omit=dev` in a checkout asks for the runtime dependencies only.
   if (!isPacking && isInstalled('classic-level')) process.exit(0);

@@ -1,18 +1,24 @@
-// What npm makes of the repository, in an empty folder: the package's files, a hub that comes out of it, and where a unit of
-// systemd finds it.
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+// Installs the package outside the checkout, from a tarball and from a git URL, and uses each installation.
+import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { npmMqttClients } from '../helpers/mqtt-clients.ts';
+import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
 import { freePort } from './own-hub.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
-/** The command is in it twice: built into one file, and as the modules that applications import. */
+/** The package holds the code twice: as the bundled command and as the modules that applications import. */
 const PACKED_BYTES_MAX = 4 << 20;
 const INSTALL_MS = 300_000;
-const DEFAULT_LISTENERS = ['kafka', 'mqtt', 'mqtt-ws', 'admin'];
+/** Moves the listeners of the default configuration to free ports. */
+const FREE_PORTS = ['kafka', 'mqtt', 'mqtt-ws', 'admin'].flatMap((name) => [
+  '--set',
+  `listener.${name}.bind=127.0.0.1:0`,
+]);
 
 interface Packed {
   readonly filename: string;
@@ -20,37 +26,93 @@ interface Packed {
   readonly files: readonly { readonly path: string }[];
 }
 
-async function pack(directory: string): Promise<Packed> {
-  const told = await run('npm', ['pack', '--json', '--pack-destination', directory], {
-    workingDirectory: repository,
-  });
-  const [made] = JSON.parse(told.toString()) as [Packed];
-  return made;
+const APPLICATION = `
+import { type ConsumedRecord, type MqttHooks, PolylogError, startPolylog } from 'polylog';
+import { openAedesStore } from 'polylog/aedes';
+
+const mqttHooks: MqttHooks = { authenticate: (_client, { userName }) => (userName ? {} : { refusal: 0x86 }) };
+const polylog = await startPolylog({ config: { server: { data_dir: 'embedded' } }, mqttHooks });
+const messages = await polylog.subscribe('plant/#');
+await polylog.produce('plant', [{ key: 'plant/1', value: 'a' }]);
+await polylog.publish('plant/2', 'b');
+for await (const { topic } of messages) {
+  console.log(topic);
+  break;
+}
+for await (const record of polylog.consume('plant', { from: 1, follow: false })) {
+  console.log((record satisfies ConsumedRecord).value?.toString());
+}
+console.log((await polylog.offsets('plant'))[0]?.logEnd, typeof openAedesStore);
+// @ts-expect-error A value is a string or bytes.
+await polylog.produce('plant', { value: 1 }).catch((error) => console.log(error instanceof PolylogError));
+await polylog.close();
+`;
+
+export const packageCases: readonly InteropCase[] = [
+  installCase('a tarball packed in an unbuilt clone', pack),
+  installCase('a git URL', async (clone) => `git+${pathToFileURL(clone)}`),
+];
+
+function installCase(source: string, specifierOf: (clone: string) => Promise<string>): InteropCase {
+  return {
+    name: `npm install from ${source}: the command bridges Kafka to MQTT, and the library type-checks and runs`,
+    needs: [],
+    timeoutMs: 3 * INSTALL_MS,
+    async run() {
+      const directory = temporaryDirectory();
+      try {
+        const clone = join(directory.path, 'clone');
+        const project = join(directory.path, 'project');
+        await cloneWorkingTree(clone);
+        mkdirSync(project);
+        writeFileSync(join(project, 'package.json'), '{ "private": true, "type": "module" }\n');
+        await npm(project, 'install', '--omit=dev', await specifierOf(clone));
+        await checkCommand(project);
+        await checkSystemdUnit(project);
+        await checkLibrary(project);
+      } finally {
+        directory.remove();
+      }
+    },
+  };
 }
 
-const packed: InteropCase = {
-  name: 'npm pack: npx polylog start works in an empty folder, and stops cleanly',
-  needs: [],
-  timeoutMs: 2 * INSTALL_MS,
-  async run() {
-    const directory = temporaryDirectory();
-    try {
-      const { filename, size, files } = await pack(directory.path);
-      holdsWhatItShould(files.map(({ path }) => path));
-      ok(size < PACKED_BYTES_MAX, `the package has ${size} bytes`);
-      writeFileSync(join(directory.path, 'package.json'), '{"private":true}\n');
-      const flags = ['--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund'];
-      await run('npm', ['install', ...flags, join(directory.path, filename)], {
-        workingDirectory: directory.path,
-        timeoutMs: INSTALL_MS,
-      });
-      await serves(directory.path);
-      return `${files.length} files, ${Math.round(size / 1_024)} KiB`;
-    } finally {
-      directory.remove();
-    }
-  },
-};
+/** Creates a repository with the working tree's files, including uncommitted changes but no build output. */
+async function cloneWorkingTree(clone: string): Promise<void> {
+  const listed = await run('git', [
+    '-C',
+    repository,
+    'ls-files',
+    '-z',
+    '--cached',
+    '--others',
+    '--exclude-standard',
+  ]);
+  for (const file of `${listed}`.split('\0')) {
+    if (file !== '' && existsSync(join(repository, file))) cpSync(join(repository, file), join(clone, file));
+  }
+  const git = (...args: string[]) =>
+    run('git', ['-C', clone, '-c', 'user.name=test', '-c', 'user.email=test@example.invalid', ...args]);
+  await git('init');
+  await git('add', '.');
+  await git('commit', '--no-gpg-sign', '-m', 'Snapshot');
+}
+
+async function npm(workingDirectory: string, ...args: string[]): Promise<string> {
+  const flags = ['--no-audit', '--loglevel=warn'];
+  const child = new Child('npm', [...args, ...flags], { workingDirectory, timeoutMs: INSTALL_MS });
+  const { code, stdout } = await child.finished;
+  equal(code, 0, child.output);
+  doesNotMatch(child.output, /EBADENGINE/);
+  return `${stdout}`;
+}
+
+async function pack(clone: string): Promise<string> {
+  const [{ filename, size, files }] = JSON.parse(await npm(clone, 'pack', '--json')) as [Packed];
+  holdsWhatItShould(files.map(({ path }) => path));
+  ok(size < PACKED_BYTES_MAX, `the package has ${size} bytes`);
+  return join(clone, filename);
+}
 
 function holdsWhatItShould(paths: readonly string[]): void {
   const needed = [
@@ -74,71 +136,63 @@ function holdsWhatItShould(paths: readonly string[]): void {
   );
 }
 
-/** The default configuration, but for its ports. */
-async function serves(workingDirectory: string): Promise<void> {
-  const settings: string[] = [];
-  let adminPort = 0;
-  for (const name of DEFAULT_LISTENERS) {
-    const port = await freePort();
-    if (name === 'admin') adminPort = port;
-    settings.push('--set', `listener.${name}.bind=127.0.0.1:${port}`);
-  }
-  const polylog = async (argv: readonly string[], input = ''): Promise<string> =>
-    (
-      await run('npx', ['--no-install', 'polylog', ...argv, '--admin', `http://127.0.0.1:${adminPort}`], {
-        workingDirectory,
-        input,
-      })
-    ).toString();
-  const hub = new Child('npx', ['--no-install', 'polylog', 'start', ...settings], {
+/** Starts from a configuration file, produces over Kafka, receives over MQTT and reads the offset over HTTP. */
+async function checkCommand(workingDirectory: string): Promise<void> {
+  const command = join(workingDirectory, 'node_modules/.bin/polylog');
+  const polylog = async (...args: string[]) => `${await run(command, args, { workingDirectory })}`;
+  // Without a file of its own, the command must find the default configuration inside the package.
+  await polylog('check', ...FREE_PORTS);
+  const ports = { kafka: await freePort(), mqtt: await freePort(), http: await freePort() };
+  const listeners = Object.entries(ports).map(
+    ([name, port]) => `[[listener]]\nname = "${name}"\nprotocol = "${name}"\nbind = "127.0.0.1:${port}"\n`,
+  );
+  writeFileSync(join(workingDirectory, 'hub.toml'), `[log]\nformat = "json"\n${listeners.join('')}`);
+  const hub = new Child(command, ['start', '--config', 'hub.toml'], {
     workingDirectory,
     timeoutMs: INSTALL_MS,
   });
-  await hub.waitFor(/is ready after (\d+) ms/, INSTALL_MS);
-  equal(await polylog(['health']), 'ready\n');
-  await polylog(['produce', 'greetings'], 'hello\n');
-  const record = JSON.parse(await polylog(['consume', 'greetings'])) as { value: string };
-  equal(record.value, 'hello');
-  ok(existsSync(join(workingDirectory, 'data', 'topics', 'greetings')));
-  // npx keeps a SIGTERM to itself; supervisors start the program without it, and a Ctrl-C reaches all.
-  process.kill(await innermost(hub.pid), 'SIGTERM');
+  try {
+    await hub.waitFor(/"event":"ready"/);
+    const subscription = await npmMqttClients[0]!.subscribe(ports.mqtt, 'greetings/#', 1);
+    const kafka = await RawKafka.connect(ports.kafka);
+    await kafka.ensureTopic('greetings');
+    const batch = recordBatch([
+      { key: Buffer.from('greetings/en'), value: Buffer.from('hello'), headers: [] },
+    ]);
+    deepEqual(await kafka.produce('greetings', 0, batch), { error: 0, baseOffset: 0 });
+    kafka.close();
+    const { topic, payload } = await subscription.next();
+    await subscription.close();
+    deepEqual([topic, `${payload}`], ['greetings/en', 'hello']);
+    const admin = `http://127.0.0.1:${ports.http}`;
+    const response = await fetch(`${admin}/api/v1/topics/greetings/offsets`);
+    const { partitions } = (await response.json()) as { partitions: { logEnd: number }[] };
+    equal(partitions[0]?.logEnd, 1);
+    match(await polylog('consume', 'greetings', '--admin', admin), /"value":"hello"/);
+    ok(existsSync(join(workingDirectory, 'data', 'topics')));
+  } finally {
+    hub.kill('SIGTERM');
+    await hub.finished;
+  }
   equal((await hub.finished).code, 0);
 }
 
-/** The last of a chain of processes that each started one: npx, a shell, the hub. */
-async function innermost(pid: number): Promise<number> {
-  const { code, stdout } = await new Child('ps', ['-o', 'pid=', '--ppid', `${pid}`]).finished;
-  return code === 0 ? innermost(Number(stdout.toString().trim().split(/\s+/)[0])) : pid;
+/** Runs the unit's ExecStartPre command, with the project in place of /opt/polylog. */
+async function checkSystemdUnit(project: string): Promise<void> {
+  const config = join(project, 'node_modules/polylog/config');
+  const unit = readFileSync(join(config, 'deploy/polylog.service'), 'utf8');
+  const [, program = '', args = ''] = /^ExecStartPre=\/opt\/polylog\/(\S+) (.*)$/m.exec(unit) ?? [];
+  const localArgs = args.split(' ').map((word) => word.replace('/etc/polylog', config));
+  await run(join(project, program), [...localArgs, ...FREE_PORTS], { workingDirectory: project });
 }
 
-const systemd: InteropCase = {
-  name: 'npm install of the packed file: the program is where the systemd unit looks for it, and takes what it is told',
-  needs: [],
-  timeoutMs: 2 * INSTALL_MS,
-  async run() {
-    const directory = temporaryDirectory();
-    try {
-      const { filename } = await pack(directory.path);
-      const prefix = join(directory.path, 'opt/polylog');
-      // As config/deploy/README.md says it.
-      await run('npm', ['install', '--omit=dev', '--prefix', prefix, join(directory.path, filename)], {
-        timeoutMs: INSTALL_MS,
-      });
-      const unit = readFileSync(join(repository, 'config/deploy/polylog.service'), 'utf8');
-      const check = /^ExecStartPre=\/opt\/polylog\/(\S+) (.*)$/m.exec(unit);
-      const [program = '', argv = ''] = check?.slice(1) ?? [];
-      const config = join(repository, 'config/polylog.toml');
-      const said = await run(
-        join(prefix, program),
-        argv.split(' ').map((word) => (word === '/etc/polylog/polylog.toml' ? config : word)),
-        { workingDirectory: directory.path },
-      );
-      match(said.toString(), /polylog\.toml: nothing wrong/);
-      ok(existsSync(join(prefix, 'node_modules/polylog/README.md')));
-    } finally {
-      directory.remove();
-    }
-  },
-};
-
-export const packageCases: readonly InteropCase[] = [packed, systemd];
+/** Compiles an application against the installed declarations, without skipLibCheck, and runs it. */
+async function checkLibrary(workingDirectory: string): Promise<void> {
+  writeFileSync(join(workingDirectory, 'application.ts'), APPLICATION);
+  const flags = ['--strict', '--module', 'nodenext', '--target', 'es2023', '--types', 'node'];
+  await run(join(repository, 'node_modules/.bin/tsc'), [...flags, 'application.ts'], { workingDirectory });
+  equal(
+    `${await run(process.execPath, ['application.js'], { workingDirectory })}`,
+    'plant/1\nb\n2 function\ntrue\n',
+  );
+}
