@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { IClientOptions, IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
+import { parseTimeSpec } from '../../protocols/time-spec.ts';
 import { parseAddress } from './admin-client.ts';
 import { addTo } from './groups.ts';
 import { inputLines } from './input-lines.ts';
@@ -204,11 +205,20 @@ export async function connectMqtt(
   }
 }
 
+function warnIfZoneIsMissing(from: string, surroundings: Surroundings): void {
+  const time = parseTimeSpec(from, Date.now());
+  if (!('isLocal' in time && time.isLocal)) return;
+  surroundings.err(
+    `warning: --from ${from} has no time zone, so the hub's is used. Add Z or an offset such as +02:00.\n`,
+  );
+}
+
 function subscribe(
   filters: readonly string[],
   { from, count = Number.POSITIVE_INFINITY, output, newOnly, ...options }: SubOptions,
   surroundings: Surroundings,
 ): Promise<number> {
+  if (from !== undefined) warnIfZoneIsMissing(from, surroundings);
   return withClient(options, surroundings, async (client) => {
     let left = count;
     const ended = new Promise<void>((resolve, reject) => {

@@ -314,6 +314,17 @@ describe('sub and pub', () => {
     });
   });
 
+  it('warns when --from has a time of day without a zone', async () => {
+    await done(['pub', '--url', url(), '--qos', '1', 'zones/1', '-m', 'x']);
+    const sub = ['sub', '--url', url(), 'zones/#', '--count', '1', '--from'];
+    expect(await done([...sub, '2020-01-01T10:00Z'])).toBe('zones/1 x\n');
+    expect(await run([...sub, '2020-01-01T10:00'])).toEqual({
+      exitCode: 0,
+      out: 'zones/1 x\n',
+      err: expect.stringContaining('has no time zone'),
+    });
+  });
+
   it('goes over WebSocket too, and is counted as that', async () => {
     const listener = admin.broker.listeners().find(({ protocol }) => protocol === 'mqtt-ws');
     await done(['pub', '--url', `ws://127.0.0.1:${listener?.port}/mqtt`, '--qos', '1', 'web/1', '-m', 'x']);
