@@ -25,7 +25,11 @@ async function directoryProblem(directory: string): Promise<string | undefined> 
     parent = path.dirname(parent);
     parentProblem = await existingProblem(parent);
   }
-  return parentProblem === undefined ? undefined : `cannot be made: ${parent} ${parentProblem}`;
+  if (parentProblem !== undefined) return `cannot be made: ${parent} ${parentProblem}`;
+  // The store creates the data directory, but not its parents.
+  return parent === path.dirname(directory)
+    ? undefined
+    : 'cannot be made: its parent directory does not exist';
 }
 
 async function existingProblem(directory: string): Promise<string | undefined> {

@@ -114,6 +114,14 @@ describe('polylog check', () => {
     await rm(path.join(directory, 'polylog.toml'));
   });
 
+  it('refuses a data directory whose parent is missing, as start does', async () => {
+    const config = await file('orphan.toml', `${LISTENER}[server]\ndata_dir = "missing/data"\n`);
+    expect(await run('check', '--config', config)).toMatchObject({
+      exitCode: 1,
+      err: expect.stringContaining('its parent directory does not exist'),
+    });
+  });
+
   it('refuses a data directory that is a file, or below one', async () => {
     const config = await file('data.toml', `${LISTENER}[server]\ndata_dir = "data.toml"\n`);
     const line = `${config}:6: server.data_dir: ${config} is not a directory\n`;
