@@ -1,4 +1,4 @@
-// The test runner's configuration: every *.test.ts under test/, but those that need programs from elsewhere.
+// Runs every *.test.ts under test/, except the suites that need external programs.
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from './test/count-reporter.ts';
 import { LongestFirst } from './test/longest-first.ts';
@@ -12,9 +12,9 @@ export default defineConfig({
     testTimeout: 20_000,
     hookTimeout: 30_000,
     pool: 'forks',
-    // Tests make garbage at a rate; in V8's usual young generation much of it lives long enough to be copied.
+    // Tests allocate heavily. A larger young generation lets more garbage die before it is copied.
     execArgv: ['--min-semi-space-size=16', '--max-semi-space-size=32'],
-    // Files of one worker share what they import: no module here keeps state, and loading is most of a short test's cost.
+    // Share modules within a worker: they are stateless, and loading dominates the time of short tests.
     isolate: false,
     maxWorkers: 2,
     sequence: { sequencer: LongestFirst },

@@ -1,9 +1,8 @@
-// The order in which files are tested: those that take longest first, so that none of them is left for the end, when the
-// other worker has nothing to do. The runner knows only what the last run on this machine took, and orders a fresh
-// checkout by the sizes of files, of which the longest tests are the smallest.
+// Runs the slowest test files first, so that no worker sits idle at the end. Without cached timings Vitest orders by
+// file size, and the slowest files here are among the smallest.
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
-/** Those that take most of a second core's time (other processes, the disk) between those that take all of one. */
+/** Alternates single-core tests with tests that also load a second core through child processes or disk I/O. */
 const LONGEST: readonly string[] = [
   'crash/storage-programs.test.ts',
   'crash/store-kill.test.ts',
@@ -25,12 +24,12 @@ const LONGEST: readonly string[] = [
 export class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const sorted = await super.sort(files);
-    // The rest stays as it is: sorting is stable.
-    return sorted.sort((one, other) => placeOf(one) - placeOf(other));
+    // The sort is stable, so the other files keep their order.
+    return sorted.sort((a, b) => rankOf(a) - rankOf(b));
   }
 }
 
-function placeOf({ moduleId }: TestSpecification): number {
-  const place = LONGEST.findIndex((file) => moduleId.endsWith(`/test/${file}`));
-  return place < 0 ? LONGEST.length : place;
+function rankOf({ moduleId }: TestSpecification): number {
+  const rank = LONGEST.findIndex((file) => moduleId.endsWith(`/test/${file}`));
+  return rank < 0 ? LONGEST.length : rank;
 }

@@ -1,11 +1,6 @@
 // Reference model for transaction-program.ts. An unacknowledged operation is `in-doubt`; after a crash it is resolved
 // from the recovered state.
 
-export interface TopicPartition {
-  readonly topic: string;
-  readonly partition: number;
-}
-
 export class Transaction {
   readonly id: string;
   readonly startedAtMs: number;

@@ -1,4 +1,4 @@
-// Kafka to MQTT and back with the clients of npm, over real sockets.
+// Kafka to MQTT and back, using npm clients over real sockets.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
@@ -22,11 +22,11 @@ afterAll(async () => {
 const text = (value: string): Buffer => Buffer.from(value);
 const everyByte = Buffer.from(Array.from({ length: 256 }, (_value, index) => index));
 
-describe.each(npmKafkaClients)('a record of $name', (kafka) => {
-  describe.each(npmMqttClients)('at $name', (mqtt) => {
-    it.each(['its name', '#'])('arrives when subscribed to %s', async (how) => {
+describe.each(npmKafkaClients)('a record produced by $name', (kafka) => {
+  describe.each(npmMqttClients)('with subscriber $name', (mqtt) => {
+    it.each(['the topic name', '#'])('is delivered to a subscription to %s', async (filter) => {
       const topic = freshTopic();
-      const subscription = await mqtt.subscribe(hub.mqttPort, how === '#' ? '#' : topic, 1);
+      const subscription = await mqtt.subscribe(hub.mqttPort, filter === '#' ? '#' : topic, 1);
       const headers = [
         ['a', text('1')],
         ['a', text('3')],
@@ -40,7 +40,7 @@ describe.each(npmKafkaClients)('a record of $name', (kafka) => {
     });
   });
 
-  it('with a key below its topic goes to that MQTT topic', async () => {
+  it('uses its key as the MQTT topic when the key is a subtopic of the Kafka topic', async () => {
     const topic = freshTopic();
     const [mqtt] = npmMqttClients;
     const subscription = await mqtt!.subscribe(hub.mqttPort, `${topic}/+/set`, 1);
@@ -51,8 +51,8 @@ describe.each(npmKafkaClients)('a record of $name', (kafka) => {
   });
 });
 
-describe.each(npmMqttClients)('a publish of $name', (mqtt) => {
-  it.each(npmKafkaClients)('arrives at a consumer group of $name', async (kafka) => {
+describe.each(npmMqttClients)('a message published by $name', (mqtt) => {
+  it.each(npmKafkaClients)('reaches a $name consumer group', async (kafka) => {
     const topic = freshTopic();
     const mqttTopic = `${topic}/1/temp`;
     const userProperties = [
@@ -63,22 +63,24 @@ describe.each(npmMqttClients)('a publish of $name', (mqtt) => {
     await mqtt.publish(hub.mqttPort, { topic: mqttTopic, payload: everyByte, userProperties }, 1);
     const [record] = await kafka.consume(hub.kafkaPort, `group-${topic}`, topic, 1);
     expect(record).toMatchObject({ key: text(mqttTopic), value: everyByte });
-    const own = record?.headers.filter(([name]) => !name.startsWith('mqtt.'));
-    expect(own).toEqual(mqtt.version === 5 ? userProperties.map(([name, value]) => [name, text(value)]) : []);
+    const userHeaders = record?.headers.filter(([name]) => !name.startsWith('mqtt.'));
+    expect(userHeaders).toEqual(
+      mqtt.version === 5 ? userProperties.map(([name, value]) => [name, text(value)]) : [],
+    );
   });
 
-  it.each([0, 1, 2] as const)('at QoS %i is stored once', async (qos) => {
+  it.each([0, 1, 2] as const)('is stored once at QoS %i', async (qos) => {
     const topic = freshTopic();
     const raw = await RawKafka.connect(hub.kafkaPort);
     await raw.ensureTopic(topic);
     await mqtt.publish(hub.mqttPort, { topic, payload: text('x'), userProperties: [] }, qos);
-    // At QoS 0 nothing tells the client that it is stored: the fetch waits for it.
+    // QoS 0 has no acknowledgement, so long-poll for the record.
     const { records } = await raw.fetch(topic, 0, 0, 10_000);
     expect(records.map(({ value }) => value)).toEqual([text('x')]);
     raw.close();
   });
 
-  it('of a topic that is not legal in Kafka is kept under a legal name and found again', async () => {
+  it('round-trips when its topic is not a valid Kafka topic name', async () => {
     const mqttTopic = `straße ${mqtt.version}/1/temp`;
     const subscription = await mqtt.subscribe(hub.mqttPort, `straße ${mqtt.version}/#`, 1);
     await mqtt.publish(hub.mqttPort, { topic: mqttTopic, payload: text('x'), userProperties: [] }, 1);
@@ -87,7 +89,7 @@ describe.each(npmMqttClients)('a publish of $name', (mqtt) => {
   });
 });
 
-describe('null and empty', () => {
+describe('null and empty values', () => {
   const records: PlainRecord[] = [
     { key: null, value: text(''), headers: [['h', null]] },
     { key: text(''), value: null, headers: [['h', text('')]] },
@@ -103,7 +105,7 @@ describe('null and empty', () => {
     },
   ];
 
-  it('stay apart from Kafka to Kafka', async () => {
+  it('remain distinct from produce to fetch', async () => {
     const topic = freshTopic();
     const raw = await RawKafka.connect(hub.kafkaPort);
     await raw.ensureTopic(topic);
@@ -113,7 +115,7 @@ describe('null and empty', () => {
     raw.close();
   });
 
-  it.each(npmKafkaClients)('stay apart in $name', async (kafka) => {
+  it.each(npmKafkaClients)('remain distinct with $name', async (kafka) => {
     const topic = freshTopic();
     const plain = [
       { key: null, value: text(''), headers: [] },
@@ -123,7 +125,7 @@ describe('null and empty', () => {
     expect(await kafka.consume(hub.kafkaPort, `group-${topic}`, topic, 2)).toEqual(plain);
   });
 
-  it.each(npmMqttClients)('are both an empty payload at $name', async (mqtt) => {
+  it.each(npmMqttClients)('both reach $name as an empty payload', async (mqtt) => {
     const topic = freshTopic();
     const subscription = await mqtt.subscribe(hub.mqttPort, topic, 1);
     const raw = await RawKafka.connect(hub.kafkaPort);
@@ -136,8 +138,8 @@ describe('null and empty', () => {
   });
 });
 
-describe('what MQTT clients do', () => {
-  it('and have expired keeps no Kafka consumer from what is behind it [FAULTS 55]', async () => {
+describe('Kafka consumers are independent of MQTT delivery', () => {
+  it('an expired MQTT message does not block a Kafka consumer', async () => {
     const topic = freshTopic();
     const [, mqtt] = npmMqttClients;
     const subscription = await mqtt!.subscribe(hub.mqttPort, topic, 1);
@@ -152,7 +154,7 @@ describe('what MQTT clients do', () => {
     expect(records.map(({ value }) => `${value}`)).toEqual(['expired', 'fresh']);
   });
 
-  it('commits nothing for a Kafka group, not under its name either [FAULTS 57]', async () => {
+  it('a shared subscription commits no offsets for the Kafka group of the same name', async () => {
     const topic = freshTopic();
     const [kafka] = npmKafkaClients;
     const record = (value: string) => ({ key: null, value: text(value), headers: [] });

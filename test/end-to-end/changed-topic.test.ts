@@ -1,4 +1,4 @@
-// A topic that is changed over one protocol while the other uses it.
+// Alters a topic over Kafka while MQTT clients use it.
 import { expect, it, onTestFinished } from 'vitest';
 import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
@@ -6,7 +6,7 @@ import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { npmMqttClients } from '../helpers/mqtt-clients.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 
-it('partitions that are added reach MQTT subscribers, and take what they publish by its key', async () => {
+it('MQTT subscribers and publishers use newly added partitions', async () => {
   const directory = temporaryDirectory();
   onTestFinished(() => directory.remove());
   const hub = await startHub(directory.path);
@@ -32,8 +32,10 @@ it('partitions that are added reach MQTT subscribers, and take what they publish
 
   await publish('after');
   expect(`${(await subscription.next()).payload}`).toBe('after');
-  const byPartition = await Promise.all([...Array(8).keys()].map((each) => raw.fetchAll('plant', each)));
+  const byPartition = await Promise.all(
+    [...Array(8).keys()].map((partition) => raw.fetchAll('plant', partition)),
+  );
   const found = byPartition.findIndex((records) => records.some(({ value }) => `${value}` === 'after'));
-  // Where Kafka's default partitioner has the key among eight.
+  // Must match Kafka's default partitioner for eight partitions.
   expect(found).toBe(hub.broker.hub.partitionFor(Buffer.from('plant/a'), 8));
 });

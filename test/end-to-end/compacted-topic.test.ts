@@ -1,6 +1,5 @@
-// A compacted topic written through both doors, compacted, and read whole by a Kafka client and by a follower, as MQTT's
-// dispatchers are: the latest message of each MQTT topic and the latest record of each key, with their offsets. A
-// subscriber that has been there all the time gets on behind it.
+// Writes a topic over Kafka and MQTT, compacts it, and reads it with a Kafka consumer and with a tailer (as MQTT
+// dispatchers do). A live subscriber must keep receiving messages after the compaction.
 import { expect, onTestFinished, test } from 'vitest';
 import { createMqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
 import type { Partition } from '../../protocols/port.ts';
@@ -17,7 +16,7 @@ const COMPACTED = {
   'delete.retention.ms': '0',
 };
 
-async function openBoth(): Promise<TestKafka & { readonly mqttPort: number }> {
+async function openKafkaAndMqtt(): Promise<TestKafka & { readonly mqttPort: number }> {
   const kafka = await openTestKafka();
   const mqtt = createMqttFrontEnd(kafka.hub, { closeTimeoutMs: 1000 });
   onTestFinished(() => mqtt.close());
@@ -25,8 +24,8 @@ async function openBoth(): Promise<TestKafka & { readonly mqttPort: number }> {
   return { ...kafka, mqttPort: port };
 }
 
-/** Offset, key and value of the records up to the one whose value is `last`. */
-async function readByKafka(port: number, topic: string, last: string): Promise<string[]> {
+/** Returns "offset key value" for each record up to the one whose value is `last`. */
+async function readWithConsumer(port: number, topic: string, last: string): Promise<string[]> {
   const consumer = kafkajsOn(port).consumer({ groupId: `reader-${topic}` });
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });
@@ -46,12 +45,12 @@ async function readByKafka(port: number, topic: string, last: string): Promise<s
   return records;
 }
 
-/** Keys and values of a partition's records from its beginning, as whoever follows it gets them. */
-async function readByFollowing(hub: LocalHub, partition: Partition, count: number): Promise<string[]> {
+/** Tails a partition from offset 0 and returns "offset key value" for each record. */
+async function readWithTailer(hub: LocalHub, partition: Partition, count: number): Promise<string[]> {
   const records: string[] = [];
   const cursor = hub.cursor();
   await new Promise<void>((resolve) => {
-    const followed = hub.follow(partition, {
+    const tailer = hub.follow(partition, {
       fromOffset: 0,
       maxBytes: 1,
       onRange(range) {
@@ -64,7 +63,7 @@ async function readByFollowing(hub: LocalHub, partition: Partition, count: numbe
           }
         }
         if (records.length < count) return;
-        followed.close();
+        tailer.close();
         resolve();
       },
     });
@@ -72,8 +71,8 @@ async function readByFollowing(hub: LocalHub, partition: Partition, count: numbe
   return records;
 }
 
-test('a compacted topic keeps the latest of each key and MQTT topic, for readers of both protocols', async () => {
-  const hub = await openBoth();
+test('compaction keeps the latest record per key and MQTT topic for readers of both protocols', async () => {
+  const hub = await openKafkaAndMqtt();
   const partition = await hub.createTopic('plant', COMPACTED);
   const publisher = npmMqttClients[1]!;
   const subscription = await publisher.subscribe(hub.mqttPort, 'plant/#', 1);
@@ -90,7 +89,7 @@ test('a compacted topic keeps the latest of each key and MQTT topic, for readers
     await produce('gone', `${round}`);
   }
   await produce('gone', null);
-  // A segment is closed when it is older than a millisecond.
+  // Wait for segment.ms to elapse so that the segment rolls.
   const startedAt = performance.now();
   while (performance.now() - startedAt < 2) await new Promise((resolve) => setImmediate(resolve));
   for (let round = 0; round < 2; round++) await hub.store.maintain();
@@ -105,8 +104,8 @@ test('a compacted topic keeps the latest of each key and MQTT topic, for readers
     '34 plant/kafka from kafka 11',
     '37 plant/last last',
   ];
-  expect(await readByKafka(hub.port, 'plant', 'last')).toEqual(expected);
-  expect(await readByFollowing(hub.hub, partition, expected.length)).toEqual(expected);
+  expect(await readWithConsumer(hub.port, 'plant', 'last')).toEqual(expected);
+  expect(await readWithTailer(hub.hub, partition, expected.length)).toEqual(expected);
   const live: string[] = [];
   while (live.at(-1) !== 'plant/last') live.push((await subscription.next()).topic);
   expect(live.length).toBe(38);

@@ -1,4 +1,4 @@
-// What connections cost that never come to anything: a thousand that say nothing, or half of a CONNECT, to a hub of its own.
+// Measures the memory cost of MQTT connections that send nothing or only part of a CONNECT.
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { afterAll, beforeAll, expect, inject, it, onTestFinished } from 'vitest';
@@ -19,13 +19,13 @@ afterAll(async () => {
   directory.remove();
 });
 
-/** Of the hub's process. */
+/** Resident set size of the hub process. */
 function residentBytes(): number {
   const [, kilobytes] = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${hub.pid}/status`, 'utf8')) ?? [];
   return Number(kilobytes) * 1024;
 }
 
-/** Everything sent before has been taken in by the hub. */
+/** Completes a handshake, which shows that the hub has processed all earlier connections. */
 async function roundTrip(clientId: string): Promise<void> {
   const client = await rawMqtt(hub.mqttPort, 4);
   client.send({
@@ -39,7 +39,7 @@ async function roundTrip(clientId: string): Promise<void> {
   await client.expect('connack');
 }
 
-it('a thousand half-open connections cost less than 20 MB, and others are served', async () => {
+it('1,000 half-open connections use less than 20 MB and do not block other clients', async () => {
   await roundTrip('before');
   const before = residentBytes();
   const sockets: Socket[] = [];
@@ -50,7 +50,7 @@ it('a thousand half-open connections cost less than 20 MB, and others are served
     const socket = connect(hub.mqttPort, '127.0.0.1');
     sockets.push(socket);
     await new Promise((resolve, reject) => socket.once('connect', resolve).once('error', reject));
-    // The beginning of a CONNECT of 32 bytes.
+    // The start of a 32-byte CONNECT.
     if (index % 2 === 1) socket.write(Buffer.from([0x10, 0x20, 0x00, 0x04, 0x4d]));
   }
   await roundTrip('behind all of them');

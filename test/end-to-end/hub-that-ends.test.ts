@@ -1,14 +1,14 @@
-// A hub process that ends while somebody measures or tests it: they are told, and not only that nothing answers.
+// Tests and benchmarks must report why a hub process died, instead of only a connection error.
 import { expect, it } from 'vitest';
 import { startHubProcess, takeOwnEnds, temporaryDirectory } from '../helpers/hub-process.ts';
 
-it('one that ended by itself says how, and what it said last', async () => {
+it('reports an unexpected hub exit with its signal and last output', async () => {
   const directory = temporaryDirectory();
   try {
     const { pid } = await startHubProcess(directory.path);
     process.kill(pid, 'SIGKILL');
-    const told = expect.poll(() => takeOwnEnds().join(), { timeout: 60_000 });
-    await told.toMatch(/by SIGKILL; the last it said:.*"ready"/s);
+    const reports = expect.poll(() => takeOwnEnds().join(), { timeout: 60_000 });
+    await reports.toMatch(/by SIGKILL; last output:.*"ready"/s);
   } finally {
     directory.remove();
   }

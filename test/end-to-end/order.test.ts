@@ -1,4 +1,4 @@
-// Order and offsets when many write at once, and what a stop and a start keep.
+// Ordering and offsets under concurrent writers and across a restart.
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
@@ -22,40 +22,42 @@ afterEach(async () => {
 const records = (values: readonly string[]) =>
   values.map((value) => ({ key: null, value: Buffer.from(value), headers: [] }));
 
-describe('ten producers at once to one partition', () => {
-  it('get offsets that are unique and contiguous, each its own, in its own order', async () => {
+describe('concurrent producers on one partition', () => {
+  it('get unique, contiguous offsets in per-producer order', async () => {
     const topic = 'contended';
     const reader = await RawKafka.connect(hub.kafkaPort);
     await reader.ensureTopic(topic);
     const batchSizes = [1, 7, 3, 20, 2];
-    const told: { value: string; offset: number }[] = [];
+    const acknowledged: { value: string; offset: number }[] = [];
     const produce = async (producer: number): Promise<void> => {
       const raw = await RawKafka.connect(hub.kafkaPort);
       let sequence = 0;
-      const answers = Array.from({ length: 40 }, (_batch, index) => {
+      const responses = Array.from({ length: 40 }, (_batch, index) => {
         const size = batchSizes[(index + producer) % batchSizes.length] ?? 1;
         const values = Array.from({ length: size }, () => `${producer}-${sequence++}`);
         return raw.produce(topic, 0, recordBatch(records(values))).then(({ error, baseOffset }) => {
           expect(error).toBe(0);
-          values.forEach((value, delta) => void told.push({ value, offset: baseOffset + delta }));
+          values.forEach((value, delta) => void acknowledged.push({ value, offset: baseOffset + delta }));
         });
       });
-      await Promise.all(answers);
+      await Promise.all(responses);
       raw.close();
     };
     await Promise.all(Array.from({ length: 10 }, (_producer, index) => produce(index)));
     const stored = await reader.fetchAll(topic, 0);
     reader.close();
     expect(stored.map(({ offset }) => offset)).toEqual(stored.map((_record, index) => index));
-    expect(stored).toHaveLength(told.length);
-    for (const { value, offset } of told) expect(`${stored[offset]?.value}`).toBe(value);
+    expect(stored).toHaveLength(acknowledged.length);
+    for (const { value, offset } of acknowledged) expect(`${stored[offset]?.value}`).toBe(value);
     for (let producer = 0; producer < 10; producer += 1) {
-      const own = stored.map(({ value }) => `${value}`).filter((value) => value.startsWith(`${producer}-`));
-      expect(own).toEqual(own.map((_value, index) => `${producer}-${index}`));
+      const produced = stored
+        .map(({ value }) => `${value}`)
+        .filter((value) => value.startsWith(`${producer}-`));
+      expect(produced).toEqual(produced.map((_value, index) => `${producer}-${index}`));
     }
   });
 
-  it('share it with MQTT publishers, whose order is kept too', async () => {
+  it('interleave with MQTT publishers, preserving the order of both', async () => {
     const topic = 'shared';
     const subscription = await npmMqttClients[0]!.subscribe(hub.mqttPort, topic, 1);
     const publisher = await mqttJsOn(hub.mqttPort, 5);
@@ -73,7 +75,7 @@ describe('ten producers at once to one partition', () => {
       Array.from({ length: count }, (_value, index) => `${source}-${index}`);
     expect(stored.filter((value) => value.startsWith('mqtt'))).toEqual(ordered('mqtt'));
     expect(stored.filter((value) => value.startsWith('kafka'))).toEqual(ordered('kafka'));
-    // The subscriber sees the log's order.
+    // The subscriber receives messages in log order.
     const seen: string[] = [];
     while (seen.length < stored.length) seen.push(`${(await subscription.next()).payload}`);
     expect(seen).toEqual(stored);
@@ -83,8 +85,8 @@ describe('ten producers at once to one partition', () => {
   });
 });
 
-describe('a stop and a start', () => {
-  it('keep records, offsets, topic ids and committed offsets', async () => {
+describe('a restart', () => {
+  it('preserves records, offsets, topic IDs and committed offsets', async () => {
     const mqtt = await mqttJsOn(hub.mqttPort, 5);
     for (let index = 0; index < 20; index += 1) await mqtt.publishAsync('kept/a', `${index}`, { qos: 1 });
     await mqtt.endAsync();
@@ -112,7 +114,7 @@ describe('a stop and a start', () => {
   });
 });
 
-/** The next `count` values for the group; each is committed before the next is handled, and nothing beyond them. */
+/** Consumes and commits exactly `count` records, one at a time. */
 async function consumeWithKafkajs(
   port: number,
   groupId: string,
@@ -124,7 +126,7 @@ async function consumeWithKafkajs(
   await consumer.subscribe({ topic, fromBeginning: true });
   const values: string[] = [];
   await new Promise<void>((resolve, reject) => {
-    const eachMessage = async ({ partition, message }: Handled): Promise<void> => {
+    const eachMessage = async ({ partition, message }: ConsumedMessage): Promise<void> => {
       if (values.length === count) return;
       values.push(`${message.value}`);
       await consumer.commitOffsets([{ topic, partition, offset: `${Number(message.offset) + 1}` }]);
@@ -136,13 +138,13 @@ async function consumeWithKafkajs(
   return values;
 }
 
-interface Handled {
+interface ConsumedMessage {
   readonly partition: number;
   readonly message: { readonly offset: string; readonly value: Buffer | null };
 }
 
 async function adminJson({ adminUrl }: TestHub, path: string): Promise<Record<string, unknown>> {
-  const answer = await fetch(`${adminUrl}${path}`);
-  expect(answer.status).toBe(200);
-  return (await answer.json()) as Record<string, unknown>;
+  const response = await fetch(`${adminUrl}${path}`);
+  expect(response.status).toBe(200);
+  return (await response.json()) as Record<string, unknown>;
 }

@@ -1,5 +1,4 @@
-// Transactions of a Kafka producer at MQTT subscribers, on a real hub over real sockets: what is delivered and retained
-// while one is open, when it is committed, and when it is aborted.
+// MQTT delivery and retained messages for open, committed and aborted Kafka transactions.
 import type { Producer, Transaction } from 'kafkajs';
 import { connect as connectMqttJs, type MqttClient as MqttJs } from 'mqtt';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
@@ -23,9 +22,9 @@ beforeEach(async () => {
   const client = kafkajsOn(kafka.port);
   producer = client.producer({ transactionalId: 'x', maxInFlightRequests: 1, idempotent: true });
   plain = client.producer();
-  for (const each of [producer, plain]) {
-    await each.connect();
-    onTestFinished(() => each.disconnect());
+  for (const sender of [producer, plain]) {
+    await sender.connect();
+    onTestFinished(() => sender.disconnect());
   }
 });
 
@@ -43,7 +42,7 @@ async function startMqtt(): Promise<number> {
 
 interface Subscriber {
   readonly mqtt: MqttJs;
-  /** `payload`, or `payload, retained`. */
+  /** Returns the next payload, with ", retained" appended if its RETAIN flag is set. */
   next(): Promise<string>;
 }
 
@@ -57,15 +56,15 @@ async function subscribe(port: number, filter: string): Promise<Subscriber> {
 }
 
 const send = (
-  to: Producer | Transaction,
+  sender: Producer | Transaction,
   topic: string,
   partition: number,
   value: string,
   headers: Record<string, string> = {},
-) => to.send({ topic, messages: [{ partition, value, headers }] });
+) => sender.send({ topic, messages: [{ partition, value, headers }] });
 
 describe('delivery', () => {
-  it('waits for a transaction that stays open in its partition alone, and not at all where a mapping says so', async () => {
+  it('is blocked by an open transaction only in its own partition, and never under read_uncommitted', async () => {
     const port = await startMqtt();
     const [closed, open] = [await subscribe(port, 'closed'), await subscribe(port, 'open')];
     const transaction = await producer.transaction();
@@ -84,22 +83,22 @@ describe('delivery', () => {
     expect(await open.next()).toBe('last');
   });
 
-  it('gives a transaction to those who have subscribed while it was open, and nothing of one that is aborted', async () => {
+  it('includes committed but not aborted records for clients that subscribed mid-transaction', async () => {
     const port = await startMqtt();
-    const kept = await producer.transaction();
-    await send(kept, 'closed', 0, 'news');
+    const committed = await producer.transaction();
+    await send(committed, 'closed', 0, 'news');
     const subscribed = [await subscribe(port, 'closed'), await subscribe(port, '$share/g/closed')];
-    await kept.commit();
-    for (const each of subscribed) expect(await each.next()).toBe('news');
-    const lost = await producer.transaction();
-    await send(lost, 'closed', 0, 'void');
+    await committed.commit();
+    for (const subscriber of subscribed) expect(await subscriber.next()).toBe('news');
+    const aborted = await producer.transaction();
+    await send(aborted, 'closed', 0, 'void');
     const late = await subscribe(port, 'closed');
-    await lost.abort();
+    await aborted.abort();
     await send(plain, 'closed', 0, 'last');
     expect(await late.next()).toBe('last');
   });
 
-  it('leaves out what is aborted, except where a mapping says that it does not wait', async () => {
+  it('skips aborted records, except under read_uncommitted', async () => {
     const port = await startMqtt();
     const [closed, open] = [await subscribe(port, 'closed'), await subscribe(port, 'open')];
     const transaction = await producer.transaction();
@@ -117,12 +116,12 @@ describe('delivery', () => {
     });
   });
 
-  it('goes on for who was away while it was open: nothing twice, nothing void', async () => {
+  it('resumes a persistent session without duplicates or aborted records', async () => {
     const port = await startMqtt();
     const connect = async (queue: Queue<string>) => {
       const session = { clientId: 'stays', clean: false, properties: { sessionExpiryInterval: 3600 } };
       const mqtt = connectMqttJs(`mqtt://127.0.0.1:${port}`, { ...session, protocolVersion: 5 });
-      // Before it is connected: what waits for it comes right behind CONNACK.
+      // Listen before connecting: queued messages follow CONNACK immediately.
       mqtt.on('message', (_topic, payload) => queue.push(`${payload}`));
       await new Promise<void>((resolve) => mqtt.once('connect', () => resolve()));
       await mqtt.subscribeAsync('closed', { qos: 1 });
@@ -132,13 +131,13 @@ describe('delivery', () => {
     const first = await connect(before);
     await send(plain, 'closed', 0, 'one');
     expect(await before.next()).toBe('one');
-    const [kept, lost] = [await producer.transaction(), 'void'];
-    await send(kept, 'closed', 0, 'two');
+    const [committed, aborted] = [await producer.transaction(), 'void'];
+    await send(committed, 'closed', 0, 'two');
     await first.endAsync();
     await send(plain, 'closed', 0, 'three');
-    await kept.commit();
+    await committed.commit();
     const transaction = await producer.transaction();
-    await send(transaction, 'closed', 0, lost);
+    await send(transaction, 'closed', 0, aborted);
     await transaction.abort();
     await send(plain, 'closed', 0, 'four');
     const second = await connect(after);
@@ -147,10 +146,10 @@ describe('delivery', () => {
   });
 });
 
-describe('what is retained', () => {
+describe('retained messages', () => {
   const RETAIN = { 'mqtt.retain': '1' };
 
-  it('is what a transaction has when it is committed, also one that was open at the first start', async () => {
+  it('are set on commit, even if the transaction began before the MQTT front end first started', async () => {
     const transaction = await producer.transaction();
     await send(transaction, 'closed', 0, 'early', RETAIN);
     await send(plain, 'closed', 0, 'not retained');
@@ -158,16 +157,16 @@ describe('what is retained', () => {
     const live = await subscribe(port, 'closed');
     await transaction.commit();
     await send(plain, 'closed', 0, 'last');
-    const told = [await live.next(), await live.next(), await live.next()];
-    expect(told).toEqual(['early, retained', 'not retained', 'last']);
+    const received = [await live.next(), await live.next(), await live.next()];
+    expect(received).toEqual(['early, retained', 'not retained', 'last']);
     expect(await (await subscribe(port, 'closed')).next()).toBe('early, retained');
   });
 
   it.each([
     ['a message', 'after'],
-    ['an empty one, which clears it', ''],
+    ['an empty (clearing) message', ''],
   ])(
-    'is %s that MQTT publishes while a transaction is open, whatever that commits',
+    'reflect %s published over MQTT rather than an earlier record that commits later',
     async (_title, payload) => {
       const port = await startMqtt();
       await kafka.createTopic('one');
@@ -185,13 +184,13 @@ describe('what is retained', () => {
       if (payload !== '') expect(await late.next()).toBe(`${payload}, retained`);
       await send(plain, 'one', 0, 'last');
       expect(await late.next()).toBe('last');
-      // All that waited for the transaction, as a Kafka consumer that begins at the end of what is committed.
-      const waited = [await during.next(), await during.next(), await during.next()];
-      expect(waited).toEqual(['before, retained', `${payload}, retained`, 'last']);
+      // A mid-transaction subscriber starts at the last stable offset, like a read_committed consumer.
+      const delayed = [await during.next(), await during.next(), await during.next()];
+      expect(delayed).toEqual(['before, retained', `${payload}, retained`, 'last']);
     },
   );
 
-  it('does not wait where a mapping says that delivery does not', async () => {
+  it('are set before the commit under read_uncommitted', async () => {
     const port = await startMqtt();
     const transaction = await producer.transaction();
     await send(transaction, 'open', 0, 'uncommitted', RETAIN);
@@ -199,7 +198,7 @@ describe('what is retained', () => {
     await transaction.abort();
   });
 
-  it('is nothing where a mapping ignores it, whoever asks for it', async () => {
+  it('are not stored from either protocol when the mapping has retain = "ignore"', async () => {
     const port = await startMqtt();
     const live = await subscribe(port, 'ignored');
     await send(plain, 'ignored', 0, 'by Kafka', RETAIN);

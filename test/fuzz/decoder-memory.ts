@@ -1,6 +1,6 @@
-// A program of its own, because the collector is quick in a small heap: weighs what large requests decode to, and says for
-// each `{ request, requestBytes, heldBytes, isServed }`, one JSON object a line. Started with --expose-gc and --single-threaded, and told
-// how many bytes each byte of a request may take: what takes more is weighed again.
+// Measures the memory retained by large decoded requests and prints one JSON line for each. Runs as a separate process
+// because GC is fast on a small heap. Requires --expose-gc and --single-threaded. The argument is the allowed retained
+// bytes per request byte; measurements above it are repeated.
 
 import { WireError } from '../../protocols/kafka/wire/errors.ts';
 import type { Message } from '../../protocols/kafka/wire/message.ts';
@@ -10,30 +10,32 @@ import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
 import { goldenRequests } from './golden-requests.ts';
 
 const ATTEMPTS = 4;
-const HELD_PER_BYTE = Number(process.argv[2]);
+const RETAINED_PER_BYTE = Number(process.argv[2]);
 const ELEMENTS = 1_500;
-/** Where a message may have the length of its first array. */
-const LENGTH_PLACES = [4];
-const SMALLEST_BYTES = 96 * 1024;
+/** Byte positions that may hold the length of a message's first array. */
+const LENGTH_POSITIONS = [4];
+const ZERO_FILLED_BYTES = 96 * 1024;
 
 Error.stackTraceLimit = 0;
 const collectGarbage = globalThis.gc;
-if (collectGarbage === undefined) throw new Error('start it with --expose-gc');
+if (collectGarbage === undefined) throw new Error('Run this script with --expose-gc.');
 
-/** Holds what is weighed while it is weighed. */
+/** Keeps the decoded value reachable during a measurement. */
 const kept: unknown[] = [];
 
-function weigh(request: string, message: Message<Fields>, version: number, bytes: Buffer): void {
-  // The first time compiles.
-  const isServed = decode(message, version, bytes) !== undefined;
-  let heldBytes = Number.POSITIVE_INFINITY;
-  // What the engine does for itself meanwhile is in the scale too: the least of some weighings is what is held.
-  for (let attempt = 0; attempt < ATTEMPTS && heldBytes > HELD_PER_BYTE * bytes.length; attempt++)
-    heldBytes = Math.min(heldBytes, weighOnce(message, version, bytes));
-  process.stdout.write(`${JSON.stringify({ request, requestBytes: bytes.length, heldBytes, isServed })}\n`);
+function measure(request: string, message: Message<Fields>, version: number, bytes: Buffer): void {
+  // Warm up, so that compilation is not measured.
+  const isAccepted = decode(message, version, bytes) !== undefined;
+  let retainedBytes = Number.POSITIVE_INFINITY;
+  // V8's own allocations add noise, so take the minimum of several attempts.
+  for (let attempt = 0; attempt < ATTEMPTS && retainedBytes > RETAINED_PER_BYTE * bytes.length; attempt++)
+    retainedBytes = Math.min(retainedBytes, measureOnce(message, version, bytes));
+  process.stdout.write(
+    `${JSON.stringify({ request, requestBytes: bytes.length, retainedBytes, isAccepted })}\n`,
+  );
 }
 
-function weighOnce(message: Message<Fields>, version: number, bytes: Buffer): number {
+function measureOnce(message: Message<Fields>, version: number, bytes: Buffer): number {
   collectGarbage?.();
   const before = process.memoryUsage();
   kept.push(decode(message, version, bytes));
@@ -43,7 +45,7 @@ function weighOnce(message: Message<Fields>, version: number, bytes: Buffer): nu
   return after.heapUsed - before.heapUsed + after.arrayBuffers - before.arrayBuffers;
 }
 
-/** Undefined when it is refused. */
+/** Returns undefined if the request is rejected. */
 function decode(message: Message<Fields>, version: number, bytes: Buffer): unknown {
   try {
     return message.read(new WireReader(bytes), version);
@@ -53,24 +55,29 @@ function decode(message: Message<Fields>, version: number, bytes: Buffer): unkno
   }
 }
 
-/** The last version of each message. */
+/** Only the latest version of each request is measured. */
 const requests = goldenRequests();
-const weighed = requests.filter(
+const latest = requests.filter(
   ({ message, version }) => !requests.some((other) => other.message === message && other.version > version),
 );
 
-for (const { message, version, bytes } of weighed) {
+for (const { message, version, bytes } of latest) {
   const value: Readonly<Record<string, unknown>> = message.read(new WireReader(bytes), version);
   for (const [name, list] of Object.entries(value)) {
     if (!Array.isArray(list) || list.length === 0) continue;
     const writer = new WireWriter();
     const many = { ...value, [name]: Array.from({ length: ELEMENTS }, () => list[0]) };
     message.write(writer, version, many);
-    weigh(`${message.name} ${version}: ${name} × ${ELEMENTS}`, message, version, Buffer.from(writer.take()));
+    measure(
+      `${message.name} ${version}: ${name} × ${ELEMENTS}`,
+      message,
+      version,
+      Buffer.from(writer.take()),
+    );
   }
-  for (const at of LENGTH_PLACES) {
-    const zeros = Buffer.alloc(SMALLEST_BYTES);
-    zeros.writeInt32BE(SMALLEST_BYTES / 4, at);
-    weigh(`${message.name} ${version}: a length at ${at}, then zeros`, message, version, zeros);
+  for (const position of LENGTH_POSITIONS) {
+    const zeros = Buffer.alloc(ZERO_FILLED_BYTES);
+    zeros.writeInt32BE(ZERO_FILLED_BYTES / 4, position);
+    measure(`${message.name} ${version}: a length at ${position}, then zeros`, message, version, zeros);
   }
 }

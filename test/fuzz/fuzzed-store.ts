@@ -1,4 +1,4 @@
-// A small log with one of everything, its files and index as bytes, and what an opening of changed bytes makes of them.
+// Builds a small log that uses every storage feature, and reads corrupted copies of it.
 import { BatchCursor } from '../../storage/batch-cursor.ts';
 import type { BatchOptions } from '../../storage/batch-frame.ts';
 import { StorageError } from '../../storage/errors.ts';
@@ -21,7 +21,7 @@ import {
 
 /** MessagePack: array of 2, "a", bin 1. */
 const ATTRIBUTES = Buffer.from([0x92, 0xa1, 0x61, 0xc4, 0x01, 0x78]);
-/** Small, so that the index of a small log has something to say. */
+/** A short index interval gives even a small log several index rows. */
 const OPTIONS: Partial<LogStoreOptions> = { indexIntervalBytes: 100, tailCacheBytes: 0, checkIntervalMs: 0 };
 
 export interface StoredLog {
@@ -29,19 +29,19 @@ export interface StoredLog {
   readonly rows: readonly IndexRow[];
 }
 
-/** What a reader gets of a log. */
-export interface SeenLog {
+/** A log as observed by a reader. */
+export interface ObservedLog {
   readonly start: number;
   readonly end: number;
-  /** By offset, each as text that has all of it. */
+  /** Records by offset, serialized with their batch metadata. */
   readonly records: ReadonlyMap<number, string>;
-  /** Answers of lookups by time. */
+  /** Results of timestamp lookups. */
   readonly times: readonly (number | undefined)[];
-  /** What the store said about damage: codes of refusals and of reads that failed, and warnings. */
-  readonly told: readonly string[];
+  /** Error codes and warning events that the store reported. */
+  readonly reported: readonly string[];
 }
 
-/** Two segments of two leader epochs and more, compacted in part, with what a log can have. */
+/** Builds a partly compacted log with several segments and two leader epochs. */
 export async function storedLog(end: 'stopped' | 'killed'): Promise<StoredLog> {
   const files = new FaultyFileSystem(['/']);
   const index = new MemoryIndex();
@@ -84,13 +84,13 @@ export async function storedLog(end: 'stopped' | 'killed'): Promise<StoredLog> {
 }
 
 async function fill(log: PartitionLog, round: number): Promise<void> {
-  const at = 1000 * (round + 1);
+  const baseMs = 1000 * (round + 1);
   const send = async (records: readonly TestRecord[], options: BatchOptions = {}): Promise<void> => {
     await log.append(options, (writer) => {
-      for (const each of records) write(writer, each);
+      for (const record of records) write(writer, record);
     }).flushed;
   };
-  const made = (key: string, value: string | null, timestampMs: number): TestRecord => ({
+  const newRecord = (key: string, value: string | null, timestampMs: number): TestRecord => ({
     timestampMs,
     key: Buffer.from(key),
     value: value === null ? null : Buffer.from(value),
@@ -99,66 +99,66 @@ async function fill(log: PartitionLog, round: number): Promise<void> {
       ['h', null],
     ],
   });
-  await send([made('a', `${round}`, at)]);
+  await send([newRecord('a', `${round}`, baseMs)]);
   const producer = { producerId: 7, producerEpoch: 1, recordCount: 2 };
-  const two = [made('a', 'x', at + 9), made('b', null, at + 3)];
+  const two = [newRecord('a', 'x', baseMs + 9), newRecord('b', null, baseMs + 3)];
   await send(two, { ...producer, baseSequence: 2 * round });
   await log.append({}, (writer) => {
-    writer.startRecord(at + 4, Buffer.from('c'), 0, 1, 0);
+    writer.startRecord(baseMs + 4, Buffer.from('c'), 0, 1, 0);
     writer.endRecord(Buffer.from('with attributes'), 0, 15, ATTRIBUTES);
   }).flushed;
   const transaction = { producerId: 8, producerEpoch: 0, transactional: true };
-  await send([made('t', 'y', at + 5)], { ...transaction, baseSequence: round, recordCount: 1 });
+  await send([newRecord('t', 'y', baseMs + 5)], { ...transaction, baseSequence: round, recordCount: 1 });
   const aborts = round % 2 === 1;
   await log.endTransaction({ producerId: 8, producerEpoch: 0, aborts, coordinatorEpoch: round }).flushed;
-  for (let count = 0; count < 3; count++) await send([made('a', `later ${count}`, at + 7 + count)]);
+  for (let count = 0; count < 3; count++) await send([newRecord('a', `later ${count}`, baseMs + 7 + count)]);
 }
 
-/** Opens what is there and looks at all of it. Rejects with what is no coded error. */
-export async function look({ files: image, rows }: StoredLog): Promise<SeenLog> {
+/** Opens the log and reads all of it. Rejects on any error that is not a StorageError. */
+export async function openAndRead({ files: image, rows }: StoredLog): Promise<ObservedLog> {
   const files = FaultyFileSystem.of(image);
   const memory = new MemoryIndex();
   memory.restore(rows);
-  const told: string[] = [];
-  const index = withChecksums(memory, () => told.push('index'));
+  const reported: string[] = [];
+  const index = withChecksums(memory, () => reported.push('index'));
   let fixture: StoreFixture | undefined;
-  const seen = {
+  const observed = {
     start: 0,
     end: 0,
     records: new Map<number, string>(),
     times: [] as (number | undefined)[],
-    told,
+    reported,
   };
   try {
     fixture = await openStore({ ...OPTIONS, directory: '/data', fileSystem: files.process(), index });
     const { store } = fixture;
     const leaderEpoch = (await store.diskLeaderEpoch('events', PARTITION.topicId, 0)) + 1;
     const log = await store.openPartition({ ...PARTITION, leaderEpoch });
-    seen.start = log.logStartOffset;
-    seen.end = log.logEndOffset;
-    if (log.failed !== undefined) told.push(log.failed.code);
-    await readInto(seen.records, log);
+    observed.start = log.logStartOffset;
+    observed.end = log.logEndOffset;
+    if (log.failed !== undefined) reported.push(log.failed.code);
+    await readInto(observed.records, log);
     for (const timestampMs of [0, 1001, 1004, 1008, 1010, 2000, 2003, 2009, 3000]) {
-      seen.times.push((await log.offsetForTime(timestampMs, log.logEndOffset))?.offset);
+      observed.times.push((await log.offsetForTime(timestampMs, log.logEndOffset))?.offset);
     }
-    seen.times.push((await log.offsetOfMaxTimestamp(log.logEndOffset))?.offset);
+    observed.times.push((await log.offsetOfMaxTimestamp(log.logEndOffset))?.offset);
   } catch (error) {
     if (!(error instanceof StorageError)) throw error;
-    told.push(error.code);
+    reported.push(error.code);
   }
-  const loud = fixture?.log.events.filter(({ level }) => level === 'warn' || level === 'error') ?? [];
-  told.push(...loud.map(({ event }) => event));
+  const warnings = fixture?.log.events.filter(({ level }) => level === 'warn' || level === 'error') ?? [];
+  reported.push(...warnings.map(({ event }) => event));
   files.kill();
-  return seen;
+  return observed;
 }
 
-/** Every record from its own offset on, so that each is looked for. */
+/** Reads one batch at a time, so that every batch needs an offset lookup. */
 async function readInto(records: Map<number, string>, log: PartitionLog): Promise<void> {
   const cursor = new BatchCursor();
   for (let offset = log.logStartOffset; offset < log.logEndOffset; ) {
     const range = await log.read(offset, 1, log.logEndOffset);
     if (range.nextOffset === offset)
-      throw new Error(`an empty answer at ${offset}, below ${log.logEndOffset}`);
+      throw new Error(`empty read at offset ${offset}, below log end ${log.logEndOffset}`);
     cursor.reset(range);
     while (cursor.nextBatch()) {
       const { batchProducerId, batchProducerEpoch, batchBaseSequence, batchLeaderEpoch } = cursor;
@@ -173,7 +173,7 @@ async function readInto(records: Map<number, string>, log: PartitionLog): Promis
   }
 }
 
-/** What was begun in the background has come to its end. */
+/** Lets background work finish. */
 async function settled(): Promise<void> {
-  for (let turns = 0; turns < 100; turns++) await new Promise((resolve) => setImmediate(resolve));
+  for (let tick = 0; tick < 100; tick++) await new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,4 +1,4 @@
-// Requests of every version as Kafka's own encoder writes them, every field set, without their headers.
+// Request bodies of every version, written by Kafka's own encoder with every field set.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import type { Message } from '../../protocols/kafka/wire/message.ts';
@@ -27,7 +27,7 @@ export const goldenRequests = (): readonly GoldenRequest[] =>
     .map((line): Vector => JSON.parse(line))
     .filter(({ message, fill }) => message.endsWith('Request') && fill === 'full')
     .map(({ message, version, hex }) => ({
-      // Every schema is treated alike; their precise types matter to handlers, not here.
+      // The fuzzer does not need the precise schema types.
       message: (ALL_MESSAGES as Record<string, unknown>)[message] as Message<Fields>,
       version,
       bytes: Buffer.from(hex, 'hex'),

@@ -1,8 +1,6 @@
-// Fuzz of the request decoders: Kafka's own request bytes with huge numbers in the place of any field, bits flipped, cut
-// short, or made up. Each decodes or is refused with a typed error. What a request decodes to is weighed with the garbage
-// collector's help (decoder-memory.ts) and takes four times its bytes at most; small ones may take 64 KiB. How many
-// elements it may have at all is bounded too: 8 bytes for each of the request's, and a MiB for small ones.
-// KAFKA_FUZZ_ROUNDS=100 makes it longer.
+// Fuzzes the Kafka request decoders with mutated golden requests and random bytes. Every input must decode or throw a
+// WireError. Element count and retained memory (see decoder-memory.ts) must be bounded by the request size. Set
+// KAFKA_FUZZ_ROUNDS=100 for a longer run.
 
 import { join } from 'node:path';
 import { fc } from '@fast-check/vitest';
@@ -15,17 +13,17 @@ import { run } from '../helpers/child.ts';
 import { goldenRequests } from './golden-requests.ts';
 
 const ROUNDS = Number(process.env['KAFKA_FUZZ_ROUNDS'] ?? 1);
-const GRANTED_BYTES_MIN = 1024 * 1024;
-const GRANTED_PER_BYTE = 8;
-/** Seconds on a machine that has nothing else to do. */
+const BUDGET_BYTES_MIN = 1024 * 1024;
+const BUDGET_PER_BYTE = 8;
+/** Allows for a busy machine; the tests normally take seconds. */
 const TIMEOUT_MS = 120_000;
-/** Of memory, for each byte of a request; and what any request may take. */
-const HELD_PER_BYTE = 4;
-const HELD_BYTES_MIN = 64 * 1024;
-/** What the collector's own books are off by. */
-const SCALE_BYTES = 64 * 1024;
+/** Retained memory allowed per request byte. */
+const RETAINED_PER_BYTE = 4;
+const RETAINED_BYTES_MIN = 64 * 1024;
+/** Tolerance for noise in heap measurements. */
+const TOLERANCE_BYTES = 64 * 1024;
 
-// Many errors are made here, and nobody reads where each came from; those of the next file of this worker are read.
+// Skip stack traces for the many expected errors. Restore them afterwards, since test files share a worker.
 const { stackTraceLimit } = Error;
 beforeAll(() => {
   Error.stackTraceLimit = 0;
@@ -36,89 +34,91 @@ afterAll(() => {
 
 const requests = goldenRequests();
 
-/** Decodes, and counts what was made of the bytes. */
+/** Decodes a request and checks its element count against the budget. */
 function decode(message: Message<Fields>, version: number, bytes: Buffer): void {
   try {
     const value = message.read(new WireReader(bytes), version);
-    const granted = Math.max(GRANTED_BYTES_MIN, bytes.length * GRANTED_PER_BYTE);
-    // No expectation: it would take longer than what it is about, some hundred thousand times.
-    const made = elementCount(value) * 8;
-    if (made > granted)
-      throw new Error(`${message.name} ${version}: ${made} bytes of elements from ${bytes.toString('hex')}`);
+    const budget = Math.max(BUDGET_BYTES_MIN, bytes.length * BUDGET_PER_BYTE);
+    // expect() is too slow for several hundred thousand calls.
+    const elementBytes = elementCount(value) * 8;
+    if (elementBytes > budget)
+      throw new Error(
+        `${message.name} ${version}: ${elementBytes} bytes of elements from ${bytes.toString('hex')}`,
+      );
   } catch (error) {
     if (!(error instanceof WireError)) throw error;
   }
 }
 
-/** Of all arrays and structs, however deep. */
+/** Counts array elements and struct fields recursively. */
 function elementCount(value: unknown): number {
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return 0;
   const items: unknown[] = Array.isArray(value) ? value : Object.values(value);
   return items.reduce((sum: number, item) => sum + elementCount(item), items.length);
 }
 
-test('a huge number in the place of any field', { timeout: TIMEOUT_MS }, () => {
+test('handles an extreme integer at any byte position', { timeout: TIMEOUT_MS }, () => {
   const huge = ['7fffffff', 'ffffffff', '80000000', '7fff', 'ffff', 'ffffffff0f', 'ffffffff07', '00'];
   for (const { message, version, bytes } of requests) {
     for (const hex of huge) {
       const number = Buffer.from(hex, 'hex');
-      for (let at = 0; at + number.length <= bytes.length; at++) {
-        const damaged = Buffer.from(bytes);
-        number.copy(damaged, at);
-        decode(message, version, damaged);
+      for (let position = 0; position + number.length <= bytes.length; position++) {
+        const mutated = Buffer.from(bytes);
+        number.copy(mutated, position);
+        decode(message, version, mutated);
       }
     }
   }
 });
 
-test('flipped bits, cuts, and bytes of no meaning', () => {
-  const damage = fc.record({
+test('handles bit flips, truncation and random bytes', () => {
+  const mutation = fc.record({
     index: fc.nat(requests.length - 1),
     flips: fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 6 }),
     cut: fc.nat(),
     noise: fc.uint8Array({ maxLength: 200 }),
   });
   fc.assert(
-    fc.property(damage, ({ index, flips, cut, noise }) => {
+    fc.property(mutation, ({ index, flips, cut, noise }) => {
       const { message, version, bytes } = requests[index]!;
-      const damaged = Buffer.from(bytes);
-      for (const [at, bits] of flips) damaged[at % damaged.length]! ^= bits;
-      decode(message, version, damaged);
-      decode(message, version, damaged.subarray(0, cut % (damaged.length + 1)));
-      decode(message, version, Buffer.concat([damaged.subarray(0, cut % damaged.length), noise]));
+      const mutated = Buffer.from(bytes);
+      for (const [position, bits] of flips) mutated[position % mutated.length]! ^= bits;
+      decode(message, version, mutated);
+      decode(message, version, mutated.subarray(0, cut % (mutated.length + 1)));
+      decode(message, version, Buffer.concat([mutated.subarray(0, cut % mutated.length), noise]));
       decode(message, version, Buffer.from(noise));
     }),
     { numRuns: 1_500 * ROUNDS },
   );
 });
 
-interface Weighed {
+interface Measurement {
   readonly request: string;
   readonly requestBytes: number;
-  readonly heldBytes: number;
-  readonly isServed: boolean;
+  readonly retainedBytes: number;
+  readonly isAccepted: boolean;
 }
 
-test('what a large request decodes to takes four times its bytes at most', {
+test('a large decoded request retains at most four times its wire size', {
   timeout: TIMEOUT_MS,
 }, async () => {
   const program = join(import.meta.dirname, 'decoder-memory.ts');
   const output = await run(
     process.execPath,
-    // Single-threaded: what helper threads sweep and compile later on a busy machine would be in the scale.
-    ['--expose-gc', '--single-threaded', '--import', 'tsx', program, `${HELD_PER_BYTE}`],
+    // Background GC and compiler threads would distort the measurement.
+    ['--expose-gc', '--single-threaded', '--import', 'tsx', program, `${RETAINED_PER_BYTE}`],
     {
       timeoutMs: TIMEOUT_MS,
     },
   );
   const lines = `${output}`.trim().split('\n');
-  const weighed = lines.map((line): Weighed => JSON.parse(line));
-  const tooHeavy = weighed.filter(
-    ({ requestBytes, heldBytes }) =>
-      heldBytes > Math.max(HELD_BYTES_MIN, HELD_PER_BYTE * requestBytes) + SCALE_BYTES,
+  const measurements = lines.map((line): Measurement => JSON.parse(line));
+  const overLimit = measurements.filter(
+    ({ requestBytes, retainedBytes }) =>
+      retainedBytes > Math.max(RETAINED_BYTES_MIN, RETAINED_PER_BYTE * requestBytes) + TOLERANCE_BYTES,
   );
-  expect(tooHeavy).toEqual([]);
-  // Most are served, the others refused: neither alone would show anything.
-  expect(weighed.filter(({ isServed }) => isServed).length).toBeGreaterThan(30);
-  expect(weighed.some(({ isServed }) => !isServed)).toBe(true);
+  expect(overLimit).toEqual([]);
+  // The inputs must cover both accepted and rejected requests.
+  expect(measurements.filter(({ isAccepted }) => isAccepted).length).toBeGreaterThan(30);
+  expect(measurements.some(({ isAccepted }) => !isAccepted)).toBe(true);
 });

@@ -1,19 +1,19 @@
-// Changed bytes: each is detected or changes nothing. Whatever a file or a row of the index says, the store does not
-// crash, and what it serves is what was appended. One change of every few bytes is tried; POLYLOG_FUZZ=all tries them all,
-// POLYLOG_FUZZ_SEED another choice.
+// Corrupts the store's files and index rows. Each corruption must be detected or harmless: the store must never crash
+// or return a record that was not appended. By default a sample of mutations runs. POLYLOG_FUZZ=all runs all of them
+// and POLYLOG_FUZZ_SEED selects another sample.
 import { beforeAll, describe, expect, it } from 'vitest';
 import { readJsonFile, UNREADABLE } from '../../storage/small-file.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
-import { look, type SeenLog, type StoredLog, storedLog } from './fuzzed-store.ts';
+import { type ObservedLog, openAndRead, type StoredLog, storedLog } from './fuzzed-store.ts';
 
 const ALL = process.env['POLYLOG_FUZZ'] === 'all';
 const SEED = Number(process.env['POLYLOG_FUZZ_SEED'] ?? 1);
-/** Of so many bytes one is changed. */
+/** Distance between mutated bytes. */
 const STEP = ALL ? 1 : 4;
 const TIMEOUT_MS = ALL ? 3_600_000 : 120_000;
 
-/** Each bit, nothing, everything, one more. */
-const CHANGES: readonly ((byte: number) => number)[] = [
+/** Flip each bit, set to 0x00, set to 0xff, increment. */
+const MUTATIONS: readonly ((byte: number) => number)[] = [
   ...Array.from({ length: 8 }, (_, bit) => (byte: number) => byte ^ (1 << bit)),
   () => 0,
   () => 0xff,
@@ -22,26 +22,26 @@ const CHANGES: readonly ((byte: number) => number)[] = [
 
 let stopped: StoredLog;
 let killed: StoredLog;
-let expected: SeenLog;
-let expectedKilled: SeenLog;
+let expected: ObservedLog;
+let expectedKilled: ObservedLog;
 
 beforeAll(async () => {
   stopped = await storedLog('stopped');
   killed = await storedLog('killed');
-  expected = await look(stopped);
-  expectedKilled = await look(killed);
+  expected = await openAndRead(stopped);
+  expectedKilled = await openAndRead(killed);
 });
 
-/** The file with another byte, for some of the changes or all. */
-function* changed(bytes: Buffer): Generator<readonly [what: string, bytes: Buffer]> {
-  for (let at = ALL ? 0 : SEED % STEP; at < bytes.length; at += STEP) {
-    const some = ALL ? CHANGES : [CHANGES[(at * 7 + SEED) % CHANGES.length]!]; // within the changes
-    for (const change of some) {
-      const byte = change(bytes[at]!); // within the file
-      if (byte === bytes[at]) continue;
+/** Yields copies of `bytes` that each differ in one byte. */
+function* mutatedCopies(bytes: Buffer): Generator<readonly [label: string, bytes: Buffer]> {
+  for (let position = ALL ? 0 : SEED % STEP; position < bytes.length; position += STEP) {
+    const selected = ALL ? MUTATIONS : [MUTATIONS[(position * 7 + SEED) % MUTATIONS.length]!];
+    for (const mutate of selected) {
+      const byte = mutate(bytes[position]!);
+      if (byte === bytes[position]) continue;
       const copy = Buffer.from(bytes);
-      copy[at] = byte;
-      yield [`byte ${at}: ${bytes[at]} → ${byte}`, copy];
+      copy[position] = byte;
+      yield [`byte ${position}: ${bytes[position]} → ${byte}`, copy];
     }
   }
 }
@@ -54,20 +54,23 @@ const withFile = (log: StoredLog, path: string, bytes: Buffer): StoredLog => ({
 const pathsOf = (log: StoredLog, pattern: RegExp): string[] =>
   [...log.files].filter(([path, bytes]) => bytes !== undefined && pattern.test(path)).map(([path]) => path);
 
-/** Nothing is served that was not appended, and what is missing is told. */
-function judge(seen: SeenLog, whole: SeenLog, what: string): void {
-  for (const [offset, text] of seen.records) {
-    if (whole.records.get(offset) === text) continue;
-    expect(text, `${what}: a wrong record at ${offset}`).toBe(whole.records.get(offset));
+/** Checks that every returned record is correct and that any data loss was reported. */
+function expectIntactOrReported(observed: ObservedLog, original: ObservedLog, label: string): void {
+  for (const [offset, text] of observed.records) {
+    if (original.records.get(offset) === text) continue;
+    expect(text, `${label}: wrong record at offset ${offset}`).toBe(original.records.get(offset));
   }
-  if (seen.told.length > 0) return;
-  expect([seen.start, seen.end], `${what}: where the log begins and ends`).toEqual([whole.start, whole.end]);
-  expect(seen.records.size, `${what}: records are missing, and nothing is told`).toBe(whole.records.size);
-  expect(seen.times, `${what}: lookups by time`).toEqual(whole.times);
+  if (observed.reported.length > 0) return;
+  expect([observed.start, observed.end], `${label}: log start and end offsets`).toEqual([
+    original.start,
+    original.end,
+  ]);
+  expect(observed.records.size, `${label}: unreported record loss`).toBe(original.records.size);
+  expect(observed.times, `${label}: timestamp lookups`).toEqual(original.times);
 }
 
-describe('the log that is changed', () => {
-  it('has two segments and more, producers, a transaction, a batch without records, and holes', () => {
+describe('the fixture log', () => {
+  it('has several segments, every metadata file, index rows and offset gaps', () => {
     expect(pathsOf(stopped, /\.log$/).length).toBeGreaterThan(2);
     expect(
       pathsOf(stopped, /\.(json|snapshot)$/)
@@ -84,85 +87,91 @@ describe('the log that is changed', () => {
         'topic.json',
       ].sort(),
     );
-    expect(expected.told).toEqual([]);
+    expect(expected.reported).toEqual([]);
     expect(expected.start).toBe(1);
     expect(expected.records.size).toBeLessThan(expected.end - expected.start);
     expect(stopped.rows.length).toBeGreaterThan(3);
   });
 });
 
-describe('a changed byte', () => {
+describe('one corrupt byte', () => {
   it.each(['stopped', 'killed'] as const)(
-    'of a segment, when the hub was %s',
+    'is detected in a segment after the hub was %s',
     { timeout: TIMEOUT_MS },
     async (end) => {
-      const [log, whole] = end === 'stopped' ? [stopped, expected] : [killed, expectedKilled];
+      const [log, original] = end === 'stopped' ? [stopped, expected] : [killed, expectedKilled];
       for (const path of pathsOf(log, /\.log$/)) {
-        for (const [what, bytes] of changed(log.files.get(path)!)) {
-          const seen = await look(withFile(log, path, bytes));
-          judge(seen, whole, `${path} ${what}`);
-          expect(seen.told.length, `${path} ${what} is told`).toBeGreaterThan(0);
+        for (const [label, bytes] of mutatedCopies(log.files.get(path)!)) {
+          const observed = await openAndRead(withFile(log, path, bytes));
+          expectIntactOrReported(observed, original, `${path} ${label}`);
+          expect(observed.reported.length, `${path} ${label} must be reported`).toBeGreaterThan(0);
         }
       }
     },
   );
 
-  it('of a small file', { timeout: TIMEOUT_MS }, async () => {
+  it('is detected or harmless in a metadata file', { timeout: TIMEOUT_MS }, async () => {
     for (const path of pathsOf(stopped, /\.(json|snapshot)$/)) {
-      for (const [what, bytes] of changed(stopped.files.get(path)!)) {
-        judge(await look(withFile(stopped, path, bytes)), expected, `${path} ${what}`);
+      for (const [label, bytes] of mutatedCopies(stopped.files.get(path)!)) {
+        expectIntactOrReported(
+          await openAndRead(withFile(stopped, path, bytes)),
+          expected,
+          `${path} ${label}`,
+        );
       }
     }
   });
 
-  it('of a JSON file makes it unreadable or says the same: every change of every byte', async () => {
+  it('never changes the parsed content of a JSON file, at any position', async () => {
     for (const path of pathsOf(stopped, /\.json$/)) {
-      const original = stopped.files.get(path)!; // pathsOf gives files
+      const original = stopped.files.get(path)!;
       if (path.endsWith('leader-epochs.json')) continue; // never read
       const { checksum: _, ...fields } = JSON.parse(original.toString());
-      for (let at = 0; at < original.length; at++) {
-        for (const change of CHANGES) {
+      for (let position = 0; position < original.length; position++) {
+        for (const mutate of MUTATIONS) {
           const bytes = Buffer.from(original);
-          bytes[at] = change(bytes[at]!); // within the file
+          bytes[position] = mutate(bytes[position]!);
           const files = FaultyFileSystem.of(withFile(stopped, path, bytes).files);
           const content = await readJsonFile(files.process(), path);
           if (content === UNREADABLE) continue;
-          expect(content, `${path} byte ${at}`).toMatchObject(fields);
+          expect(content, `${path} byte ${position}`).toMatchObject(fields);
         }
       }
     }
   });
 });
 
-describe('two changed bytes', () => {
-  it('anywhere are detected, or change nothing', { timeout: TIMEOUT_MS }, async () => {
+describe('two corrupt bytes', () => {
+  it('are detected or harmless in any file', { timeout: TIMEOUT_MS }, async () => {
     const random = seededRandom(SEED);
-    const below = (bound: number): number => Math.floor(random() * bound);
+    const randomInt = (bound: number): number => Math.floor(random() * bound);
     const paths = pathsOf(stopped, /\.(log|json|snapshot)$/);
     for (let round = 0; round < (ALL ? 20_000 : 200); round++) {
       let log = round % 2 === 0 ? stopped : killed;
-      const whole = log === stopped ? expected : expectedKilled;
-      const told: string[] = [];
+      const original = log === stopped ? expected : expectedKilled;
+      const labels: string[] = [];
       for (let count = 0; count < 2; count++) {
-        const path = paths[below(paths.length)]!;
+        const path = paths[randomInt(paths.length)]!;
         const bytes = Buffer.from(log.files.get(path) ?? Buffer.alloc(0));
-        const at = below(bytes.length);
-        if (bytes.length > 0) bytes[at]! ^= 1 + below(255);
-        told.push(`${path} byte ${at}`);
+        const position = randomInt(bytes.length);
+        if (bytes.length > 0) bytes[position]! ^= 1 + randomInt(255);
+        labels.push(`${path} byte ${position}`);
         log = withFile(log, path, bytes);
       }
-      judge(await look(log), whole, `seed ${SEED}, ${told.join(', ')}`);
+      expectIntactOrReported(await openAndRead(log), original, `seed ${SEED}, ${labels.join(', ')}`);
     }
   });
 });
 
-describe('a file that ends early or late', () => {
+describe('truncated and extended files', () => {
   const newest = (log: StoredLog): string =>
     pathsOf(log, /\.log$/)
       .sort()
-      .at(-1)!; // there are some
+      .at(-1)!;
 
-  it('at every length gives the whole batches, and no others', { timeout: TIMEOUT_MS }, async () => {
+  it('recovers only complete batches from a segment truncated at any length', {
+    timeout: TIMEOUT_MS,
+  }, async () => {
     const path = newest(killed);
     const bytes = killed.files.get(path)!;
     let last = -1;
@@ -171,15 +180,17 @@ describe('a file that ends early or late', () => {
       length <= bytes.length;
       length += length % STEP === 0 && length + STEP < bytes.length ? STEP : 1
     ) {
-      const seen = await look(withFile(killed, path, bytes.subarray(0, length)));
-      judge(seen, { ...expectedKilled, end: seen.end }, `${length} bytes`);
-      expect(seen.end, `${length} bytes`).toBeGreaterThanOrEqual(last);
-      last = seen.end;
+      const observed = await openAndRead(withFile(killed, path, bytes.subarray(0, length)));
+      expectIntactOrReported(observed, { ...expectedKilled, end: observed.end }, `${length} bytes`);
+      expect(observed.end, `${length} bytes`).toBeGreaterThanOrEqual(last);
+      last = observed.end;
     }
     expect(last).toBe(expectedKilled.end);
   });
 
-  it('in zeros or in what was there before loses nothing', { timeout: TIMEOUT_MS }, async () => {
+  it('loses no records when a segment ends in zeros, garbage or stale data', {
+    timeout: TIMEOUT_MS,
+  }, async () => {
     const path = newest(killed);
     const bytes = killed.files.get(path)!;
     const random = seededRandom(SEED);
@@ -187,19 +198,22 @@ describe('a file that ends early or late', () => {
       const garbage = Buffer.from(Array.from({ length }, () => Math.floor(random() * 256)));
       const repeated = Buffer.alloc(length, bytes);
       for (const tail of [Buffer.alloc(length), garbage, repeated]) {
-        const seen = await look(withFile(killed, path, Buffer.concat([bytes, tail])));
-        judge(seen, expectedKilled, `${length} bytes more`);
-        expect([seen.end, seen.records.size]).toEqual([expectedKilled.end, expectedKilled.records.size]);
+        const observed = await openAndRead(withFile(killed, path, Buffer.concat([bytes, tail])));
+        expectIntactOrReported(observed, expectedKilled, `${length} extra bytes`);
+        expect([observed.end, observed.records.size]).toEqual([
+          expectedKilled.end,
+          expectedKilled.records.size,
+        ]);
       }
     }
   });
 
-  it('of the small ones, at every length, is passed over or told', { timeout: TIMEOUT_MS }, async () => {
+  it('tolerates or reports a metadata file truncated at any length', { timeout: TIMEOUT_MS }, async () => {
     for (const path of pathsOf(stopped, /\.(json|snapshot)$/)) {
-      const bytes = stopped.files.get(path)!; // pathsOf gives files
+      const bytes = stopped.files.get(path)!;
       for (let length = 0; length < bytes.length; length += STEP) {
-        judge(
-          await look(withFile(stopped, path, bytes.subarray(0, length))),
+        expectIntactOrReported(
+          await openAndRead(withFile(stopped, path, bytes.subarray(0, length))),
           expected,
           `${path}, ${length} bytes`,
         );
@@ -208,40 +222,46 @@ describe('a file that ends early or late', () => {
   });
 });
 
-describe('the index', () => {
-  const right = async (log: StoredLog, what: string): Promise<void> => {
-    const seen = await look(log);
-    judge({ ...seen, told: [] }, expected, what);
+describe('reads stay correct when the index', () => {
+  const expectIntact = async (log: StoredLog, label: string): Promise<void> => {
+    const observed = await openAndRead(log);
+    expectIntactOrReported({ ...observed, reported: [] }, expected, label);
   };
 
-  it('may have any byte changed', { timeout: TIMEOUT_MS }, async () => {
+  it('has a corrupt byte', { timeout: TIMEOUT_MS }, async () => {
     for (const [index, { key, value }] of stopped.rows.entries()) {
-      for (const [what, bytes] of changed(Buffer.concat([key, value]))) {
+      for (const [label, bytes] of mutatedCopies(Buffer.concat([key, value]))) {
         const rows = [...stopped.rows];
         rows[index] = { key: bytes.subarray(0, key.length), value: bytes.subarray(key.length) };
-        await right({ ...stopped, rows }, `row ${index} ${what}`);
+        await expectIntact({ ...stopped, rows }, `row ${index} ${label}`);
       }
     }
   });
 
-  it('may lack any row, have any twice, or under another key', { timeout: TIMEOUT_MS }, async () => {
+  it('has a missing, duplicated or misplaced row', { timeout: TIMEOUT_MS }, async () => {
     for (const [index, row] of stopped.rows.entries()) {
-      await right({ ...stopped, rows: stopped.rows.filter((each) => each !== row) }, `without row ${index}`);
+      await expectIntact(
+        { ...stopped, rows: stopped.rows.filter((candidate) => candidate !== row) },
+        `without row ${index}`,
+      );
       for (const other of stopped.rows) {
         const rows = [...stopped.rows, { key: other.key, value: row.value }];
-        await right({ ...stopped, rows }, `row ${index} under another key`);
+        await expectIntact({ ...stopped, rows }, `row ${index} under another key`);
       }
       const key = Buffer.from(row.key);
       key[key.length - 1]! += 1;
-      await right({ ...stopped, rows: [...stopped.rows, { key, value: row.value }] }, `row ${index} moved`);
+      await expectIntact(
+        { ...stopped, rows: [...stopped.rows, { key, value: row.value }] },
+        `row ${index} moved`,
+      );
     }
-    await right({ ...stopped, rows: [] }, 'no rows');
+    await expectIntact({ ...stopped, rows: [] }, 'no rows');
   });
 
-  it('may be that of an earlier state of the log', { timeout: TIMEOUT_MS }, async () => {
+  it('is stale', { timeout: TIMEOUT_MS }, async () => {
     for (let count = 0; count < stopped.rows.length; count++) {
-      await right({ ...stopped, rows: stopped.rows.slice(0, count) }, `the first ${count} rows`);
+      await expectIntact({ ...stopped, rows: stopped.rows.slice(0, count) }, `the first ${count} rows`);
     }
-    await right({ ...stopped, rows: killed.rows }, 'the rows of another run');
+    await expectIntact({ ...stopped, rows: killed.rows }, 'the rows of another run');
   });
 });

@@ -1,8 +1,8 @@
-// Starts programs for tests and benchmarks: their output is kept, their end is a promise, and none outlives us.
+// Child processes for tests and benchmarks. Output is captured, and all children are killed when this process exits.
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 
 export interface Finished {
-  /** null when a signal ended it. */
+  /** Null if the process was terminated by a signal. */
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stdout: Buffer;
@@ -13,38 +13,37 @@ export interface ChildOptions {
   readonly input?: Buffer | string;
   readonly environment?: Readonly<Record<string, string>>;
   readonly workingDirectory?: string;
-  /** The child is killed after this time; 60 s unless told. */
+  /** Kills the child after this time. Default: 60 s. */
   readonly timeoutMs?: number;
 }
 
-/** Of each program's output: a Java stack trace or two, with what led to it. */
-const DESCRIBED_CHARACTERS = 8_000;
+/** Output shown per child; enough for a couple of Java stack traces with context. */
+const OUTPUT_TAIL_LENGTH = 8_000;
 
 const running = new Map<ChildProcess, Child>();
 process.once('exit', () => {
   for (const child of running.keys()) child.kill('SIGKILL');
 });
 
-/** Every child that has not ended, with the end of what it said: for a failure that is a wait without end. */
+/** Returns the command and recent output of every running child, for diagnosing a hang. */
 export function describeRunning(): string {
   return [...running.values()]
-    .map((child) => `${child.command}\n${child.output.slice(-DESCRIBED_CHARACTERS)}`)
+    .map((child) => `${child.command}\n${child.output.slice(-OUTPUT_TAIL_LENGTH)}`)
     .join('\n');
 }
 
-/** Those under way: what a failure leaves behind can be told from what was there before it. */
+/** Returns a snapshot of the running children, for use with `killChildrenExcept`. */
 export function runningChildren(): Set<Child> {
   return new Set(running.values());
 }
 
-/** Ends every child that is not to be kept. */
 export async function endOthers(kept: ReadonlySet<Child>): Promise<void> {
   const others = [...running.values()].filter((child) => !kept.has(child));
   for (const child of others) child.kill('SIGKILL');
   await Promise.all(others.map(({ finished }) => finished));
 }
 
-/** A program under way. `waitFor` resolves with the output so far, as soon as it holds `pattern`. */
+/** A child process with captured output. */
 export class Child {
   readonly pid: number;
   readonly finished: Promise<Finished>;
@@ -80,9 +79,9 @@ export class Child {
         end(127, null);
       });
     });
-    this.#process.stdout?.on('data', (bytes: Buffer) => this.#take(this.#stdout, bytes));
-    this.#process.stderr?.on('data', (bytes: Buffer) => this.#take(this.#stderr, bytes));
-    // The program may have ended before it read what it was given; its exit code says so.
+    this.#process.stdout?.on('data', (bytes: Buffer) => this.#onData(this.#stdout, bytes));
+    this.#process.stderr?.on('data', (bytes: Buffer) => this.#onData(this.#stderr, bytes));
+    // Ignore EPIPE: the exit code already reports a child that exits before reading its input.
     this.#process.stdin?.on('error', () => undefined);
     this.#process.stdin?.end(options.input ?? '');
   }
@@ -95,19 +94,19 @@ export class Child {
     return this.#ended;
   }
 
-  /** Rejects with all that was said when the program ends, or `timeoutMs` passes, without it. */
+  /** Resolves when the output matches `pattern`. Rejects with the output on exit or timeout. */
   waitFor(pattern: RegExp, timeoutMs = 30_000): Promise<RegExpExecArray> {
     return new Promise((resolve, reject) => {
       const settle = (): boolean => {
         const match = pattern.exec(this.output);
         if (match !== null) resolve(match);
-        else if (this.#ended) reject(this.#without(pattern, 'ended'));
+        else if (this.#ended) reject(this.#noMatchError(pattern, 'exited'));
         return match !== null || this.#ended;
       };
       if (settle()) return;
       const timer = setTimeout(() => {
         this.#listeners.delete(listener);
-        reject(this.#without(pattern, `did not say within ${timeoutMs} ms:`));
+        reject(this.#noMatchError(pattern, `timed out after ${timeoutMs} ms`));
       }, timeoutMs);
       const listener = (): void => {
         if (!settle()) return;
@@ -118,14 +117,14 @@ export class Child {
     });
   }
 
-  /** Resolves when it has said so many lines on its standard output, or has ended. */
+  /** Resolves when stdout has this many lines or the child exits. */
   waitForLines(lines: number): Promise<void> {
     return new Promise((resolve) => {
       let seen = 0;
       let count = 0;
       const listener = (): void => {
         for (; seen < this.#stdout.length; seen++) {
-          for (const byte of this.#stdout[seen]!) if (byte === 10) count++; // seen is below the length
+          for (const byte of this.#stdout[seen]!) if (byte === 10) count++;
         }
         if (count < lines && !this.#ended) return;
         this.#listeners.delete(listener);
@@ -140,11 +139,11 @@ export class Child {
     this.#process.kill(signal);
   }
 
-  #without(pattern: RegExp, what: string): Error {
-    return new Error(`${this.command}: ${what} without ${pattern}; it said:\n${this.output}`);
+  #noMatchError(pattern: RegExp, reason: string): Error {
+    return new Error(`${this.command}: ${reason} without printing ${pattern}; output:\n${this.output}`);
   }
 
-  #take(chunks: Buffer[], bytes: Buffer): void {
+  #onData(chunks: Buffer[], bytes: Buffer): void {
     chunks.push(bytes);
     this.#notify();
   }
@@ -154,7 +153,7 @@ export class Child {
   }
 }
 
-/** Runs a program to its end; anything but exit code 0 is an error that holds all it said. */
+/** Runs a program and returns its stdout. Throws with its output on a non-zero exit code. */
 export async function run(
   program: string,
   args: readonly string[],
@@ -165,7 +164,7 @@ export async function run(
   return stdout;
 }
 
-/** Whether a program of this name can be found. */
+/** Whether the program is on the PATH. */
 export function isInstalled(program: string): Promise<boolean> {
   return new Promise((resolve) => {
     execFile('/bin/sh', ['-c', 'command -v -- "$1"', 'sh', program], (error) => resolve(error === null));

@@ -1,5 +1,5 @@
-// A hub in memory for tests of a front end that publishes and follows: records are the store's real bytes, but when
-// they become durable, what the time is and what is refused are the test's to say.
+// An in-memory hub for MQTT front-end tests. Records use the real storage encoding; the test controls flushes, time and
+// rejections.
 import type {
   Access,
   Clock,
@@ -32,7 +32,7 @@ import { FakeStateLog, openFakeStateTable } from './fake-state-table.ts';
 
 type FollowOptions = Parameters<Hub['follow']>[1];
 
-/** Time stands still until it is moved on. */
+/** A manually advanced clock. */
 export class FakeClock implements Clock {
   #nowMs = 1_700_000_000_000;
   readonly #timers = new Set<{ readonly dueMs: number; readonly callback: () => void }>();
@@ -86,11 +86,11 @@ export class FakePartition implements Partition {
   segmentCount = 1;
   markedEnd = 0;
   readonly compactionCount = 0;
-  /** Why publishing is refused from now on. */
+  /** If set, every publish is rejected with this result. */
   refusal: Refused | undefined;
   reads = 0;
   unreadable = false;
-  /** Holds up the next read, and that one only. */
+  /** Delays only the next read. */
   nextReadWaitsFor: Promise<void> | undefined;
   readonly #hub: FakeHub;
   /** One batch per record. */
@@ -114,27 +114,27 @@ export class FakePartition implements Partition {
   }
 
   endOfEpoch(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   producers(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   segments(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   positionOf(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   endTransaction(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   transactionStart(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   publish(fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
@@ -150,7 +150,7 @@ export class FakePartition implements Partition {
     return this.#pending.promise;
   }
 
-  /** Everything published so far is on disk. */
+  /** Marks all pending records as durable and acknowledges them. */
   commit(): void {
     const pending = this.#pending;
     if (pending === undefined) return;
@@ -160,7 +160,7 @@ export class FakePartition implements Partition {
     pending.settle({});
   }
 
-  /** Everything published since the last commit is lost. */
+  /** Discards and rejects all pending records. */
   fail(refused: Refused): void {
     const pending = this.#pending;
     this.#pending = undefined;
@@ -175,9 +175,9 @@ export class FakePartition implements Partition {
 
   async read({ offset, maxBytes }: ReadOptions): Promise<ReadResult> {
     this.reads++;
-    const gate = this.nextReadWaitsFor;
+    const barrier = this.nextReadWaitsFor;
     this.nextReadWaitsFor = undefined;
-    if (gate !== undefined) await gate;
+    if (barrier !== undefined) await barrier;
     if (this.deleted) return { refused: 'unknown-topic', message: 'deleted' };
     if (this.unreadable) return { refused: 'storage', message: 'a bad sector' };
     if (offset < this.logStartOffset || offset > this.highWatermark) {
@@ -207,7 +207,7 @@ export class FakePartition implements Partition {
   }
 
   append(): never {
-    throw new Error('this front end publishes');
+    throw new Error('not implemented in FakeHub');
   }
 
   async offsetForTime(timestampMs: number): Promise<TimestampedOffset | undefined> {
@@ -223,7 +223,7 @@ export class FakePartition implements Partition {
   }
 
   offsetOfMaxTimestamp(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 }
 
@@ -233,9 +233,9 @@ export class FakeHub implements Hub {
   readonly topics: FakeTopics;
   readonly access: Access;
   readonly random;
-  /** Whether a publish is durable as soon as this turn's work is done, or when the test says so. */
+  /** Whether publishes are flushed automatically in a microtask, or manually by the test. */
   commits: 'at-once' | 'when-told' = 'at-once';
-  /** What nobody may do: `operation topic`. */
+  /** Denied operations, as `operation topic`. */
   readonly denied = new Set<string>();
   readonly #stateLogs = new Map<string, FakeStateLog>();
   #uuids = 0;
@@ -261,10 +261,10 @@ export class FakeHub implements Hub {
   }
 
   publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
-    return ours(partition).publish(fill);
+    return asFake(partition).publish(fill);
   }
 
-  /** Publishes as Kafka would: no source attributes. `undefined` stands for null. */
+  /** Writes a record as a Kafka producer would, without source attributes. `undefined` means null. */
   produce(
     topic: string,
     record: {
@@ -274,35 +274,35 @@ export class FakeHub implements Hub {
       readonly timestampMs?: number;
     },
   ): Promise<Published | Refused> {
-    const partition = this.topics.make(topic).partitions[0] as FakePartition; // of this hub
+    const partition = this.topics.make(topic).partitions[0] as FakePartition;
     return partition.publish((writer) => writeRecord(writer, this.clock.now(), record));
   }
 
   follow(partition: Partition, options: FollowOptions): Followed {
-    return follow(ours(partition), options);
+    return follow(asFake(partition), options);
   }
 
   get cluster(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   get settings(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   keepElsewhere(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   diskSpace(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   async stateTable(options: StateTableOptions): Promise<StateTable> {
     return openFakeStateTable(this.stateLog(options.topic), options, () => this.clock.now());
   }
 
-  /** What a state table has on disk. */
+  /** Returns the backing log of a state table. */
   stateLog(topic: string): FakeStateLog {
     const log = this.#stateLogs.get(topic) ?? new FakeStateLog();
     this.#stateLogs.set(topic, log);
@@ -314,11 +314,11 @@ type Change = { readonly kind: TopicChangeKind; readonly topic: TopicView };
 
 export class FakeTopics implements Topics {
   partitions = 1;
-  /** Of topics that are made from now on. */
+  /** Applies to topics created afterwards. */
   maxMessageBytes = 1 << 20;
-  /** The outcome of the next creations by first use, instead of a topic. */
+  /** If set, topic auto-creation fails with this error. */
   ensureError: TopicError | undefined;
-  /** When set, creation by first use waits for it. */
+  /** If set, topic auto-creation waits for this promise. */
   ensureGate: Promise<void> | undefined;
   ensureCalls = 0;
   readonly #hub: FakeHub;
@@ -345,7 +345,6 @@ export class FakeTopics implements Topics {
     return undefined;
   }
 
-  /** The topic, made when it is missing. */
   make(name: string, internal = false): TopicView {
     const existing = this.#topics.get(name);
     if (existing) return existing;
@@ -370,7 +369,7 @@ export class FakeTopics implements Topics {
     const topic = this.#topics.get(name);
     this.#topics.delete(name);
     if (!topic) return;
-    for (const partition of topic.partitions) ours(partition).delete();
+    for (const partition of topic.partitions) asFake(partition).delete();
     for (const listener of this.#listeners) listener({ kind: 'deleted', topic });
   }
 
@@ -380,7 +379,7 @@ export class FakeTopics implements Topics {
   }
 
   create(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   getById(topicId: string): TopicView | undefined {
@@ -388,19 +387,19 @@ export class FakeTopics implements Topics {
   }
 
   describeConfig(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   describeNewConfig(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   alterConfig(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   addPartitions(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented in FakeHub');
   }
 
   illegalName(): undefined {
@@ -416,8 +415,8 @@ const CONFIG = {
   minInsyncReplicas: 1,
 } as const;
 
-function ours(partition: Partition): FakePartition {
-  return partition as FakePartition; // this hub makes no others
+function asFake(partition: Partition): FakePartition {
+  return partition as FakePartition;
 }
 
 function newPending(): Pending {
@@ -445,25 +444,25 @@ function writeRecord(writer: RecordWriter, nowMs: number, record: Parameters<Fak
   const key = record.key === undefined ? undefined : bytesOf(record.key);
   const value = record.value === undefined ? undefined : bytesOf(record.value);
   const headers = record.headers ?? [];
-  const none = Buffer.alloc(0);
+  const empty = Buffer.alloc(0);
   writer.startRecord(
     record.timestampMs ?? nowMs,
-    key ?? none,
+    key ?? empty,
     key ? 0 : -1,
     key ? key.length : -1,
     headers.length,
   );
   for (const [name, headerValue] of headers) {
     const nameBytes = bytesOf(name);
-    const valueBytes = headerValue === undefined ? none : bytesOf(headerValue);
+    const valueBytes = headerValue === undefined ? empty : bytesOf(headerValue);
     const both = Buffer.concat([nameBytes, valueBytes]);
     const isNull = headerValue === undefined;
     writer.header(both, 0, nameBytes.length, isNull ? -1 : nameBytes.length, isNull ? -1 : both.length);
   }
-  writer.endRecord(value ?? none, value ? 0 : -1, value ? value.length : -1, null);
+  writer.endRecord(value ?? empty, value ? 0 : -1, value ? value.length : -1, null);
 }
 
-/** As the hub's own: sleeps on the partition's wake-up, one range at a time. */
+/** Tails a partition one range at a time, like the real hub. */
 function follow(partition: FakePartition, options: FollowOptions): Followed {
   let offset = options.fromOffset ?? partition.highWatermark;
   let running = false;

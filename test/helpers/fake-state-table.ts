@@ -1,5 +1,4 @@
-// State tables in memory for tests of a front end: what was written is there when the table is opened again, and whether a
-// write succeeds is the test's to say.
+// In-memory state tables for front-end tests. Records survive reopening, and tests can delay or reject writes.
 import type {
   Refused,
   StatePartitionState,
@@ -10,21 +9,21 @@ import type {
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
 
 const PARTITIONS = 4;
-/** Of one stretch. */
+/** Maximum records per scan call. */
 const SCAN_RECORDS = 16;
 
-/** What the disk holds: the records of each partition, by offset. */
+/** The backing log of a state table: each partition's records, indexed by offset. */
 export class FakeStateLog {
   readonly partitions: StateRecord[][] = Array.from({ length: PARTITIONS }, () => []);
-  /** Why writes are refused from now on. */
+  /** If set, every write is rejected with this result. */
   refusal: Refused | undefined;
-  /** When set, writes wait for it. */
+  /** If set, writes wait for this promise. */
   gate: Promise<void> | undefined;
-  /** How often a record, and a stretch of the log, was read back. */
+  /** Number of read calls. */
   reads = 0;
   scans = 0;
 
-  /** What compaction would leave: the last record of each key that is no tombstone. */
+  /** The compacted view: the latest value of each key that has not been deleted. */
   get live(): Map<string, Buffer> {
     const live = new Map<string, Buffer>();
     for (const { key, value } of this.partitions.flat()) {
@@ -61,17 +60,17 @@ export function openFakeStateTable(
       const records = log.partitions[partition] ?? [];
       const end = Math.min(records.length, fromOffset + SCAN_RECORDS);
       for (let offset = fromOffset; offset < end; offset++) {
-        const { key, value } = records[offset]!; // below the length
+        const { key, value } = records[offset]!;
         onRecord(Buffer.from(key), value && Buffer.from(value), offset);
       }
       return end;
     },
     write: async (partition, records) => {
       if (records.length === 0) return undefined;
-      // Offsets are those of the order of the calls, as in a log.
+      // Assign offsets in call order, before any await.
       const { refusal, gate } = log;
       if (refusal !== undefined) return refusal;
-      const written = log.partitions[partition] as StateRecord[]; // one of PARTITIONS
+      const written = log.partitions[partition] as StateRecord[];
       const baseOffset = written.length;
       const copies = records.map(({ key, value }) => ({
         key: Buffer.from(key),

@@ -1,11 +1,11 @@
-// A file system in memory that forgets what a real one may forget. Bytes are durable after `datasync` of their file,
-// names after `syncDirectory` of their directory, a rename for each of its two directories by itself. `crash` drops
-// the rest, or keeps any part of it: of a file any of its sectors, each as any of the writes left it, and any of the
-// sizes it had; of names any of the changes, in any combination. The disk may have an end, and faults are armed for the
-// next operation of their kind: a write is short or fails, a flush fails or hangs, a file cannot be opened or renamed.
+// An in-memory file system with power-failure simulation, fault injection and an optional capacity.
 //
-// After a flush that failed the bytes stay readable and a later flush succeeds, but what did not get to the disk by
-// then never becomes durable: so do the page caches of real systems.
+// File data is durable after `datasync` and directory entries after `syncDirectory`. A rename becomes durable
+// separately in each of its two directories. `crash` may keep any subset of the unsynced changes: any version of each
+// sector, any past file size, and any combination of directory changes.
+//
+// As with a real page cache, data stays readable after a failed sync and a later sync succeeds, but the pages that were
+// not written never become durable.
 import type { FileStatus, FileSystem, OpenFile, OpenMode } from '../../storage/file-system.ts';
 
 const SECTOR_BYTES = 512;
@@ -13,7 +13,7 @@ const SECTOR_BYTES = 512;
 /** Uniform in [0, 1). */
 export type RandomSource = () => number;
 
-/** A small generator with a 32-bit seed (mulberry32), so that a run can be repeated. */
+/** A reproducible PRNG with a 32-bit seed (mulberry32). */
 export function seededRandom(seed: number): RandomSource {
   let state = seed >>> 0;
   return () => {
@@ -24,13 +24,13 @@ export function seededRandom(seed: number): RandomSource {
   };
 }
 
-/** How much of what was not durable has reached the disk by itself when the machine stops. */
+/** How much unsynced data survives a power failure. `anything` keeps a random subset. */
 export type Keep = 'nothing' | 'everything' | 'anything';
 
 export type Fault = FaultKind & {
-  /** Paths that it strikes; segments unless it says otherwise. */
+  /** Paths the fault applies to. Default: segment files. */
   readonly files?: RegExp;
-  /** So many operations of its kind go well before. */
+  /** Number of matching operations that succeed first. */
   readonly after?: number;
 };
 
@@ -48,38 +48,38 @@ type FaultKind =
 
 export type FileSystemImage = ReadonlyMap<string, Buffer | undefined>;
 
-/** `process()` is what a store is given. */
+/** The simulated disk. Pass `process()` to a store as its file system. */
 export class FaultyFileSystem {
   readonly #root = new Inode(true);
-  /** Changes of names that are not durable, in order. */
-  #nameChanges: NameChange[] = [];
-  /** Processes from before a crash are dead. */
+  /** Unsynced directory changes, in order. */
+  #directoryChanges: DirectoryChange[] = [];
+  /** Incremented on every kill or crash to invalidate earlier processes. */
   #generation = 0;
-  /** Operations of this generation that have not had their turns. */
-  #underWay = 0;
+  /** Number of pending operations in the current process. */
+  #inFlight = 0;
   #faults: { fault: Fault; after: number }[] = [];
   #hanging: (() => void)[] = [];
   bytesRead = 0;
-  /** Turns of the event loop that an operation takes, at least one. */
+  /** Latency of an operation in event-loop iterations; at least one. */
   turns: () => number = () => 1;
-  /** Files whose writes are flushes are to be had. */
+  /** Whether synchronous writes (O_DSYNC) are supported. */
   hasSynchronousFiles = true;
-  /** Logs make room ahead in their files. */
+  /** Enables segment preallocation. */
   overwritesInPlace = false;
   /** Names keep their case but are matched without it, as on a default macOS volume. */
   ignoresCase = false;
-  /** For the times of files. */
+  /** Clock for modification times. */
   now: () => number = () => 0;
-  /** Bytes of all files together that the disk has room for. */
+  /** Writes beyond this total size fail with ENOSPC. */
   capacityBytes = Number.POSITIVE_INFINITY;
-  /** Which part of a failed flush got to the disk all the same; without it, none. */
+  /** Selects which data a failed sync still persists. If unset, it persists none. */
   random: RandomSource | undefined;
 
-  /** @param directories that are there, durably */
+  /** @param directories initial directories, already durable */
   constructor(directories: readonly string[]) {
     for (const directory of directories) {
       let at = this.#root;
-      for (const name of namesOf(directory)) {
+      for (const name of splitPath(directory)) {
         const inode = at.entries.get(name) ?? new Inode(true);
         at.entries.set(name, inode);
         at.durableEntries.set(name, inode);
@@ -88,39 +88,38 @@ export class FaultyFileSystem {
     }
   }
 
-  /** Arms faults, each for the next operation of its kind; those armed before are gone. */
+  /** Replaces the armed faults. Each fires once, on the next matching operation. */
   arm(...faults: Fault[]): void {
     this.#faults = faults.map((fault) => ({ fault, after: fault.after ?? 0 }));
   }
 
-  /** Whether one has not struck yet. */
+  /** Whether any fault has yet to fire. */
   get isArmed(): boolean {
     return this.#faults.length > 0;
   }
 
-  /** Whether an operation hangs. */
   get isHanging(): boolean {
     return this.#hanging.length > 0;
   }
 
-  /** Lets what hangs come back. */
+  /** Lets hung operations continue. */
   releaseHanging(): void {
     for (const release of this.#hanging.splice(0)) release();
   }
 
-  /** The machine stops. */
+  /** Simulates a power failure. */
   crash(keep: Keep, random: RandomSource): void {
     this.kill();
-    // A journal keeps the order of changes; who writes names where they belong keeps any of them.
+    // A journaling file system keeps a prefix of the directory changes; others may keep any subset.
     const ordered = random() < 0.5;
     let keeping = true;
-    for (const change of this.#nameChanges) {
+    for (const change of this.#directoryChanges) {
       if (keep === 'nothing') break;
       if (keep === 'anything' && random() < (ordered ? 0.2 : 0.5)) keeping = false;
-      if (keeping) for (const part of change) applyDurably(part);
+      if (keeping) for (const update of change) applyDurably(update);
       if (!ordered) keeping = true;
     }
-    this.#nameChanges = [];
+    this.#directoryChanges = [];
     const seen = new Set<Inode>();
     const restart = (inode: Inode): void => {
       if (seen.has(inode)) return;
@@ -131,10 +130,10 @@ export class FaultyFileSystem {
     restart(this.#root);
   }
 
-  /** The process ends and the machine does not: what it wrote is there, durable or not. */
+  /** Simulates SIGKILL. Unsynced writes stay in the page cache. */
   kill(): void {
     this.#generation++;
-    this.#underWay = 0;
+    this.#inFlight = 0;
     this.#faults = [];
     this.#hanging = [];
   }
@@ -144,7 +143,7 @@ export class FaultyFileSystem {
     return Buffer.from(this.#get(path).content.bytes);
   }
 
-  /** Makes the file if it is missing, durably. */
+  /** Durably creates or replaces a file. */
   overwrite(path: string, bytes: Buffer): void {
     const { directory, name } = this.#parentOf(path);
     const inode = directory.entries.get(name) ?? new Inode(false);
@@ -155,7 +154,7 @@ export class FaultyFileSystem {
     inode.changes = [];
   }
 
-  /** Everything that is there, to start others from; undefined stands for a directory. */
+  /** Returns a snapshot for `FaultyFileSystem.of`. Directories map to undefined. */
   image(): FileSystemImage {
     const image = new Map<string, Buffer | undefined>();
     for (const path of this.paths()) {
@@ -172,7 +171,7 @@ export class FaultyFileSystem {
     return files;
   }
 
-  /** All paths, in order. */
+  /** All paths, sorted. */
   paths(): string[] {
     const found: string[] = [];
     const walk = (inode: Inode, path: string): void => {
@@ -185,12 +184,12 @@ export class FaultyFileSystem {
     return found.sort();
   }
 
-  /** Whether the process waits for nothing but what hangs. */
+  /** Whether no operations are pending, apart from hung ones. */
   get isAtRest(): boolean {
-    return this.#underWay === 0;
+    return this.#inFlight === 0;
   }
 
-  /** What the files take. */
+  /** Total size of all files. */
   get usedBytes(): number {
     let bytes = 0;
     const walk = (inode: Inode): void => {
@@ -201,24 +200,24 @@ export class FaultyFileSystem {
     return bytes;
   }
 
-  /** The file system as one process sees it: after a crash nothing of what it still does has an effect or an end. */
+  /** Returns one process's view. After a kill or crash, its operations have no effect and never settle. */
   process(): FileSystem {
     const generation = this.#generation;
-    // Every operation takes a turn of the loop, so that a test can stop the machine between any two.
+    // Every operation yields to the event loop, so a test can crash between any two.
     const alive = (): Promise<void> =>
       new Promise((resolve) => {
-        let turns = Math.max(1, this.turns());
+        let ticks = Math.max(1, this.turns());
         if (generation !== this.#generation) return;
-        this.#underWay++;
-        const turn = (): void => {
+        this.#inFlight++;
+        const tick = (): void => {
           if (generation !== this.#generation) return;
-          if (--turns > 0) setImmediate(turn);
+          if (--ticks > 0) setImmediate(tick);
           else {
-            this.#underWay--;
+            this.#inFlight--;
             resolve();
           }
         };
-        setImmediate(turn);
+        setImmediate(tick);
       });
     const view = {
       open: (path: string, mode: OpenMode, synchronous = false) =>
@@ -247,17 +246,17 @@ export class FaultyFileSystem {
   }
 
   #open(path: string, mode: OpenMode, synchronous: boolean, alive: () => Promise<void>): OpenFile {
-    const fault = this.#take(path, 'open-fails');
-    if (fault !== undefined) throw failure(fault.code, path);
+    const fault = this.#takeFault(path, 'open-fails');
+    if (fault !== undefined) throw systemError(fault.code, path);
     if (mode === 'create') {
       const { directory, name } = this.#parentOf(path);
-      if (directory.entries.has(name)) throw failure('EEXIST', path);
+      if (directory.entries.has(name)) throw systemError('EEXIST', path);
       const inode = new Inode(false);
       inode.mtimeMs = this.now();
       this.#change([{ directory, name, inode }]);
     }
     const inode = this.#get(path);
-    if (inode.isDirectory) throw failure('EISDIR', path);
+    if (inode.isDirectory) throw systemError('EISDIR', path);
     return this.#file(path, inode, synchronous && this.hasSynchronousFiles, alive);
   }
 
@@ -269,18 +268,18 @@ export class FaultyFileSystem {
 
   #mkdir(path: string): void {
     const { directory, name } = this.#parentOf(path);
-    if (directory.entries.has(name)) throw failure('EEXIST', path);
+    if (directory.entries.has(name)) throw systemError('EEXIST', path);
     this.#change([{ directory, name, inode: new Inode(true) }]);
   }
 
   #rename(from: string, to: string): void {
-    if (this.#take(to, 'rename-fails')) throw failure('EIO', to);
+    if (this.#takeFault(to, 'rename-fails')) throw systemError('EIO', to);
     const source = this.#parentOf(from);
     const target = this.#parentOf(to);
     const inode = this.#get(from);
     const replaced = target.directory.entries.get(target.name);
-    if (replaced !== undefined && replaced.isDirectory !== inode.isDirectory) throw failure('EISDIR', to);
-    if (replaced !== undefined && replaced.entries.size > 0) throw failure('ENOTEMPTY', to);
+    if (replaced !== undefined && replaced.isDirectory !== inode.isDirectory) throw systemError('EISDIR', to);
+    if (replaced !== undefined && replaced.entries.size > 0) throw systemError('ENOTEMPTY', to);
     this.#change([
       { ...source, inode: undefined },
       { ...target, inode },
@@ -288,8 +287,8 @@ export class FaultyFileSystem {
   }
 
   #unlink(path: string): void {
-    if (this.#take(path, 'unlink-fails')) throw failure('EIO', path);
-    if (this.#get(path).isDirectory) throw failure('EISDIR', path);
+    if (this.#takeFault(path, 'unlink-fails')) throw systemError('EIO', path);
+    if (this.#get(path).isDirectory) throw systemError('EISDIR', path);
     this.#change([{ ...this.#parentOf(path), inode: undefined }]);
   }
 
@@ -300,54 +299,54 @@ export class FaultyFileSystem {
       await alive();
       await this.#removeTree(`${path}/${name}`, alive);
     }
-    if (this.#take(path, 'unlink-fails')) throw failure('EIO', path);
-    if (inode.entries.size > 0) throw failure('ENOTEMPTY', path);
+    if (this.#takeFault(path, 'unlink-fails')) throw systemError('EIO', path);
+    if (inode.entries.size > 0) throw systemError('ENOTEMPTY', path);
     this.#change([{ ...this.#parentOf(path), inode: undefined }]);
   }
 
   #syncDirectory(path: string): void {
     const directory = this.#getDirectory(path);
-    if (this.#take(path, 'directory-sync-fails')) throw failure('EIO', path);
-    const left: NameChange[] = [];
-    for (const change of this.#nameChanges) {
-      const others: NamePart[] = [];
-      for (const part of change) {
-        if (part.directory === directory) applyDurably(part);
-        else others.push(part);
+    if (this.#takeFault(path, 'directory-sync-fails')) throw systemError('EIO', path);
+    const remaining: DirectoryChange[] = [];
+    for (const change of this.#directoryChanges) {
+      const others: EntryUpdate[] = [];
+      for (const update of change) {
+        if (update.directory === directory) applyDurably(update);
+        else others.push(update);
       }
-      if (others.length > 0) left.push(others);
+      if (others.length > 0) remaining.push(others);
     }
-    this.#nameChanges = left;
+    this.#directoryChanges = remaining;
   }
 
-  #change(change: NameChange): void {
+  #change(change: DirectoryChange): void {
     for (const { directory, name, inode } of change) {
       if (inode === undefined) directory.entries.delete(name);
       else directory.entries.set(name, inode);
     }
-    this.#nameChanges.push(change);
+    this.#directoryChanges.push(change);
   }
 
   #find(path: string): Inode | undefined {
     let inode: Inode | undefined = this.#root;
-    for (const name of namesOf(path)) inode = inode?.entries.get(this.#storedName(inode, name));
+    for (const name of splitPath(path)) inode = inode?.entries.get(this.#storedName(inode, name));
     return inode;
   }
 
   #storedName(directory: Inode, name: string): string {
     if (!this.ignoresCase) return name;
-    return [...directory.entries.keys()].find((each) => each.toLowerCase() === name.toLowerCase()) ?? name;
+    return [...directory.entries.keys()].find((entry) => entry.toLowerCase() === name.toLowerCase()) ?? name;
   }
 
   #get(path: string): Inode {
     const inode = this.#find(path);
-    if (inode === undefined) throw failure('ENOENT', path);
+    if (inode === undefined) throw systemError('ENOENT', path);
     return inode;
   }
 
   #getDirectory(path: string): Inode {
     const inode = this.#get(path);
-    if (!inode.isDirectory) throw failure('ENOTDIR', path);
+    if (!inode.isDirectory) throw systemError('ENOTDIR', path);
     return inode;
   }
 
@@ -357,12 +356,15 @@ export class FaultyFileSystem {
     return { directory, name: this.#storedName(directory, path.slice(slash + 1)) };
   }
 
-  #take<Kind extends Fault['kind']>(path: string, kind: Kind): Extract<Fault, { kind: Kind }> | undefined {
+  #takeFault<Kind extends Fault['kind']>(
+    path: string,
+    kind: Kind,
+  ): Extract<Fault, { kind: Kind }> | undefined {
     for (const [index, armed] of this.#faults.entries()) {
       if (armed.fault.kind !== kind || !(armed.fault.files ?? /\.log$/).test(path)) continue;
       if (armed.after-- > 0) continue;
       this.#faults.splice(index, 1);
-      return armed.fault as Extract<Fault, { kind: Kind }>; // its kind was compared
+      return armed.fault as Extract<Fault, { kind: Kind }>;
     }
     return undefined;
   }
@@ -374,11 +376,11 @@ export class FaultyFileSystem {
 
   #file(path: string, inode: Inode, isSynchronous: boolean, alive: () => Promise<void>): OpenFile {
     const flush = async (changes: readonly Change[]): Promise<void> => {
-      if (this.#take(path, 'datasync-hangs')) await this.#hang(alive);
+      if (this.#takeFault(path, 'datasync-hangs')) await this.#hang(alive);
       inode.changes = inode.changes.filter((change) => !changes.includes(change));
-      if (this.#take(path, 'datasync-fails')) {
-        if (this.random !== undefined) inode.durable = torn(inode.durable, changes, this.random);
-        throw failure('EIO', path);
+      if (this.#takeFault(path, 'datasync-fails')) {
+        if (this.random !== undefined) inode.durable = applyTorn(inode.durable, changes, this.random);
+        throw systemError('EIO', path);
       }
       for (const change of changes) inode.durable.apply(change);
     };
@@ -386,7 +388,7 @@ export class FaultyFileSystem {
       isSynchronous,
       read: async (into, at, length, position) => {
         await alive();
-        if (this.#take(path, 'read-fails')) throw failure('EIO', path);
+        if (this.#takeFault(path, 'read-fails')) throw systemError('EIO', path);
         const bytes = inode.content.bytes.subarray(position, position + length);
         bytes.copy(into, at);
         this.bytesRead += bytes.length;
@@ -394,21 +396,21 @@ export class FaultyFileSystem {
       },
       write: async (bytes, at, length, position) => {
         await alive();
-        if (this.#take(path, 'write-hangs')) await this.#hang(alive);
-        const fault = this.#take(path, 'write-fails');
+        if (this.#takeFault(path, 'write-hangs')) await this.#hang(alive);
+        const fault = this.#takeFault(path, 'write-fails');
         let count = fault === undefined ? length : Math.min(fault.afterBytes, length);
         const growth = Math.max(0, position + count - inode.content.length);
-        const room =
+        const freeBytes =
           this.capacityBytes === Number.POSITIVE_INFINITY ? growth : this.capacityBytes - this.usedBytes;
-        const isFull = growth > room;
-        if (isFull) count = Math.max(0, count - (growth - Math.max(0, room)));
+        const isFull = growth > freeBytes;
+        if (isFull) count = Math.max(0, count - (growth - Math.max(0, freeBytes)));
         const copy = Buffer.from(bytes.subarray(at, at + count));
         inode.content.write(position, copy);
         inode.mtimeMs = this.now();
         const change = { position, bytes: copy };
         inode.changes.push(change);
-        if (fault !== undefined) throw failure(fault.code, path);
-        if (isFull) throw failure('ENOSPC', path);
+        if (fault !== undefined) throw systemError(fault.code, path);
+        if (isFull) throw systemError('ENOSPC', path);
         if (isSynchronous) await flush([change]);
       },
       datasync: async () => {
@@ -417,7 +419,7 @@ export class FaultyFileSystem {
       },
       truncate: async (size) => {
         await alive();
-        if (this.#take(path, 'truncate-fails')) throw failure('EIO', path);
+        if (this.#takeFault(path, 'truncate-fails')) throw systemError('EIO', path);
         inode.content.resize(size);
         inode.changes.push(size);
       },
@@ -426,17 +428,17 @@ export class FaultyFileSystem {
   }
 }
 
-/** Bytes that were written, or the size to which the file was cut or stretched. */
+/** A write, or the new file size after a truncate. */
 type Change = { readonly position: number; readonly bytes: Buffer } | number;
 
-/** What happens to one name; `inode` undefined = it goes. */
-interface NamePart {
+/** An update to one directory entry. An undefined `inode` removes the entry. */
+interface EntryUpdate {
   readonly directory: Inode;
   readonly name: string;
   readonly inode: Inode | undefined;
 }
 
-type NameChange = readonly NamePart[];
+type DirectoryChange = readonly EntryUpdate[];
 
 class Inode {
   readonly isDirectory: boolean;
@@ -444,7 +446,7 @@ class Inode {
   readonly durableEntries = new Map<string, Inode>();
   content = new Content();
   durable = new Content();
-  /** In order. */
+  /** Unsynced changes, in order. */
   changes: Change[] = [];
   mtimeMs = 0;
 
@@ -452,7 +454,7 @@ class Inode {
     this.isDirectory = isDirectory;
   }
 
-  /** What is left of it when the machine starts again. */
+  /** Resets the inode to its state after a power failure. */
   restart(keep: Keep, random: RandomSource): void {
     if (this.isDirectory) {
       this.entries = new Map(this.durableEntries);
@@ -460,14 +462,14 @@ class Inode {
     }
     if (this.changes.length > 0) {
       if (keep === 'everything') for (const change of this.changes) this.durable.apply(change);
-      if (keep === 'anything') this.durable = torn(this.durable, this.changes, random);
+      if (keep === 'anything') this.durable = applyTorn(this.durable, this.changes, random);
       this.changes = [];
     }
     this.content = new Content(Buffer.from(this.durable.bytes));
   }
 }
 
-/** Bytes of a file, which grow in steps. */
+/** A growable buffer of file data. */
 class Content {
   #buffer: Buffer;
   length: number;
@@ -503,13 +505,16 @@ class Content {
   }
 }
 
-/** Some of the changes: the first ones, the last of them in part; or of every sector the first ones, and any size. */
-function torn(durable: Content, changes: readonly Change[], random: RandomSource): Content {
-  const fate = random();
+/**
+ * Simulates torn writes. Applies either a prefix of the changes that may end in a partial write, or an independent
+ * prefix for each sector together with any past file size.
+ */
+function applyTorn(durable: Content, changes: readonly Change[], random: RandomSource): Content {
+  const choice = random();
   const result = new Content(Buffer.from(durable.bytes));
-  if (fate < 0.15) return result;
-  if (fate < 0.45) {
-    const count = fate < 0.25 ? changes.length : Math.floor(random() * changes.length);
+  if (choice < 0.15) return result;
+  if (choice < 0.45) {
+    const count = choice < 0.25 ? changes.length : Math.floor(random() * changes.length);
     for (const change of changes.slice(0, count)) result.apply(change);
     const next = changes[count];
     if (typeof next === 'object') {
@@ -520,11 +525,11 @@ function torn(durable: Content, changes: readonly Change[], random: RandomSource
   const sizes = [durable.length];
   const reached = new Map<number, number>();
   for (const [index, change] of changes.entries()) {
-    const size = sizes.at(-1)!; // there is one at least
+    const size = sizes.at(-1)!;
     if (typeof change === 'number') {
       sizes.push(change);
       for (const [start, end] of sectors(change, Math.max(...sizes))) {
-        if (hasReached(reached, start, changes.length, random) > index && end <= result.length) {
+        if (persistedChangeCount(reached, start, changes.length, random) > index && end <= result.length) {
           result.write(start, Buffer.alloc(end - start));
         }
       }
@@ -532,17 +537,22 @@ function torn(durable: Content, changes: readonly Change[], random: RandomSource
       const { position, bytes } = change;
       sizes.push(Math.max(size, position + bytes.length));
       for (const [start, end] of sectors(position, position + bytes.length)) {
-        if (hasReached(reached, start, changes.length, random) <= index) continue;
+        if (persistedChangeCount(reached, start, changes.length, random) <= index) continue;
         result.write(start, bytes.subarray(start - position, end - position));
       }
     }
   }
-  result.resize(sizes[Math.floor(random() * sizes.length)]!); // the index is below the length
+  result.resize(sizes[Math.floor(random() * sizes.length)]!);
   return result;
 }
 
-/** How many of the changes the sector at a position has got. */
-function hasReached(reached: Map<number, number>, at: number, changes: number, random: RandomSource): number {
+/** Picks, once per sector, how many of the changes reached the disk. */
+function persistedChangeCount(
+  reached: Map<number, number>,
+  at: number,
+  changes: number,
+  random: RandomSource,
+): number {
   const sector = Math.floor(at / SECTOR_BYTES);
   const known = reached.get(sector);
   if (known !== undefined) return known;
@@ -559,26 +569,26 @@ function* sectors(from: number, to: number): Generator<readonly [start: number, 
   }
 }
 
-function applyDurably({ directory, name, inode }: NamePart): void {
+function applyDurably({ directory, name, inode }: EntryUpdate): void {
   if (inode === undefined) directory.durableEntries.delete(name);
   else directory.durableEntries.set(name, inode);
 }
 
-/** Of paths that were asked for, which are few: programs ask for the same ones again and again. */
-const namesOfPaths = new Map<string, readonly string[]>();
+/** Cache of split paths; the crash tests look up the same few paths repeatedly. */
+const splitPathCache = new Map<string, readonly string[]>();
 
-function namesOf(path: string): readonly string[] {
-  let names = namesOfPaths.get(path);
+function splitPath(path: string): readonly string[] {
+  let names = splitPathCache.get(path);
   if (names === undefined) {
-    if (namesOfPaths.size > 10_000) namesOfPaths.clear();
+    if (splitPathCache.size > 10_000) splitPathCache.clear();
     names = path.split('/').filter((name) => name !== '');
-    namesOfPaths.set(path, names);
+    splitPathCache.set(path, names);
   }
   return names;
 }
 
-/** Without a stack, which costs more than all the rest and leads nowhere. */
-function failure(code: string, path: string): Error {
-  const error = Object.create(Error.prototype) as Error; // what the prototype says that it is
+/** Creates an error without a stack trace, which would dominate the run time. */
+function systemError(code: string, path: string): Error {
+  const error = Object.create(Error.prototype) as Error;
   return Object.assign(error, { code, message: `${code}: ${path}` });
 }

@@ -1,5 +1,5 @@
-// The built hub as a process of its own, on a temporary directory and on ports that are free: for tests that kill
-// it, for programs from elsewhere, and for measurements. dist/ must be up to date (build-once.ts sees to it).
+// Runs the built hub as a child process on ephemeral ports, for crash tests, interop tests and benchmarks. Requires an
+// up-to-date dist/ (see build-once.ts).
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,8 +7,8 @@ import { Child, type Finished } from './child.ts';
 
 const program = join(import.meta.dirname, '..', '..', 'dist', 'command', 'main.cjs');
 
-/** One that has ten thousand partitions to open, on a machine that is busy with something else. */
-const START_MS = 180_000;
+/** Long enough to open 10,000 partitions on a busy machine. */
+const START_TIMEOUT_MS = 180_000;
 
 export interface HubProcess {
   readonly kafkaPort: number;
@@ -18,33 +18,33 @@ export interface HubProcess {
   readonly adminUrl: string;
   readonly dataDirectory: string;
   readonly pid: number;
-  /** SIGTERM; resolves with its exit. */
+  /** Sends SIGTERM and waits for the exit. */
   stop(): Promise<Finished>;
-  /** SIGKILL; resolves when it is gone. */
+  /** Sends SIGKILL and waits for the exit. */
   kill(): Promise<void>;
 }
 
-/** Lines of its output that are told of one that ended by itself. */
-const TOLD_LINES = 20;
+/** Lines of output to include when reporting an unexpected exit. */
+const OUTPUT_TAIL_LINES = 20;
 
-const ownEnds: string[] = [];
+const unexpectedExits: string[] = [];
 
-/** Of each hub that has ended without being asked to since the last call: how, and the last that it said. */
+/** Returns and clears the reports of hubs that exited unexpectedly. */
 export function takeOwnEnds(): readonly string[] {
-  return ownEnds.splice(0);
+  return unexpectedExits.splice(0);
 }
 
 export type Protocol = 'kafka' | 'mqtt' | 'http';
-const ALL: readonly Protocol[] = ['kafka', 'mqtt', 'http'];
+const ALL_PROTOCOLS: readonly Protocol[] = ['kafka', 'mqtt', 'http'];
 
-/** Ports that are to be the same after a restart; any other is a free one. */
+/** Ports to keep across restarts. The others are ephemeral. */
 export type FixedPorts = Partial<Readonly<Record<Protocol, number>>>;
 
-/** A listener of each protocol on a free port over one data directory; `more` is further TOML. */
+/** Builds a config file with one listener per protocol. */
 export function hubConfigText(
   dataDirectory: string,
-  more = '',
-  protocols = ALL,
+  extraToml = '',
+  protocols = ALL_PROTOCOLS,
   ports: FixedPorts = {},
 ): string {
   const listener = (name: Protocol): string =>
@@ -53,34 +53,34 @@ export function hubConfigText(
     `[server]\ndata_dir = ${JSON.stringify(dataDirectory)}\n`,
     ...protocols.map(listener),
     '[log]\nformat = "json"\n',
-    more,
+    extraToml,
   ].join('\n');
 }
 
-/**
- * Starts the hub on `directory` (made when missing; the data lies in its `data/`) and resolves when it is ready.
- */
+/** Starts a hub with its data in `<directory>/data`, creating the directory if needed. Resolves when it is ready. */
 export async function startHubProcess(
   directory: string,
-  more = '',
-  protocols: readonly Protocol[] = ALL,
+  extraToml = '',
+  protocols: readonly Protocol[] = ALL_PROTOCOLS,
   fixed: FixedPorts = {},
 ): Promise<HubProcess> {
   mkdirSync(directory, { recursive: true });
   const config = join(directory, 'polylog.toml');
-  writeFileSync(config, hubConfigText(join(directory, 'data'), more, protocols, fixed));
+  writeFileSync(config, hubConfigText(join(directory, 'data'), extraToml, protocols, fixed));
   const child = new Child(process.execPath, [program, 'start', '--config', config], {
     workingDirectory: directory,
-    // Measurements of half an hour included.
+    // Allows for half-hour benchmarks.
     timeoutMs: 3_600_000,
   });
   const ports = await readPorts(child);
-  let isAskedToEnd = false;
+  let isExitExpected = false;
   void child.finished.then(({ code, signal }) => {
-    if (isAskedToEnd) return;
-    const how = signal === null ? `with exit code ${code}` : `by ${signal}`;
-    const said = child.output.trim().split('\n').slice(-TOLD_LINES).join('\n');
-    ownEnds.push(`the hub, process ${child.pid}, has ended unasked, ${how}; the last it said:\n${said}`);
+    if (isExitExpected) return;
+    const cause = signal === null ? `with exit code ${code}` : `by ${signal}`;
+    const output = child.output.trim().split('\n').slice(-OUTPUT_TAIL_LINES).join('\n');
+    unexpectedExits.push(
+      `hub process ${child.pid} terminated unexpectedly ${cause}; last output:\n${output}`,
+    );
   });
   return {
     ...ports,
@@ -88,12 +88,12 @@ export async function startHubProcess(
     dataDirectory: join(directory, 'data'),
     pid: child.pid,
     stop() {
-      isAskedToEnd = true;
+      isExitExpected = true;
       child.kill('SIGTERM');
       return child.finished;
     },
     async kill() {
-      isAskedToEnd = true;
+      isExitExpected = true;
       child.kill('SIGKILL');
       await child.finished;
     },
@@ -106,15 +106,14 @@ interface Ports {
   readonly adminPort: number;
 }
 
-/** From the event with which the hub says that it serves. */
+/** Reads the listener ports from the "ready" log event. */
 async function readPorts(child: Child): Promise<Ports> {
-  const [line] = await child.waitFor(/^\{.*"event":"ready".*\}$/m, START_MS);
+  const [line] = await child.waitFor(/^\{.*"event":"ready".*\}$/m, START_TIMEOUT_MS);
   const { listeners } = JSON.parse(line) as { listeners: { name: string; port: number }[] };
   const portOf = (name: string): number => listeners.find((listener) => listener.name === name)?.port ?? -1;
   return { kafkaPort: portOf('kafka'), mqttPort: portOf('mqtt'), adminPort: portOf('http') };
 }
 
-/** A directory of its own under the system's temporary one, and its removal. */
 export function temporaryDirectory(): { readonly path: string; remove(): void } {
   const path = mkdtempSync(join(tmpdir(), 'polylog-'));
   return { path, remove: () => rmSync(path, { recursive: true, force: true }) };

@@ -1,4 +1,4 @@
-// The whole hub in the test's own process: every front end and the admin API, on free ports.
+// Runs a complete hub in the test process, with every front end and the admin API on ephemeral ports.
 import { join } from 'node:path';
 import type { Log } from '../../protocols/port.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
@@ -13,14 +13,14 @@ export interface TestHub {
   readonly mqttPort: number;
   readonly adminPort: number;
   readonly adminUrl: string;
-  /** What it logged, newest last: `level event {fields}`. */
+  /** Log lines in order, as `level event {fields}`. */
   readonly logged: readonly string[];
   stop(): Promise<void>;
 }
 
-/** `directory` is there already; the data lies in its `data/`. `more` is further TOML. */
-export async function startHub(directory: string, more = ''): Promise<TestHub> {
-  const { config, issues } = readConfig(hubConfigText(join(directory, 'data'), more), {
+/** Starts a hub with its data in `<directory>/data`. The directory must exist. */
+export async function startHub(directory: string, extraToml = ''): Promise<TestHub> {
+  const { config, issues } = readConfig(hubConfigText(join(directory, 'data'), extraToml), {
     file: 'test.toml',
     environment: {},
     settings: [],
@@ -29,11 +29,12 @@ export async function startHub(directory: string, more = ''): Promise<TestHub> {
   if (config === undefined)
     throw new Error(issues.map(({ key, message }) => `${key}: ${message}`).join('\n'));
   const logged: string[] = [];
-  const log = keepingLog(logged);
+  const log = recordingLogger(logged);
   const broker = await startBroker(config.broker, log, {
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });
-  const portOf = (name: string): number => broker.listeners().find((each) => each.name === name)?.port ?? -1;
+  const portOf = (name: string): number =>
+    broker.listeners().find((listener) => listener.name === name)?.port ?? -1;
   const adminPort = portOf('http');
   return {
     broker,
@@ -46,10 +47,10 @@ export async function startHub(directory: string, more = ''): Promise<TestHub> {
   };
 }
 
-function keepingLog(logged: string[]): Log {
-  const at =
+function recordingLogger(logged: string[]): Log {
+  const atLevel =
     (level: string) =>
     (event: string, fields: object = {}): void =>
       void logged.push(`${level} ${event} ${JSON.stringify(fields)}`);
-  return { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') };
+  return { debug: atLevel('debug'), info: atLevel('info'), warn: atLevel('warn'), error: atLevel('error') };
 }

@@ -1,4 +1,4 @@
-// `polylog log …` in the test's own process, and what it found.
+// Runs `polylog log` commands in the test process.
 import { runCommandLine } from '../../src/cli/program.ts';
 
 export interface CommandResult {
@@ -7,28 +7,28 @@ export interface CommandResult {
   readonly err: string;
 }
 
-/** @param linesMax of output after which the reader goes away */
+/** @param linesMax simulates a closed pipe after this many lines of output */
 export async function runLog(
   args: readonly string[],
   workingDirectory: string,
   linesMax = Number.POSITIVE_INFINITY,
 ): Promise<CommandResult> {
-  const said = { out: '', err: '' };
+  const output = { out: '', err: '' };
   const exitCode = await runCommandLine(['log', ...args], {
     out: (text) => {
-      said.out += text;
+      output.out += text;
     },
     outMuch: async (text) => {
-      said.out += text;
-      return said.out.split('\n').length <= linesMax;
+      output.out += text;
+      return output.out.split('\n').length <= linesMax;
     },
     err: (text) => {
-      said.err += text;
+      output.err += text;
     },
     environment: {},
     workingDirectory,
   });
-  return { exitCode, ...said };
+  return { exitCode, ...output };
 }
 
 export interface FoundThing {
@@ -48,21 +48,21 @@ export interface Inspected {
   readonly err: string;
 }
 
-/** `polylog log verify`; throws when it does not get as far as a summary. */
-export async function inspect(directory: string, ...more: string[]): Promise<Inspected> {
-  const { exitCode, out, err } = await runLog(['verify', '.', ...more, '--output', 'json'], directory);
+/** Runs `polylog log verify`. Throws if it prints no summary. */
+export async function inspect(directory: string, ...extraArgs: string[]): Promise<Inspected> {
+  const { exitCode, out, err } = await runLog(['verify', '.', ...extraArgs, '--output', 'json'], directory);
   const lines = out
     .trim()
     .split('\n')
     .map((line) => (line === '' ? {} : (JSON.parse(line) as FoundThing | { summary: Inspected['summary'] })));
   const last = lines.pop();
   if (last === undefined || !('summary' in last)) throw new Error(`no summary: ${out}${err}`);
-  const found = lines as FoundThing[]; // every line but the last is one
+  const findings = lines as FoundThing[];
   return {
     exitCode,
-    errors: found.filter(({ severity }) => severity === 'error'),
-    warnings: found.filter(({ severity }) => severity === 'warning'),
-    summary: last.summary as Inspected['summary'], // what the command prints last
+    errors: findings.filter(({ severity }) => severity === 'error'),
+    warnings: findings.filter(({ severity }) => severity === 'warning'),
+    summary: last.summary as Inspected['summary'],
     err,
   };
 }

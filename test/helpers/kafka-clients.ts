@@ -1,20 +1,20 @@
-// The Kafka clients of npm behind one small face, so that a test of "each Kafka client" is a loop.
+// A common interface over the npm Kafka clients, so that a test can run against each of them.
 import { Consumer, Producer } from '@platformatic/kafka';
 import { Kafka, logLevel } from 'kafkajs';
 
 export interface PlainRecord {
   readonly key: Buffer | null;
   readonly value: Buffer | null;
-  /** In order, duplicates kept, as far as the client can show it. */
+  /** Order and duplicates are preserved where the client supports it. */
   readonly headers: readonly (readonly [name: string, value: Buffer | null])[];
 }
 
 export interface KafkaClient {
   readonly name: string;
-  /** Headers of one name stay in order, but not among those of other names. */
+  /** Whether the client groups headers by name, losing the order between different names. */
   readonly groupsHeaders: boolean;
   produce(port: number, topic: string, records: readonly PlainRecord[]): Promise<void>;
-  /** The next `count` records of a topic for a group without commits, from the beginning. */
+  /** Consumes the first `count` records of a topic. The group must have no committed offsets. */
   consume(port: number, groupId: string, topic: string, count: number): Promise<PlainRecord[]>;
 }
 
@@ -104,7 +104,7 @@ export const platformatic: KafkaClient = {
           // The client writes a missing key or value as null.
           ...(key === null ? {} : { key }),
           ...(value === null ? {} : { value }),
-          // Keyed by object, not by text: this is how the client takes duplicates.
+          // Buffer keys are compared by identity, which allows duplicate header names.
           headers: new Map(headers.map(([name, text]) => [Buffer.from(name), text as Buffer])),
         })),
       });

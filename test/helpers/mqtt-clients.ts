@@ -1,4 +1,4 @@
-// MQTT.js in both versions of the protocol behind one small face; programs from elsewhere take the same one.
+// A common interface over MQTT.js (3.1.1 and 5). The external interop clients implement it too.
 import { connectAsync, type IClientPublishOptions, type MqttClient as MqttJs } from 'mqtt';
 
 export interface MqttMessage {
@@ -9,7 +9,7 @@ export interface MqttMessage {
 }
 
 export interface MqttSubscription {
-  /** The next message that arrives, or has arrived and was not asked for yet. */
+  /** Returns the next unread message, waiting if necessary. */
   next(): Promise<MqttMessage>;
   close(): Promise<void>;
 }
@@ -53,7 +53,7 @@ function mqttJs(version: 4 | 5): MqttClient {
       const client = await mqttJsOn(port, version);
       const grouped: Record<string, string[]> = {};
       for (const [name, value] of userProperties) grouped[name] = [...(grouped[name] ?? []), value];
-      // Given an empty list, MQTT.js sends nothing at all.
+      // MQTT.js does not send the packet if userProperties is empty.
       const hasProperties = version === 5 && userProperties.length > 0;
       const options: IClientPublishOptions = {
         qos,
@@ -67,7 +67,7 @@ function mqttJs(version: 4 | 5): MqttClient {
 
 export const npmMqttClients: readonly MqttClient[] = [mqttJs(4), mqttJs(5)];
 
-/** Values that come before or after they are asked for. */
+/** An asynchronous FIFO queue. */
 export class Queue<T> {
   readonly #values: T[] = [];
   readonly #waiting: ((value: T) => void)[] = [];

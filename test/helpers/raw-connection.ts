@@ -1,9 +1,8 @@
-// A connection to an MQTT server that sends any bytes and hands over whole packets as bytes: what servers are
-// compared by, whatever a library would make of it.
+// An MQTT connection that sends arbitrary bytes and returns undecoded packets, for comparing brokers byte by byte.
 import { connect, type Socket } from 'node:net';
 
-/** Long for a server of this machine; only what does not come is waited for so long. */
-const ANSWER_MS = 3_000;
+/** Generous for a local broker; it elapses only when no packet is sent. */
+const RESPONSE_TIMEOUT_MS = 3_000;
 
 export class RawConnection {
   readonly #socket: Socket;
@@ -22,7 +21,7 @@ export class RawConnection {
       this.#ended = true;
       this.#wake();
     };
-    // A reset is an end like others.
+    // Treat a reset as a close.
     socket.on('end', end).on('close', end).on('error', end);
   }
 
@@ -36,9 +35,9 @@ export class RawConnection {
     this.#socket.write(bytes);
   }
 
-  /** The next packet; 'end' when the connection ended instead, 'nothing' when none came in time. */
-  async next(waitMs = ANSWER_MS): Promise<Buffer | 'end' | 'nothing'> {
-    const untilMs = performance.now() + waitMs;
+  /** Returns the next packet, 'end' if the connection closed, or 'nothing' on timeout. */
+  async next(waitMs = RESPONSE_TIMEOUT_MS): Promise<Buffer | 'end' | 'nothing'> {
+    const deadlineMs = performance.now() + waitMs;
     for (;;) {
       const length = packetLength(this.#bytes);
       if (length !== undefined && length <= this.#bytes.length) {
@@ -47,13 +46,13 @@ export class RawConnection {
         return packet;
       }
       if (this.#ended) return 'end';
-      const leftMs = untilMs - performance.now();
-      if (leftMs <= 0) return 'nothing';
-      await this.#change(leftMs);
+      const remainingMs = deadlineMs - performance.now();
+      if (remainingMs <= 0) return 'nothing';
+      await this.#waitForActivity(remainingMs);
     }
   }
 
-  #change(waitMs: number): Promise<void> {
+  #waitForActivity(waitMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, waitMs);
       this.#wake = () => {
@@ -63,13 +62,13 @@ export class RawConnection {
     });
   }
 
-  /** Without a word, as a cable that is cut. */
+  /** Drops the connection without sending DISCONNECT. */
   destroy(): void {
     this.#socket.destroy();
   }
 }
 
-/** Of the packet that `bytes` begin with, its header counted; undefined while they do not tell. */
+/** Total length of the first packet in `bytes`, or undefined if its fixed header is incomplete. */
 function packetLength(bytes: Buffer): number | undefined {
   let length = 0;
   for (let index = 1; index < 5; index++) {
@@ -81,7 +80,7 @@ function packetLength(bytes: Buffer): number | undefined {
   return undefined;
 }
 
-/** `length` as a variable byte integer (section 1.5.5). */
+/** Encodes a Variable Byte Integer (MQTT 5.0, section 1.5.5). */
 export function variableByteInteger(value: number): Buffer {
   const bytes: number[] = [];
   let rest = value;

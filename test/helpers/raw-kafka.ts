@@ -1,5 +1,5 @@
-// A Kafka client of the barest kind, written for tests: it sends exactly the bytes it is told to, retries nothing,
-// and shows nulls, holes and errors that finished clients hide. Shares no code with the front end it talks to.
+// A minimal Kafka client. It never retries, and it exposes the nulls, offset gaps and errors that full clients hide. It
+// shares no code with the Kafka front end.
 import { connect, type Socket } from 'node:net';
 import { crc32c } from '@node-rs/crc32';
 import type { PlainRecord } from './kafka-clients.ts';
@@ -22,10 +22,10 @@ export interface FetchAnswer {
   readonly records: readonly FetchedRecord[];
 }
 
-/** One connection. Requests may be pipelined: answers come in request order. */
+/** A single connection that supports pipelined requests. */
 export class RawKafka {
   readonly #socket: Socket;
-  readonly #waiting: { resolve(answer: Buffer): void; reject(error: Error): void }[] = [];
+  readonly #waiting: { resolve(response: Buffer): void; reject(error: Error): void }[] = [];
   /** Resolves when the broker has closed the connection. */
   readonly closed: Promise<void>;
   #received: Buffer = Buffer.alloc(0);
@@ -41,7 +41,7 @@ export class RawKafka {
       });
     });
     socket.on('error', () => undefined);
-    socket.on('data', (bytes) => this.#take(bytes));
+    socket.on('data', (bytes) => this.#onData(bytes));
   }
 
   static connect(port: number): Promise<RawKafka> {
@@ -51,30 +51,30 @@ export class RawKafka {
     });
   }
 
-  /** Bytes as they are, no frame around them. */
+  /** Writes bytes without framing. */
   write(bytes: Buffer): void {
     this.#socket.write(bytes);
   }
 
-  /** The answer without length and correlation id. Rejects when the connection closes first. */
+  /** Returns the response after its correlation ID. Rejects if the connection closes first. */
   request(apiKey: number, version: number, body: Buffer): Promise<Buffer> {
     this.#correlationId += 1;
     const header = new Bytes().i16(apiKey).i16(version).i32(this.#correlationId).string('raw').done();
-    const answer = new Promise<Buffer>((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    const response = new Promise<Buffer>((resolve, reject) => this.#waiting.push({ resolve, reject }));
     this.write(framed(Buffer.concat([header, body])));
-    return answer;
+    return response;
   }
 
   async produce(topic: string, partition: number, batch: Buffer, acks = -1): Promise<ProduceAnswer> {
     const body = new Bytes().string(null).i16(acks).i32(10_000);
     body.i32(1).string(topic).i32(1).i32(partition).bytes(batch);
-    const answer = new Cursor(await this.request(api.produce, 7, body.done()));
-    answer.skip(4).string();
-    answer.skip(4 + 4);
-    return { error: answer.i16(), baseOffset: answer.i64() };
+    const response = new Cursor(await this.request(api.produce, 7, body.done()));
+    response.skip(4).string();
+    response.skip(4 + 4);
+    return { error: response.i16(), baseOffset: response.i64() };
   }
 
-  /** Answers at once with what is there; `maxWaitMs` waits for a first byte. */
+  /** Fetches the available records, waiting up to `maxWaitMs` if there are none. */
   async fetch(topic: string, partition: number, offset: number, maxWaitMs = 0): Promise<FetchAnswer> {
     const body = new Bytes()
       .i32(-1)
@@ -95,53 +95,53 @@ export class RawKafka {
       .i32(64 << 20)
       .i32(0)
       .string('');
-    const answer = new Cursor(await this.request(api.fetch, 11, body.done()));
-    answer.skip(4 + 2 + 4 + 4).string();
-    answer.skip(4 + 4);
-    const error = answer.i16();
-    const highWatermark = answer.i64();
-    answer.skip(8 + 8 + 4 + 4);
-    return { error, highWatermark, records: readBatches(answer.bytes() ?? Buffer.alloc(0), offset) };
+    const response = new Cursor(await this.request(api.fetch, 11, body.done()));
+    response.skip(4 + 2 + 4 + 4).string();
+    response.skip(4 + 4);
+    const error = response.i16();
+    const highWatermark = response.i64();
+    response.skip(8 + 8 + 4 + 4);
+    return { error, highWatermark, records: readBatches(response.bytes() ?? Buffer.alloc(0), offset) };
   }
 
   /** Every record from `offset` to the high watermark. */
   async fetchAll(topic: string, partition: number, offset = 0): Promise<FetchedRecord[]> {
     const records: FetchedRecord[] = [];
     for (let next = offset; ; ) {
-      const answer = await this.fetch(topic, partition, next);
-      if (answer.error !== 0) throw new Error(`fetch at ${next}: error ${answer.error}`);
-      records.push(...answer.records);
-      const last = answer.records.at(-1);
+      const response = await this.fetch(topic, partition, next);
+      if (response.error !== 0) throw new Error(`fetch at ${next}: error ${response.error}`);
+      records.push(...response.records);
+      const last = response.records.at(-1);
       if (last !== undefined) next = last.offset + 1;
-      if (last === undefined || next >= answer.highWatermark) return records;
+      if (last === undefined || next >= response.highWatermark) return records;
     }
   }
 
   /** `timestampMs` −1 = latest, −2 = earliest, −3 = max timestamp. */
   async listOffset(topic: string, timestampMs: number): Promise<{ offset: number; timestampMs: number }> {
     const body = new Bytes().i32(-1).i8(0).i32(1).string(topic).i32(1).i32(0).i32(-1).i64(timestampMs).done();
-    const answer = new Cursor(await this.request(api.listOffsets, 5, body));
-    answer.skip(4 + 4).string();
-    answer.skip(4 + 4);
-    const error = answer.i16();
+    const response = new Cursor(await this.request(api.listOffsets, 5, body));
+    response.skip(4 + 4).string();
+    response.skip(4 + 4);
+    const error = response.i16();
     if (error !== 0) throw new Error(`ListOffsets: error ${error}`);
-    const found = answer.i64();
-    return { timestampMs: found, offset: answer.i64() };
+    const found = response.i64();
+    return { timestampMs: found, offset: response.i64() };
   }
 
-  /** Makes the topic by asking for it; answers when it has a leader. */
+  /** Auto-creates the topic with a Metadata request and waits until it has a leader. */
   async ensureTopic(topic: string): Promise<void> {
     const body = new Bytes().i32(1).string(topic).i8(1).done();
     for (let attempt = 0; attempt < 100; attempt += 1) {
-      const answer = new Cursor(await this.request(api.metadata, 5, body));
-      answer.skip(4);
-      for (let brokers = answer.i32(); brokers > 0; brokers -= 1) {
-        answer.skip(4).string();
-        answer.skip(4).string();
+      const response = new Cursor(await this.request(api.metadata, 5, body));
+      response.skip(4);
+      for (let brokers = response.i32(); brokers > 0; brokers -= 1) {
+        response.skip(4).string();
+        response.skip(4).string();
       }
-      answer.string();
-      answer.skip(4 + 4);
-      if (answer.i16() === 0) return;
+      response.string();
+      response.skip(4 + 4);
+      if (response.i16() === 0) return;
     }
     throw new Error(`${topic} never became ready`);
   }
@@ -150,23 +150,23 @@ export class RawKafka {
     this.#socket.destroy();
   }
 
-  #take(bytes: Buffer): void {
+  #onData(bytes: Buffer): void {
     this.#received = Buffer.concat([this.#received, bytes]);
     while (this.#received.length >= 4 && this.#received.length >= 4 + this.#received.readInt32BE(0)) {
       const end = 4 + this.#received.readInt32BE(0);
-      const answer = this.#received.subarray(8, end);
+      const response = this.#received.subarray(8, end);
       this.#received = this.#received.subarray(end);
-      this.#waiting.shift()?.resolve(answer);
+      this.#waiting.shift()?.resolve(response);
     }
   }
 }
 
-/** Length in front, as every request has it. */
+/** Adds the length prefix. */
 export function framed(request: Buffer): Buffer {
   return Buffer.concat([new Bytes().i32(request.length).done(), request]);
 }
 
-/** A v2 RecordBatch, uncompressed, without producer identity; `crcFault` makes its checksum wrong. */
+/** Encodes an uncompressed v2 RecordBatch without a producer ID. `crcFault` corrupts its checksum. */
 export function recordBatch(
   records: readonly PlainRecord[],
   options: { readonly timestampsMs?: readonly number[]; readonly crcFault?: boolean } = {},
@@ -207,7 +207,7 @@ function readBatches(bytes: Buffer, fromOffset: number): FetchedRecord[] {
     if (end > bytes.length) break;
     const expected = bytes.readUInt32BE(start + 17);
     if (crc32c(bytes.subarray(start + 21, end)) !== expected)
-      throw new Error('a fetched batch has a wrong CRC');
+      throw new Error('CRC mismatch in a fetched batch');
     const baseOffset = Number(bytes.readBigInt64BE(start));
     const firstTimestampMs = Number(bytes.readBigInt64BE(start + 27));
     const cursor = new Cursor(bytes.subarray(start + 57, end));
@@ -231,10 +231,10 @@ function readBatches(bytes: Buffer, fromOffset: number): FetchedRecord[] {
 
 /** Writes the primitive types of the Kafka protocol. */
 export class Bytes {
-  readonly #parts: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
 
   raw(bytes: Buffer): this {
-    this.#parts.push(bytes);
+    this.#chunks.push(bytes);
     return this;
   }
 
@@ -281,34 +281,34 @@ export class Bytes {
   }
 
   done(): Buffer {
-    return Buffer.concat(this.#parts);
+    return Buffer.concat(this.#chunks);
   }
 }
 
-/** Reads them. */
+/** Reads the primitive types of the Kafka protocol. */
 export class Cursor {
   readonly #bytes: Buffer;
-  #at = 0;
+  #position = 0;
 
   constructor(bytes: Buffer) {
     this.#bytes = bytes;
   }
 
   skip(count: number): this {
-    this.#at += count;
+    this.#position += count;
     return this;
   }
 
   i16(): number {
-    return this.#bytes.readInt16BE(this.skip(2).#at - 2);
+    return this.#bytes.readInt16BE(this.skip(2).#position - 2);
   }
 
   i32(): number {
-    return this.#bytes.readInt32BE(this.skip(4).#at - 4);
+    return this.#bytes.readInt32BE(this.skip(4).#position - 4);
   }
 
   i64(): number {
-    return Number(this.#bytes.readBigInt64BE(this.skip(8).#at - 8));
+    return Number(this.#bytes.readBigInt64BE(this.skip(8).#position - 8));
   }
 
   string(): string | null {
@@ -324,7 +324,7 @@ export class Cursor {
   varint(): number {
     let zigzag = 0n;
     for (let shift = 0n; ; shift += 7n) {
-      const byte = this.#bytes.readUInt8(this.skip(1).#at - 1);
+      const byte = this.#bytes.readUInt8(this.skip(1).#position - 1);
       zigzag |= BigInt(byte & 127) << shift;
       if (byte < 128) return Number((zigzag >> 1n) ^ -(zigzag & 1n));
     }
@@ -336,6 +336,6 @@ export class Cursor {
   }
 
   #take(length: number): Buffer {
-    return Buffer.from(this.#bytes.subarray(this.#at, this.skip(length).#at));
+    return Buffer.from(this.#bytes.subarray(this.#position, this.skip(length).#position));
   }
 }

@@ -1,4 +1,4 @@
-// A client of raw bytes for MQTT: sends anything, decodes what comes back with mqtt-packet, waits for events.
+// A low-level MQTT client that sends arbitrary packets or bytes and decodes responses with mqtt-packet.
 import { connect, type Socket } from 'node:net';
 import type { Packet, Parser } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
@@ -7,7 +7,7 @@ import { onTestFinished } from 'vitest';
 export class RawMqtt {
   readonly socket: Socket;
   readonly received: Packet[] = [];
-  /** Set by the other side's FIN, or the end of the connection. */
+  /** Whether the peer sent FIN or the socket closed. */
   ended = false;
   readonly #parser: Parser;
   readonly #waiting = new Set<() => void>();
@@ -27,7 +27,7 @@ export class RawMqtt {
       this.#wake();
     };
     socket.on('end', end).on('close', end);
-    // A reset is an end like others.
+    // Treat a reset as a close.
     socket.on('error', () => undefined);
   }
 
@@ -35,7 +35,7 @@ export class RawMqtt {
     this.socket.write(Buffer.concat(packets.map((packet) => this.encode(packet))));
   }
 
-  /** A string is hex, spaces ignored. */
+  /** Strings are parsed as hex, ignoring spaces. */
   encode(packet: Packet | Buffer | string): Buffer {
     if (typeof packet === 'string') return Buffer.from(packet.replaceAll(' ', ''), 'hex');
     if (Buffer.isBuffer(packet)) return packet;
@@ -44,7 +44,7 @@ export class RawMqtt {
 
   version: 3 | 4 | 5 = 4;
 
-  /** The next packet that comes, or has come; fails when the connection ends first. */
+  /** Returns the next unread packet. Rejects if the connection closes first. */
   async next(): Promise<Packet> {
     await this.until(() => this.received.length > this.#next || this.ended);
     const packet = this.received[this.#next++];
@@ -52,14 +52,14 @@ export class RawMqtt {
     return packet;
   }
 
-  /** The next packet must be this one; what is not named of it is free. */
+  /** Returns the next packet, which must be of type `cmd`. */
   async expect<Command extends Packet['cmd']>(cmd: Command): Promise<Extract<Packet, { cmd: Command }>> {
     const packet = await this.next();
     if (packet.cmd !== cmd) throw new Error(`expected ${cmd}, got ${JSON.stringify(packet)}`);
-    return packet as Extract<Packet, { cmd: Command }>; // the command is the tag
+    return packet as Extract<Packet, { cmd: Command }>;
   }
 
-  /** Waits for the other side to end the connection; what had come and was not looked at. */
+  /** Waits for the peer to close the connection and returns the unread packets. */
   async end(): Promise<Packet[]> {
     await this.until(() => this.ended);
     const rest = this.received.slice(this.#next);
@@ -77,7 +77,7 @@ export class RawMqtt {
   }
 }
 
-/** A connection with nothing sent; closed when the test is over. */
+/** Opens a socket without sending CONNECT. It is closed when the test finishes. */
 export async function rawMqtt(port: number, version: 3 | 4 | 5): Promise<RawMqtt> {
   const socket = connect(port, '127.0.0.1');
   await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject));

@@ -1,5 +1,4 @@
-// A store for tests: on a temporary directory or a faulty file system, with a clock that tests move, and small verbs
-// to append and to read.
+// Storage test helpers: a manual clock, a recording logger, an in-memory index, and append and read functions.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -32,7 +31,7 @@ export interface LogEvent {
   readonly fields: object | undefined;
 }
 
-/** Keeps what is reported. */
+/** A logger that records its events. */
 export class TestLog implements Log {
   readonly events: LogEvent[] = [];
 
@@ -50,14 +49,14 @@ export class TestLog implements Log {
   }
 
   named(event: string): LogEvent[] {
-    return this.events.filter((each) => each.event === event);
+    return this.events.filter((entry) => entry.event === event);
   }
 }
 
-/** Stands still until it is moved. */
+/** A manually advanced clock. */
 export class TestClock implements Clock {
   #nowMs = 1_764_000_000_000;
-  /** What the wall clock is wrong by. */
+  /** Offset of the wall clock from the monotonic clock. */
   skewMs = 0;
   #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
 
@@ -74,7 +73,7 @@ export class TestClock implements Clock {
     this.#timers.push(timer);
     return {
       cancel: () => {
-        this.#timers = this.#timers.filter((each) => each !== timer);
+        this.#timers = this.#timers.filter((entry) => entry !== timer);
       },
     };
   }
@@ -87,12 +86,12 @@ export class TestClock implements Clock {
   }
 }
 
-/** An index in memory; survives closing, like a database on a disk, and is never flushed, like one. */
+/** An in-memory index. Like the real one, it survives close() and is never synced. */
 export class MemoryIndex implements IndexDatabase {
-  /** By key, as a string whose order is that of the bytes. In order of insertion. */
+  /** Values in insertion order. Keys are latin1 strings, which sort in byte order. */
   #values = new Map<string, Buffer>();
   #sorted: string[] | undefined;
-  /** What was there when the machine last started, and what was done since. */
+  /** The state at the last simulated boot. `#changes` holds the writes since then. */
   #durable = new Map<string, Buffer>();
   #changes: ((values: Map<string, Buffer>) => void)[] = [];
 
@@ -113,9 +112,9 @@ export class MemoryIndex implements IndexDatabase {
   async floor(low: Buffer, high: Buffer): Promise<IndexRow | undefined> {
     const [lowest, highest] = [low.toString('latin1'), high.toString('latin1')];
     this.#sorted ??= [...this.#values.keys()].sort();
-    const name = this.#sorted.findLast((each) => each <= highest);
+    const name = this.#sorted.findLast((key) => key <= highest);
     if (name === undefined || name < lowest) return undefined;
-    return { key: Buffer.from(name, 'latin1'), value: this.#values.get(name)! }; // both hold the same keys
+    return { key: Buffer.from(name, 'latin1'), value: this.#values.get(name)! };
   }
 
   async clear(low: Buffer, high: Buffer): Promise<void> {
@@ -129,12 +128,12 @@ export class MemoryIndex implements IndexDatabase {
 
   async close(): Promise<void> {}
 
-  /** Keeps the rows that were put first: a database that is never flushed loses the last ones. */
+  /** Keeps only the first `count` rows, simulating the loss of unsynced writes. */
   forgetAfter(count: number): void {
     this.#restart(new Map([...this.#values].slice(0, count)));
   }
 
-  /** The machine stops: the first changes since it started are kept, the others, removals too, never happened. */
+  /** Simulates a power failure by keeping a random prefix of the writes and deletions since the last boot. */
   crash(random: () => number): void {
     const values = new Map(this.#durable);
     const kept = Math.floor(random() * (this.#changes.length + 1));
@@ -146,14 +145,14 @@ export class MemoryIndex implements IndexDatabase {
     return this.#values.size;
   }
 
-  /** Copies of all rows, in the order of their keys. */
+  /** Copies of all rows, in key order. */
   rows(): IndexRow[] {
     return [...this.#values]
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([name, value]) => ({ key: Buffer.from(name, 'latin1'), value: Buffer.from(value) }));
   }
 
-  /** Has these rows and no others from now on. */
+  /** Replaces all rows. */
   restore(rows: readonly IndexRow[]): void {
     this.#restart(new Map(rows.map(({ key, value }) => [key.toString('latin1'), Buffer.from(value)])));
   }
@@ -172,7 +171,7 @@ export class MemoryIndex implements IndexDatabase {
   }
 }
 
-/** Tests say what they care about; segments are small. */
+/** The default log config with 1 MiB segments and the given overrides. */
 export function logConfig(config: Partial<LogConfig>): LogConfig {
   return { ...DEFAULT_LOG_CONFIG, segmentBytes: 1 << 20, ...config };
 }
@@ -203,7 +202,7 @@ export async function openStore(
   return { store, log, clock };
 }
 
-/** A directory for one test, removed after it. */
+/** Runs `use` with a temporary directory and removes it afterwards. */
 export async function withDirectory<Result>(use: (directory: string) => Promise<Result>): Promise<Result> {
   const directory = await mkdtemp(join(tmpdir(), 'polylog-store-'));
   try {
@@ -220,14 +219,14 @@ export const record = (value: string, timestampMs = 1000): TestRecord => ({
 });
 
 export function write(writer: BatchWriter, { timestampMs, key, value, headers = [] }: TestRecord): void {
-  const none = Buffer.alloc(0);
-  writer.startRecord(timestampMs, key ?? none, key ? 0 : -1, key ? key.length : -1, headers.length);
+  const empty = Buffer.alloc(0);
+  writer.startRecord(timestampMs, key ?? empty, key ? 0 : -1, key ? key.length : -1, headers.length);
   for (const [name, item] of headers) {
-    const source = Buffer.concat([Buffer.from(name), item ?? none]);
+    const source = Buffer.concat([Buffer.from(name), item ?? empty]);
     const nameEnd = Buffer.byteLength(name);
     writer.header(source, 0, nameEnd, item ? nameEnd : -1, item ? source.length : -1);
   }
-  writer.endRecord(value ?? none, value ? 0 : -1, value ? value.length : -1, null);
+  writer.endRecord(value ?? empty, value ? 0 : -1, value ? value.length : -1, null);
 }
 
 export function append(
@@ -236,11 +235,11 @@ export function append(
   options: BatchOptions = {},
 ): Append {
   return log.append(options, (writer) => {
-    for (const each of records) write(writer, each);
+    for (const entry of records) write(writer, entry);
   });
 }
 
-/** The records of a range from `fromOffset` on. */
+/** Decodes the records of a range, starting at `fromOffset`. */
 export function recordsOf(range: RecordRange, fromOffset = 0): ReadRecord[] {
   const cursor = new BatchCursor();
   cursor.reset(range);
@@ -267,7 +266,7 @@ export function recordsOf(range: RecordRange, fromOffset = 0): ReadRecord[] {
   return records;
 }
 
-/** All records from `fromOffset` on, read in ranges of at most `maxBytes`. */
+/** Reads all records from `fromOffset`, in chunks of at most `maxBytes`. */
 export async function readAll(
   log: PartitionLog,
   fromOffset = log.logStartOffset,
@@ -277,7 +276,7 @@ export async function readAll(
   const records: ReadRecord[] = [];
   for (let offset = fromOffset; offset < upTo; ) {
     const range = await log.read(offset, maxBytes, upTo);
-    if (range.end === range.start) throw new Error(`an empty range at ${offset}, below ${upTo}`);
+    if (range.end === range.start) throw new Error(`empty read at offset ${offset}, below ${upTo}`);
     records.push(...recordsOf(range, offset));
     offset = range.nextOffset;
   }
@@ -287,12 +286,12 @@ export async function readAll(
 export const valuesOf = (records: readonly TestRecord[]): (string | null)[] =>
   records.map(({ value }) => value?.toString() ?? null);
 
-/** Codes of refusals. */
+/** Returns the code of the error that `work` throws, or undefined if it succeeds. */
 export async function codeOf(work: Promise<unknown> | (() => unknown)): Promise<string | undefined> {
   try {
     await (typeof work === 'function' ? work() : work);
     return undefined;
   } catch (error) {
-    return (error as { code?: string }).code ?? String(error); // whatever was thrown, for comparison
+    return (error as { code?: string }).code ?? String(error);
   }
 }
