@@ -9,7 +9,6 @@ export class Transaction {
   state: 'in-doubt' | 'open' | 'commit' | 'abort' = 'in-doubt';
   /** Topic-partitions that the coordinator has confirmed as part of the transaction. */
   readonly topicPartitions = new Set<string>();
-  readonly requestedPartitions = new Set<string>();
   /** Possible offsets to commit with the transaction. Undefined means none; a null entry means possibly none. */
   pending: readonly (number | null)[] | undefined;
 

@@ -308,7 +308,6 @@ class Program {
     const partitions = this.#somePartitions();
     id.inFlight = 'other';
     const transaction = this.#transactionOf(id, producer);
-    for (const { topicPartition } of partitions) transaction.requestedPartitions.add(topicPartition);
     if (producer.kind === 1) {
       const missing = partitions.filter(
         ({ topicPartition }) => !transaction.topicPartitions.has(topicPartition),
