@@ -16,7 +16,7 @@ assert(release && checkout, 'Usage: make-fixtures.ts RELEASE CHECKOUT');
 if (childDirectory === undefined) {
   for (const shutdown of SHUTDOWNS) {
     const directory = temporaryDirectory();
-    const exit = await once(
+    const exit: unknown[] = await once(
       fork(import.meta.filename, [release, checkout, shutdown, directory.path]),
       'exit',
     );

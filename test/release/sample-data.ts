@@ -46,7 +46,7 @@ export const MQTT_BROKERS = ['hub', 'aedes'] as const;
 export const PRODUCER_OPTIONS = { createPartitioner: Partitioners.DefaultPartitioner };
 
 /** Enough small appends for the log to preallocate its segment. */
-export const COUNTER = Array.from({ length: 80 }, (_, index) => `${index}`);
+export const COUNTER = Array.from({ length: 80 }, (_, index) => `${index}`.padEnd(4000, '.'));
 
 /** Follows `writeRecords`. Leaves clients connected and one transaction open. */
 export async function writeClientState(application: Application): Promise<void> {
