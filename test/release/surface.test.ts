@@ -1,0 +1,46 @@
+// Fails when a public name of a release disappears. Additions pass. To fix a failure, restore the name or keep it as an
+// alias; do not edit the snapshot.
+import { readFileSync } from 'node:fs';
+import { beforeAll, describe, expect, inject, it } from 'vitest';
+import * as aedes from '../../src/aedes/aedes-store.ts';
+import * as polylog from '../../src/polylog.ts';
+import { buildGraph, missingNames } from './name-graph.ts';
+import { memberEdges } from './runtime-members.ts';
+import { collectSurface, type Surface, snapshotPath } from './surface.ts';
+
+describe('the public surface of release 6687b7e', () => {
+  const released: Surface = JSON.parse(readFileSync(snapshotPath('6687b7e'), 'utf8'));
+  let current: Surface;
+
+  beforeAll(async () => {
+    expect(inject('buildError')).toBe('');
+    current = await collectSurface({ polylog, aedes });
+  });
+
+  it.each(Object.entries(released))('keeps its %s', (section, graph) => {
+    expect(missingNames(graph, current[section] ?? {})).toEqual([]);
+  });
+});
+
+describe('comparing surfaces', () => {
+  const graphOf = (value: object) => buildGraph<unknown>([['api', value]], memberEdges);
+  const shared = { x: 1, y: 1 };
+  const released = graphOf({ b: shared, c: shared });
+
+  it.each([
+    ['allows added names', { b: { ...shared, z: 1 }, c: shared, d: 1 }, []],
+    ['allows a new path to a shared object', { a: shared, b: shared, c: shared }, []],
+    ['reports a removed name', { b: shared }, ['api.c']],
+    ['reports a name renamed on one of two paths', { b: shared, c: { x: 1, z: 1 } }, ['api.c.y']],
+    ['reports the members of an emptied object', { b: {}, c: shared }, ['api.b.x', 'api.b.y']],
+  ])('%s', (_title, current, missing) => {
+    expect(missingNames(released, graphOf(current))).toEqual(missing);
+  });
+
+  it('follows cycles', () => {
+    const cyclic = { next: {} };
+    cyclic.next = cyclic;
+    expect(missingNames(graphOf(cyclic), graphOf(cyclic))).toEqual([]);
+    expect(missingNames(graphOf(cyclic), graphOf({ next: {} }))).toEqual(['api.next.next']);
+  });
+});
