@@ -74,11 +74,18 @@ describe('the Kafka port', () => {
   });
 
   it('lets go of half a frame whose sender leaves', async () => {
+    const heldBytes = async (): Promise<number> => {
+      const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
+      return Number(/^polylog_buffer_bytes\{use="kafka_connections"\} (\d+)$/m.exec(metrics)?.[1]);
+    };
+    // The broker counts only connections that hold more than 256 KiB.
+    const halfBytes = 512 * 1024;
+    expect(await heldBytes()).toBe(0);
     const socket = connect(hub.kafkaPort, '127.0.0.1');
-    await new Promise<void>((resolve) => {
-      socket.on('close', () => resolve());
-      socket.write(Buffer.from([0, 0, 4, 0, 0, 3]), () => socket.destroy());
-    });
+    socket.write(framed(Buffer.alloc(2 * halfBytes)).subarray(0, 4 + halfBytes));
+    await expect.poll(heldBytes, { timeout: 5_000 }).toBeGreaterThanOrEqual(halfBytes);
+    socket.destroy();
+    await expect.poll(heldBytes, { timeout: 5_000 }).toBe(0);
   });
 
   it('answers a wrong checksum with error 2 and stays', async () => {
