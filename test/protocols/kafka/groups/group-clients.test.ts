@@ -1,6 +1,7 @@
 // Finished clients and their groups over real sockets: @platformatic/kafka with the consumer protocol (KIP-848), the
 // admin clients of both, and both protocols in one group.
 
+import { once } from 'node:events';
 import { Admin, Consumer, type Message } from '@platformatic/kafka';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
@@ -29,6 +30,12 @@ async function produce(topic: string, prefix: string, partitions: number): Promi
 interface Reader {
   readonly values: string[];
   readonly consumer: Consumer;
+  /**
+   * Waits until the client reads exactly `count` partitions. The group is stable earlier than that: the client still
+   * delivers a pending fetch for revoked partitions, and rewinds to the committed offsets when it gains partitions.
+   * Records produced in between arrive twice.
+   */
+  waitForPartitions(count: number): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -47,13 +54,27 @@ async function read(groupId: string, topic: string, groupInstanceId?: string): P
   });
   const values: string[] = [];
   stream.on('data', (message: Message<Buffer, Buffer, Buffer, Buffer>) => values.push(`${message.value}`));
+  const assignedCount = () => consumer.assignments?.[0]?.partitions.length ?? 0;
+  let positionedCount = 0;
+  let fetchingCount = 0;
+  stream.on('offsets', () => {
+    positionedCount = assignedCount();
+  });
+  // Emitted when a fetch ends; the next one uses the current assignment.
+  stream.on('fetch', () => {
+    positionedCount = Math.min(positionedCount, assignedCount());
+    fetchingCount = positionedCount;
+  });
+  const waitForPartitions = async (count: number): Promise<void> => {
+    while (fetchingCount !== count) await once(stream, 'fetch');
+  };
   let stopped: Promise<void> | undefined;
   const stop = (): Promise<void> => {
     stopped ??= stream.close().then(() => consumer.close(true));
     return stopped;
   };
   onTestFinished(stop);
-  return { values, consumer, stop };
+  return { values, consumer, waitForPartitions, stop };
 }
 
 const sharesOf = (groupId: string): number[] =>
@@ -75,15 +96,19 @@ describe('@platformatic/kafka with the consumer protocol', () => {
     await kafka.createTopic('shared', {}, 4);
     const first = await read('sharing', 'shared');
     await settled('sharing', 4);
+    await first.waitForPartitions(4);
     await produce('shared', 'alone', 4);
     await expect.poll(() => [...first.values].sort()).toEqual(ofAll('alone'));
     const second = await read('sharing', 'shared');
     await settled('sharing', 2, 2);
+    await Promise.all([first.waitForPartitions(2), second.waitForPartitions(2)]);
     await produce('shared', 'both', 4);
     const both = () => [...first.values, ...second.values].filter((value) => value.startsWith('both')).sort();
     await expect.poll(both, { timeout: 10_000 }).toEqual(ofAll('both'));
+    expect(second.values.filter((value) => value.startsWith('both'))).toHaveLength(2);
     await second.stop();
     await settled('sharing', 4);
+    await first.waitForPartitions(4);
     await produce('shared', 'left', 4);
     await expect
       .poll(() => first.values.filter((value) => value.startsWith('left')).sort())
