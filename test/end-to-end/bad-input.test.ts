@@ -1,4 +1,4 @@
-// What no client should send, on each port: a coded answer or a closed connection, and nobody else notices.
+// Malformed input on any port gets an error response or a closed connection, without affecting other clients.
 import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { startHub, type TestHub } from '../helpers/hub.ts';
@@ -8,7 +8,7 @@ import { api, Bytes, framed, RawKafka, recordBatch } from '../helpers/raw-kafka.
 
 const directory = temporaryDirectory();
 let hub: TestHub;
-/** Connections of others, open all the while. */
+/** Well-behaved connections that stay open throughout each test. */
 let bystander: RawKafka;
 let subscription: MqttSubscription;
 
@@ -28,7 +28,7 @@ beforeEach(async () => {
   await bystander.ensureTopic('good');
   subscription = await mqtt!.subscribe(hub.mqttPort, 'good', 1);
 });
-// Whatever the test did: the connections made before it still work, and what they carry is right.
+// Existing connections must still work after every test.
 afterEach(async (context) => {
   const { error } = await bystander.produce('good', 0, recordBatch([record(context.task.name)]));
   expect(error).toBe(0);
@@ -38,7 +38,7 @@ afterEach(async (context) => {
   await subscription.close();
 });
 
-/** Sends bytes to a port; resolves with all that came back once the other side has closed. */
+/** Sends bytes and resolves with everything received once the hub closes the connection. */
 function exchange(port: number, bytes: Buffer): Promise<Buffer> {
   return new Promise((resolve) => {
     const received: Buffer[] = [];
@@ -49,7 +49,7 @@ function exchange(port: number, bytes: Buffer): Promise<Buffer> {
   });
 }
 
-const nothing = Buffer.alloc(0);
+const empty = Buffer.alloc(0);
 const garbage = Buffer.from(Array.from({ length: 4096 }, (_value, index) => (index * 167 + 211) % 256));
 
 describe('the Kafka port', () => {
@@ -60,20 +60,20 @@ describe('the Kafka port', () => {
     ['a negative length', Buffer.from([0xff, 0xff, 0xff, 0xff])],
     ['a length too short for a header', framed(Buffer.from([0, 18, 0]))],
     ['an unknown API key', framed(new Bytes().i16(999).i16(0).i32(1).string('x').done())],
-    ['a version that is not served', framed(new Bytes().i16(3).i16(99).i32(1).string('x').done())],
+    ['an unsupported API version', framed(new Bytes().i16(3).i16(99).i32(1).string('x').done())],
     [
-      'a frame that ends before what it holds',
+      'a truncated request body',
       framed(new Bytes().i16(api.metadata).i16(5).i32(1).string('x').i32(3).string('a').done()),
     ],
     [
-      'a count of two thousand million topics',
+      'a topic count of two billion',
       framed(new Bytes().i16(api.metadata).i16(5).i32(1).string('x').i32(2_000_000_000).done()),
     ],
-  ])('closes on %s', async (_what, bytes) => {
-    expect(await exchange(hub.kafkaPort, bytes)).toEqual(nothing);
+  ])('closes the connection on %s', async (_title, bytes) => {
+    expect(await exchange(hub.kafkaPort, bytes)).toEqual(empty);
   });
 
-  it('lets go of half a frame whose sender leaves', async () => {
+  it('discards a partial frame when the client disconnects', async () => {
     const heldBytes = async (): Promise<number> => {
       const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
       return Number(/^polylog_buffer_bytes\{use="kafka_connections"\} (\d+)$/m.exec(metrics)?.[1]);
@@ -88,7 +88,7 @@ describe('the Kafka port', () => {
     await expect.poll(heldBytes, { timeout: 5_000 }).toBe(0);
   });
 
-  it('answers a wrong checksum with error 2 and stays', async () => {
+  it('returns CORRUPT_MESSAGE for a bad checksum and keeps the connection open', async () => {
     const raw = await RawKafka.connect(hub.kafkaPort);
     await raw.ensureTopic('checked');
     const wrong = await raw.produce('checked', 0, recordBatch([record('a')], { crcFault: true }));
@@ -97,27 +97,30 @@ describe('the Kafka port', () => {
     raw.close();
   });
 
-  it('answers ApiVersions of a version to come in version 0, with error 35 and the list', async () => {
+  it('responds to a future ApiVersions version with a v0 UNSUPPORTED_VERSION that lists the APIs', async () => {
     const raw = await RawKafka.connect(hub.kafkaPort);
-    const answer = await raw.request(api.apiVersions, 99, Buffer.alloc(0));
-    expect(answer.readInt16BE(0)).toBe(35);
-    expect(answer.length).toBe(2 + 4 + answer.readInt32BE(2) * 6);
+    const response = await raw.request(api.apiVersions, 99, Buffer.alloc(0));
+    expect(response.readInt16BE(0)).toBe(35);
+    expect(response.length).toBe(2 + 4 + response.readInt32BE(2) * 6);
     raw.close();
   });
 
   it.each([
-    ['a partition that is not there', 'good', 7, recordBatch([record('a')]), 3],
-    ['a topic whose name is not legal', 'not legal!', 0, recordBatch([record('a')]), 3],
-    ['no batch at all', 'good', 0, nothing, 87],
-    ['half a batch', 'good', 0, recordBatch([record('a')]).subarray(0, 40), 87],
-    ['a batch that says it is longer', 'good', 0, withLength(recordBatch([record('a')]), 1_000_000), 87],
-  ] as const)('refuses a produce with %s and stays', async (_what, topic, partition, batch, error) => {
-    const raw = await RawKafka.connect(hub.kafkaPort);
-    const before = (await bystander.listOffset('good', -1)).offset;
-    expect((await raw.produce(topic, partition, batch)).error).toBe(error);
-    expect((await raw.listOffset('good', -1)).offset).toBe(before);
-    raw.close();
-  });
+    ['an unknown partition', 'good', 7, recordBatch([record('a')]), 3],
+    ['an invalid topic name', 'not legal!', 0, recordBatch([record('a')]), 3],
+    ['no batch', 'good', 0, empty, 87],
+    ['a truncated batch', 'good', 0, recordBatch([record('a')]).subarray(0, 40), 87],
+    ['an overstated batch length', 'good', 0, withLength(recordBatch([record('a')]), 1_000_000), 87],
+  ] as const)(
+    'rejects a produce with %s and keeps the connection open',
+    async (_title, topic, partition, batch, error) => {
+      const raw = await RawKafka.connect(hub.kafkaPort);
+      const before = (await bystander.listOffset('good', -1)).offset;
+      expect((await raw.produce(topic, partition, batch)).error).toBe(error);
+      expect((await raw.listOffset('good', -1)).offset).toBe(before);
+      raw.close();
+    },
+  );
 });
 
 function withLength(batch: Buffer, length: number): Buffer {
@@ -150,17 +153,17 @@ describe('the MQTT port', () => {
     ['garbage', garbage],
     ['a first packet that is not CONNECT', publish([0x61], 4)],
     ['a first packet of 256 MiB', Buffer.from([0x10, 0xff, 0xff, 0xff, 0x7f])],
-    ['a length of five bytes', Buffer.from([0x10, 0xff, 0xff, 0xff, 0xff, 0x01])],
+    ['a five-byte remaining length', Buffer.from([0x10, 0xff, 0xff, 0xff, 0xff, 0x01])],
     [
       'a CONNECT that ends before its client id',
       Buffer.from([0x10, 10, 0, 4, 0x4d, 0x51, 0x54, 0x54, 4, 2, 0, 0]),
     ],
-  ])('closes on %s', async (_what, bytes) => {
-    const answer = await exchange(hub.mqttPort, bytes);
-    expect(answer.length).toBeLessThan(64);
+  ])('closes the connection on %s', async (_title, bytes) => {
+    const response = await exchange(hub.mqttPort, bytes);
+    expect(response.length).toBeLessThan(64);
   });
 
-  describe.each([4, 5] as const)('in version %i, once connected', (version) => {
+  describe.each([4, 5] as const)('after CONNECT with protocol version %i', (version) => {
     it.each([
       ['invalid UTF-8 in a topic', publish([0x61, 0xc3, 0x28], version)],
       ['a lone surrogate in a topic', publish([0xed, 0xa0, 0x80], version)],
@@ -174,20 +177,20 @@ describe('the MQTT port', () => {
         Buffer.from([0x82, version === 5 ? 7 : 6, 0, 0, ...(version === 5 ? [0] : []), 0, 1, 0x61, 0]),
       ],
       ['a second CONNECT', connectPacket(version)],
-      ['a packet of a type that does not exist', Buffer.from([0x00, 0])],
-    ])('closes on %s', async (_what, bytes) => {
-      const answer = await exchange(hub.mqttPort, Buffer.concat([connectPacket(version), bytes]));
-      // CONNACK first; in version 5 a DISCONNECT says why, with a reason of 0x80 or above.
-      expect([answer[0], answer[3]]).toEqual([0x20, 0]);
-      const goodbye = answer.subarray(2 + (answer[1] ?? 0));
-      if (version === 4) expect(goodbye).toEqual(nothing);
-      else expect([goodbye[0], (goodbye[2] ?? 0) >= 0x80]).toEqual([0xe0, true]);
+      ['a reserved packet type', Buffer.from([0x00, 0])],
+    ])('closes the connection on %s', async (_title, bytes) => {
+      const response = await exchange(hub.mqttPort, Buffer.concat([connectPacket(version), bytes]));
+      // Expect CONNACK, followed in MQTT 5 by a DISCONNECT with a reason code of at least 0x80.
+      expect([response[0], response[3]]).toEqual([0x20, 0]);
+      const disconnect = response.subarray(2 + (response[1] ?? 0));
+      if (version === 4) expect(disconnect).toEqual(empty);
+      else expect([disconnect[0], (disconnect[2] ?? 0) >= 0x80]).toEqual([0xe0, true]);
     });
   });
 });
 
 describe('the admin port', () => {
-  it('answers garbage with 400', async () => {
+  it('responds to garbage with 400', async () => {
     expect(`${await exchange(hub.adminPort, garbage)}`).toMatch(/^HTTP\/1\.1 400 /);
   });
 
@@ -198,10 +201,10 @@ describe('the admin port', () => {
     ['/api/v1/topics/%00/offsets', 404],
     ['/api/v1/topics?limit=1001', 400],
     ['/nothing', 404],
-  ])('answers %s with a coded error', async (path, status) => {
-    const answer = await fetch(`${hub.adminUrl}${path}`);
-    expect(answer.status).toBe(status);
-    expect(await answer.json()).toMatchObject({
+  ])('responds to %s with an error code and message', async (path, status) => {
+    const response = await fetch(`${hub.adminUrl}${path}`);
+    expect(response.status).toBe(status);
+    expect(await response.json()).toMatchObject({
       error: { code: expect.stringMatching(/./), message: expect.stringMatching(/./) },
     });
   });
