@@ -12,6 +12,7 @@ import { batchByteLengthAt, batchLastOffsetAt } from './frame.ts';
 import {
   BATCH_BYTES_MAX,
   FILE_READ_BYTES_MAX,
+  POOLED_BUFFER_BYTES_MAX,
   READ_AHEAD_BLOCK_BYTES,
   READ_BYTES_MIN,
   SCAN_BYTES,
@@ -65,6 +66,11 @@ export class LogReader {
   /** Made for the first reader. */
   #ends: ReadEnds | undefined;
   #ahead: ReadAhead | undefined;
+  /**
+   * The last batch that was too large for both its reader and the buffer pool. Fetch delivers such a batch in parts, and each
+   * part would otherwise read and verify all of it again. The reference is weak, so that it pins no memory.
+   */
+  #oversized: WeakRef<FileBlock> | undefined;
 
   constructor(parts: StoreParts, options: LogReaderOptions) {
     this.#parts = parts;
@@ -266,6 +272,10 @@ export class LogReader {
       }
       if (verdict === 'good') {
         if (isSequential) this.#ahead?.keep(block);
+        if (block.endOf(at) - at > Math.max(wanted.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
+          // The pool never reuses a buffer of this size, so its contents stay valid after release.
+          this.#oversized = new WeakRef(block);
+        }
         return this.#rangeOf(block, at, wanted, place.run);
       }
       const isAtEnd = position + block.length === segment.flushedBytes;
@@ -280,6 +290,15 @@ export class LogReader {
   }
 
   #load(segment: Segment, position: number, byteLength: number): Promise<FileBlock> {
+    const block = this.#oversized?.deref();
+    if (
+      block?.segment === segment &&
+      block.position === position &&
+      position + block.length <= segment.flushedBytes
+    ) {
+      block.hold();
+      return Promise.resolve(block);
+    }
     const { files, pool } = this.#parts;
     return files.with(segment.path, (file) =>
       FileBlock.load(pool, file, segment, position, byteLength, BATCH_BYTES_MAX),

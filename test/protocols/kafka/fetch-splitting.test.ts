@@ -1,9 +1,11 @@
 // Stored batches that exceed the fetch limit are delivered in parts.
+
 import { CompressionTypes } from 'kafkajs';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { encodeBatches, SPLIT_BYTES_MIN } from '../../../protocols/kafka/record-mapping.ts';
 import { BatchEncoder } from '../../../protocols/kafka/records/batch-encoder.ts';
 import type { BatchOptions, Partition } from '../../../protocols/port.ts';
+import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { openTestKafka } from './kafka-fixture.ts';
 import { api, fetchOf } from './kafka-requests.ts';
@@ -122,6 +124,28 @@ test('every partition is split, and only the first record of a response may exce
   });
   const decoded = await Promise.all(responses[0]!.partitions.map(({ records }) => readBatches(records!)));
   expect(decoded.map((each) => each.map(({ records }) => records.length))).toEqual([[1], [], [2]]);
+});
+
+test('the parts of an oversized batch share one read from disk', async () => {
+  const directory = temporaryDirectory();
+  onTestFinished(() => directory.remove());
+  const writer = await openTestKafka({ directory: directory.path });
+  const written = await writer.createTopic('t');
+  await append(written, [2_500_000, 2_500_000]);
+  await append(written, [10]);
+  await writer.close();
+
+  const { hub } = await openTestKafka({ directory: directory.path });
+  const read = async (offset: number) => {
+    const range = await hub.topics
+      .partition('t', 0)!
+      .read({ offset, maxBytes: LIMIT, upTo: 'highWatermark' });
+    if (range.refused !== undefined) throw new Error(range.message);
+    return range;
+  };
+  const ranges = [await read(0), await read(1), await read(2)];
+  expect(ranges.map(({ nextOffset }) => nextOffset)).toEqual([2, 2, 3]);
+  expect(ranges.map(({ bytes }) => bytes === ranges[0]?.bytes)).toEqual([true, true, false]);
 });
 
 test('kafkajs receives exactly the committed records of split, interleaved transactions', async () => {
