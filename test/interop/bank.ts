@@ -1,6 +1,6 @@
-// A bank: eight workers turn requests in three partitions into legs of a ledger, each in a transaction with the offset of
-// its request, while workers and the hub are killed. No transfer is ever half done, or done twice, for a reader of
-// committed records or for an MQTT subscriber: the sum of all accounts stays as it was.
+// Exactly-once bank transfers. Eight workers turn each request into a debit and a credit leg, in one transaction with
+// the request's offset, while workers and the hub are killed at random. A read_committed consumer and an MQTT
+// subscriber must never see a partial or duplicate transfer, so the total balance stays constant.
 import { equal, ok } from 'node:assert/strict';
 import { connectAsync } from 'mqtt';
 import { Child } from '../helpers/child.ts';
@@ -13,43 +13,42 @@ import { type OwnHub, withOwnHub } from './own-hub.ts';
 
 const TOPICS = 'org.apache.kafka.tools.TopicCommand';
 
-/** Three minutes unless POLYLOG_BANK_SECONDS says otherwise. */
 const SECONDS = Number(process.env['POLYLOG_BANK_SECONDS'] ?? 180);
 const WORKERS = 8;
 const PARTITIONS = 3;
 const ACCOUNTS = 100;
 const OPENING_BALANCE = 1_000;
 
-/** What somebody sees of the ledger, as it comes. */
+/** One consumer's view of the ledger. */
 class Ledger {
   readonly #balances = Array.from({ length: ACCOUNTS }, () => OPENING_BALANCE);
-  /** The legs of each transfer: side and attempt of the first, until the second is there. */
+  /** The first leg of each transfer whose second leg has not arrived. */
   readonly #open = new Map<string, { side: string; account: number; amount: number; attempt: string }>();
   readonly #done = new Map<string, string>();
-  readonly faults: string[] = [];
-  again = 0;
+  readonly violations: string[] = [];
+  redeliveries = 0;
 
   get transfers(): number {
     return this.#done.size;
   }
 
-  get halves(): number {
+  get incomplete(): number {
     return this.#open.size;
   }
 
-  /** Of all accounts, in transfers that are seen whole. */
+  /** Total balance, counting complete transfers only. */
   get sum(): number {
     return this.#balances.reduce((sum, balance) => sum + balance, 0);
   }
 
-  /** @param repeats whether the same leg may come again, as at least once allows */
-  see(leg: string, repeats: boolean): void {
+  /** @param allowRedelivery accept a repeated leg, as at-least-once delivery permits */
+  apply(leg: string, allowRedelivery: boolean): void {
     const [transfer = '', side = '', account, amount, attempt = ''] = leg.split(' ');
     const done = this.#done.get(transfer);
     const other = this.#open.get(transfer);
     if (done !== undefined || other?.side === side) {
-      if (repeats && (done ?? other?.attempt) === attempt) this.again += 1;
-      else this.faults.push(`transfer ${transfer} again: ${leg}, after ${done ?? other?.attempt}`);
+      if (allowRedelivery && (done ?? other?.attempt) === attempt) this.redeliveries += 1;
+      else this.violations.push(`duplicate transfer ${transfer}: ${leg}, after ${done ?? other?.attempt}`);
       return;
     }
     const seen = { side, account: Number(account), amount: Number(amount), attempt };
@@ -59,44 +58,44 @@ class Ledger {
     }
     this.#open.delete(transfer);
     this.#done.set(transfer, attempt);
-    for (const each of [other, seen])
-      this.#balances[each.account] = (this.#balances[each.account] ?? 0) + each.amount;
-    if (other.attempt !== attempt) this.faults.push(`transfer ${transfer}: halves of two attempts`);
-    if (this.sum !== ACCOUNTS * OPENING_BALANCE) this.faults.push(`the sum is ${this.sum} after ${leg}`);
+    for (const entry of [other, seen])
+      this.#balances[entry.account] = (this.#balances[entry.account] ?? 0) + entry.amount;
+    if (other.attempt !== attempt) this.violations.push(`transfer ${transfer} has legs from two attempts`);
+    if (this.sum !== ACCOUNTS * OPENING_BALANCE) this.violations.push(`the sum is ${this.sum} after ${leg}`);
   }
 
-  check(who: string, transfers: number): void {
-    equal(this.faults.length, 0, `${who}: ${this.faults.slice(0, 10).join('\n')}`);
-    equal(this.transfers, transfers, `transfers that ${who} saw; ${this.halves} halves`);
-    equal(this.halves, 0, `halves that ${who} saw`);
+  check(consumer: string, transfers: number): void {
+    equal(this.violations.length, 0, `${consumer}: ${this.violations.slice(0, 10).join('\n')}`);
+    equal(this.transfers, transfers, `transfers seen by ${consumer} (${this.incomplete} incomplete)`);
+    equal(this.incomplete, 0, `incomplete transfers seen by ${consumer}`);
     equal(this.sum, ACCOUNTS * OPENING_BALANCE);
   }
 }
 
-/** Resolves when it holds; these are programs of others, which say nothing of it. */
+/** Polls `condition`, because external programs emit no event to wait for. */
 async function until(
   what: string,
   timeoutMs: number,
   condition: () => Promise<boolean> | boolean,
 ): Promise<void> {
   for (const end = Date.now() + timeoutMs; !(await condition()); ) {
-    ok(Date.now() < end, `not within ${timeoutMs / 1_000} s: ${what}`);
+    ok(Date.now() < end, `timed out after ${timeoutMs / 1_000} s waiting until ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
 
-/** One of the workers, started again whenever it ends. */
+/** A worker process that is restarted whenever it exits. */
 class Worker {
   #child: Child;
   #stopped = false;
   starts = 1;
-  readonly #make: () => Child;
-  /** What those said that ended by themselves. */
-  readonly ends: string[] = [];
+  readonly #spawn: () => Child;
+  /** The stderr of processes that exited without being killed. */
+  readonly exitMessages: string[] = [];
 
-  constructor(make: () => Child) {
-    this.#make = make;
-    this.#child = make();
+  constructor(spawn: () => Child) {
+    this.#spawn = spawn;
+    this.#child = spawn();
     this.#watch();
   }
 
@@ -113,15 +112,15 @@ class Worker {
   #watch(): void {
     this.#child.finished.then(({ code, stderr }) => {
       if (this.#stopped) return;
-      if (code !== null) this.ends.push(`${stderr}`.trim());
+      if (code !== null) this.exitMessages.push(`${stderr}`.trim());
       this.starts += 1;
-      this.#child = this.#make();
+      this.#child = this.#spawn();
       this.#watch();
     });
   }
 }
 
-/** A session that outlives its connections, as QoS 1 promises it: at least once. */
+/** Subscribes at QoS 1 with a persistent session. */
 async function subscribe(hub: OwnHub, topic: string, ledger: Ledger): Promise<() => Promise<void>> {
   const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
     protocolVersion: 5,
@@ -131,14 +130,13 @@ async function subscribe(hub: OwnHub, topic: string, ledger: Ledger): Promise<()
     reconnectPeriod: 200,
   });
   client.on('error', () => undefined);
-  client.on('message', (_topic, payload) => ledger.see(`${payload}`, true));
+  client.on('message', (_topic, payload) => ledger.apply(`${payload}`, true));
   await client.subscribeAsync(topic, { qos: 1 });
   return () => client.endAsync();
 }
 
 async function lagOf(hub: OwnHub, name: string): Promise<number> {
   const url = `http://127.0.0.1:${hub.adminPort}/api/v1/groups/${name}/offsets`;
-  // Its documented form.
   const answer = (await (await fetch(url)).json()) as { partitions?: { lag: number }[] };
   const lags = answer.partitions ?? [];
   return lags.length < PARTITIONS ? Number.POSITIVE_INFINITY : lags.reduce((sum, { lag }) => sum + lag, 0);
@@ -147,8 +145,8 @@ async function lagOf(hub: OwnHub, name: string): Promise<number> {
 async function bank(hub: OwnHub): Promise<string> {
   const name = freshTopic('bank');
   for (const topic of [`${name}-requests`, `${name}-ledger`]) {
-    const place = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
-    await kafkaTool(TOPICS, [...place, '--create', '--partitions', `${PARTITIONS}`]);
+    const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
+    await kafkaTool(TOPICS, [...topicArgs, '--create', '--partitions', `${PARTITIONS}`]);
   }
   const program = (mode: string, ...args: string[]): Child =>
     new Child(goProgram('bank'), [mode, `${hub.kafkaPort}`, name, ...args], { timeoutMs: 900_000 });
@@ -160,24 +158,24 @@ async function bank(hub: OwnHub): Promise<string> {
     (_none, index) => new Worker(() => program('worker', `${index}`)),
   );
   const requests = program('requests', `${SECONDS}`);
-  const kills = await killing(hub, workers, requests);
+  const kills = await killRandomly(hub, workers, requests);
   const { code, stdout } = await requests.finished;
   equal(code, 0, requests.output);
   const requested = Number(/^requested: (\d+)$/m.exec(`${stdout}`)?.[1]);
   await until('every request is done', 120_000, async () => (await lagOf(hub, name)) === 0);
-  await until('the subscriber saw all', 120_000, () => delivered.transfers === requested);
-  await until('the reader saw all', 60_000, () => legsOf(reader).length >= 2 * requested);
+  await until('the subscriber has all transfers', 120_000, () => delivered.transfers === requested);
+  await until('the consumer has all transfers', 60_000, () => legsOf(reader).length >= 2 * requested);
   for (const worker of workers) await worker.stop();
   reader.kill('SIGTERM');
   await reader.finished;
   await unsubscribe();
-  for (const leg of legsOf(reader)) read.see(leg, false);
-  read.check('the reader of committed records', requested);
+  for (const leg of legsOf(reader)) read.apply(leg, false);
+  read.check('the read_committed consumer', requested);
   delivered.check('the MQTT subscriber', requested);
   await checkFromTheStart(hub, `${name}-ledger`, requested);
   const restarts = workers.reduce((sum, { starts }) => sum + starts - 1, 0);
-  const { aborted } = await counted(hub, `${name}-ledger`, requested);
-  return `${requested} transfers in ${SECONDS} s, ${aborted} legs aborted, ${kills.hub} kills of the hub and ${kills.workers} of workers, ${restarts} restarts of workers; MQTT delivered ${delivered.again} legs again`;
+  const { aborted } = await countAborted(hub, `${name}-ledger`, requested);
+  return `${requested} transfers in ${SECONDS} s, ${aborted} legs aborted, ${kills.hub} kills of the hub and ${kills.workers} of workers, ${restarts} restarts of workers; MQTT redelivered ${delivered.redeliveries} legs`;
 }
 
 const legsOf = (reader: Child): string[] =>
@@ -188,7 +186,7 @@ const legsOf = (reader: Child): string[] =>
     .map((line) => line.slice('leg: '.length));
 
 /** Kills a worker every two seconds or so, and the hub every fifteen, until the requests end. */
-async function killing(
+async function killRandomly(
   hub: OwnHub,
   workers: readonly Worker[],
   requests: Child,
@@ -198,7 +196,7 @@ async function killing(
   while (!requests.ended) {
     const pauseMs = 500 + Math.random() * 3_000;
     hubInMs -= pauseMs;
-    // When who dies is the point of it.
+    // Randomise the time of each kill.
     await Promise.race([requests.finished, new Promise((resolve) => setTimeout(resolve, pauseMs))]);
     if (hubInMs < 0) {
       await hub.killAndStart();
@@ -212,14 +210,14 @@ async function killing(
   return kills;
 }
 
-/** A client of another kind, which reads it all at once. */
+/** Rereads the whole ledger with the Java client. */
 async function checkFromTheStart(hub: OwnHub, topic: string, requested: number): Promise<void> {
   const ledger = new Ledger();
-  for (const leg of await readValues(hub.kafkaPort, topic, 'read_committed')) ledger.see(leg, false);
-  ledger.check("Java's reader of committed records", requested);
+  for (const leg of await readValues(hub.kafkaPort, topic, 'read_committed')) ledger.apply(leg, false);
+  ledger.check('the Java read_committed consumer', requested);
 }
 
-async function counted(hub: OwnHub, topic: string, requested: number): Promise<{ aborted: number }> {
+async function countAborted(hub: OwnHub, topic: string, requested: number): Promise<{ aborted: number }> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   let records = 0;
   for (let partition = 0; partition < PARTITIONS; partition++)
@@ -227,7 +225,7 @@ async function counted(hub: OwnHub, topic: string, requested: number): Promise<{
       const answer = await raw.fetch(topic, partition, next);
       records += answer.records.length;
       end = answer.highWatermark;
-      // Markers at the end are no records.
+      // Trailing transaction markers yield no records.
       next = answer.records.length === 0 ? end : (answer.records.at(-1)?.offset ?? end) + 1;
     }
   raw.close();
@@ -235,7 +233,7 @@ async function counted(hub: OwnHub, topic: string, requested: number): Promise<{
 }
 
 export const bankTransfer: InteropCase = {
-  name: `a bank of ${WORKERS} transactional workers for ${SECONDS} s of random kills of workers and hub: the sum never changes for a reader of committed records or an MQTT subscriber`,
+  name: `bank transfers: the total balance is constant for read_committed and MQTT consumers while ${WORKERS} workers and the hub are killed for ${SECONDS} s`,
   needs: ['go', 'kafka-tools', 'java-clients'],
   timeoutMs: (SECONDS + 400) * 1_000,
   run: () => withOwnHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', bank),

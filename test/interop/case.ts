@@ -1,13 +1,13 @@
-// One case of the interoperability suite: what it shows, which programs it needs, and the run itself.
+// A test case of the interoperability suite.
 import type { HubProcess } from '../helpers/hub-process.ts';
 
 export interface InteropCase {
   readonly name: string;
-  /** Programs without which it cannot run; see programs.ts. */
+  /** Required external programs; see programs.ts. */
   readonly needs: readonly ProgramName[];
-  /** It fails when it takes longer; a minute unless told. */
+  /** Defaults to one minute. */
   readonly timeoutMs?: number;
-  /** Throws when it fails; a text that it resolves with says what it did beyond its name. */
+  /** Throws on failure. May resolve with a summary string, which is printed. */
   run(hub: HubProcess): Promise<unknown>;
 }
 
@@ -32,7 +32,7 @@ export type ProgramName =
 
 let topics = 0;
 
-/** A topic that no other case uses. */
+/** Returns a unique topic name. */
 export function freshTopic(prefix: string): string {
   topics += 1;
   return `${prefix}-${topics}`;

@@ -1,6 +1,5 @@
-// Programs over clients of other languages (clients/): each says on its standard output what it did, as
-// `did: WORDS`, and each record that its group has read, as `record: JSON`. Here both are checked, and so is what the
-// hub holds afterwards, read by a client that shares no code with either.
+// Checks the Kafka client programs in clients/. Each prints `did: STEP` per completed step and `record: JSON` per
+// consumed record. The stored records are verified separately with an independent client.
 import { deepEqual, ok } from 'node:assert/strict';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 
@@ -12,11 +11,11 @@ interface SaidRecord {
   readonly key: string | null;
   readonly value: string | null;
   readonly headers: readonly (readonly [string, string | null])[];
-  /** Of programs that are told which times to give. */
+  /** Present if the program sets explicit timestamps. */
   readonly timestampMs?: number;
 }
 
-/** What each program does, whatever its language; it says more about what its client has besides. */
+/** Steps that every client program reports. */
 export const COMMON_STEPS = [
   'created topics',
   'described topics',
@@ -30,8 +29,8 @@ export const COMMON_STEPS = [
 ] as const;
 
 /**
- * Throws unless all of `steps` were done, and each record was read once and lies in the topic once. `baseMs` is the
- * time of the first record of each codec, each further one being a millisecond later; times do not count without it.
+ * Asserts that all `steps` completed and that each record was consumed once and stored once.
+ * @param baseMs timestamp of each codec's first record, increasing by 1 ms per record; omit to ignore timestamps
  */
 export async function checkClientProgram(
   port: number,
@@ -43,18 +42,19 @@ export async function checkClientProgram(
   checkSteps(output, steps);
   const timed = baseMs !== undefined;
   const expected = inOrder(expectedRecords(baseMs ?? 0), timed);
-  deepEqual(inOrder(saidRecords(output), timed), expected);
+  deepEqual(inOrder(reportedRecords(output), timed), expected);
   deepEqual(inOrder(await storedRecords(port, topic), timed), expected);
 }
 
 export function checkSteps(output: string, steps: readonly string[]): void {
   const done = linesOf(output, 'did: ');
-  for (const step of steps) ok(done.includes(step), `not done: ${step}; it said:\n${done.join('\n')}`);
+  for (const step of steps)
+    ok(done.includes(step), `step "${step}" is missing; completed steps:\n${done.join('\n')}`);
 }
 
-/** Each codec's records, the last but one without a key and the last without a value, then one for each partition. */
+/** Ten records per codec (the ninth has a null key, the tenth a null value), then one per partition. */
 function expectedRecords(baseMs: number): SaidRecord[] {
-  const ofCodecs = CODECS.flatMap((codec) =>
+  const perCodec = CODECS.flatMap((codec) =>
     Array.from({ length: RECORDS_A_CODEC }, (_none, index) => ({
       key: index === RECORDS_A_CODEC - 2 ? null : `${codec}-${index}`,
       value: index === RECORDS_A_CODEC - 1 ? null : `${codec} ${index} `.repeat(20),
@@ -65,17 +65,17 @@ function expectedRecords(baseMs: number): SaidRecord[] {
       timestampMs: baseMs + index,
     })),
   );
-  const more = Array.from({ length: PARTITIONS }, (_none, partition) => ({
+  const perPartition = Array.from({ length: PARTITIONS }, (_none, partition) => ({
     key: `more-${partition}`,
     value: 'more',
     headers: [],
     timestampMs: baseMs + partition,
   }));
-  return [...ofCodecs, ...more];
+  return [...perCodec, ...perPartition];
 }
 
-function saidRecords(output: string): SaidRecord[] {
-  // What the program says is compared with records whole: a wrong shape is a difference there.
+function reportedRecords(output: string): SaidRecord[] {
+  // A wrong shape fails the comparison.
   return linesOf(output, 'record: ').map((line) => JSON.parse(line) as SaidRecord);
 }
 
@@ -96,7 +96,7 @@ async function storedRecords(port: number, topic: string): Promise<SaidRecord[]>
   return records;
 }
 
-/** Partitions have no order among themselves: records compare as a bag. */
+/** Sorts the records, because there is no order across partitions. */
 function inOrder(records: readonly SaidRecord[], timed: boolean): string[] {
   return records
     .map(({ key, value, headers, timestampMs }) =>

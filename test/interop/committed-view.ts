@@ -1,5 +1,5 @@
-// What is seen of a topic into which transactions write: by Apache's reader of committed records, and by an MQTT
-// subscriber, which sees everything that is committed and nothing else.
+// Reads a transactional topic with the Java consumer, and with an MQTT subscriber, which must see only committed
+// records.
 import { deepEqual, equal } from 'node:assert/strict';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
@@ -7,11 +7,11 @@ import { runJava } from './java.ts';
 
 export type Isolation = 'read_committed' | 'read_uncommitted';
 
-/** What Java's reader says of each record, in order within each partition. */
+/** Reads all records with the Java consumer, in order within each partition. */
 export async function readRecords(port: number, topic: string, isolation: Isolation): Promise<SaidRecord[]> {
   const output = `${await runJava('ReaderProgram', [`${port}`, topic, isolation], { timeoutMs: 120_000 })}`;
   const records = output.split('\n').filter((line) => line.startsWith('record: '));
-  // Its own form (Report.java).
+  // The format is defined in Report.java.
   return records.map((line) => JSON.parse(line.slice('record: '.length)) as SaidRecord);
 }
 
@@ -24,13 +24,13 @@ export const readValues = async (port: number, topic: string, isolation: Isolati
   (await readRecords(port, topic, isolation)).map(({ value }) => value ?? '');
 
 export interface CommittedView {
-  /** Ends the topic with a record to each partition, and compares all values that came before with these, as a bag. */
+  /** Writes a sentinel to each partition, then asserts that exactly `values` arrived before them, in any order. */
   check(values: readonly string[]): Promise<void>;
 }
 
 const END = 'the end of the partition';
 
-/** The topic is made by subscribing's end. */
+/** Subscribes to `topic` over MQTT and collects the payloads. */
 export async function subscribeToCommitted(
   ports: { readonly kafkaPort: number; readonly mqttPort: number },
   topic: string,

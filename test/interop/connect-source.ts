@@ -1,5 +1,4 @@
-// Connect's distributed worker with exactly-once support for sources: a file becomes records in transactions that hold
-// the source's offsets too, while the hub and the worker are killed.
+// Runs an exactly-once file source on a distributed Kafka Connect worker while the hub and the worker are killed.
 import { equal, ok } from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -26,21 +25,21 @@ const distributedProperties = (port: number, restPort: number, name: string): Re
   'config.storage.replication.factor': '1',
   'offset.storage.replication.factor': '1',
   'status.storage.replication.factor': '1',
-  // Who comes after a killed worker reads its offsets to their end: it waits for the transaction that is left open.
+  // A restarted worker reads its offsets topic to the end, so it must wait for the abandoned transaction to time out.
   'producer.transaction.timeout.ms': '5000',
   'scheduled.rebalance.max.delay.ms': '0',
   'session.timeout.ms': '6000',
   'heartbeat.interval.ms': '500',
 });
 
-async function makeConnector(restPort: number, file: string, topic: string): Promise<void> {
+async function createConnector(restPort: number, file: string, topic: string): Promise<void> {
   const config = {
     'connector.class': 'FileStreamSource',
     'exactly.once.support': 'required',
     'transaction.boundary': 'poll',
     file,
     topic,
-    // A kill while thousands of lines are in one transaction would show little.
+    // Small batches spread the lines over many transactions.
     'batch.size': '50',
     'tasks.max': '1',
   };
@@ -51,25 +50,24 @@ async function makeConnector(restPort: number, file: string, topic: string): Pro
       body: JSON.stringify(config),
     });
     if (answer.ok) return;
-    const said = await answer.text();
-    // The worker answers before it has joined its group.
-    ok(attempt < 300, `the connector is refused: ${answer.status} ${said}`);
+    const body = await answer.text();
+    // The REST API is up before the worker has joined its group.
+    ok(attempt < 300, `failed to create the connector: ${answer.status} ${body}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
 
-/** Its end goes beyond so many records. */
-async function grown(hub: OwnHub, topic: string, records: number): Promise<void> {
+/** Waits until the high watermark exceeds `records`. */
+async function waitForRecords(hub: OwnHub, topic: string, records: number): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (let attempt = 0; (await raw.fetch(topic, 0, 0)).highWatermark <= records; attempt++) {
     ok(attempt < 1_200, `${topic} has no more than ${records} records`);
-    // A worker says nothing of how far it is.
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
   raw.close();
 }
 
-async function committed(hub: OwnHub, topic: string, count: number): Promise<string[]> {
+async function readCommitted(hub: OwnHub, topic: string, count: number): Promise<string[]> {
   for (let attempt = 0; ; attempt++) {
     const values = await readValues(hub.kafkaPort, topic, 'read_committed');
     if (values.length >= count || attempt === 60) return values;
@@ -78,7 +76,7 @@ async function committed(hub: OwnHub, topic: string, count: number): Promise<str
 }
 
 export const connectSource: InteropCase = {
-  name: 'Connect distributed with exactly.once.source.support=enabled: a file source while the hub and the worker are killed with SIGKILL, each line once',
+  name: 'Connect distributed with exactly.once.source.support=enabled writes each line once despite SIGKILL of the hub and the worker',
   needs: ['java-clients'],
   timeoutMs: 300_000,
   run: () =>
@@ -98,20 +96,20 @@ export const connectSource: InteropCase = {
         return worker;
       };
       let worker = await start();
-      await makeConnector(restPort, file, topic);
-      await grown(hub, topic, LINES / 10);
+      await createConnector(restPort, file, topic);
+      await waitForRecords(hub, topic, LINES / 10);
       await hub.killAndStart();
-      await grown(hub, topic, LINES / 2);
+      await waitForRecords(hub, topic, LINES / 2);
       worker.kill('SIGKILL');
       await worker.finished;
       worker = await start();
-      // It keeps lines of a full batch until more come: some are left at its end.
+      // After a full batch the connector buffers lines until more arrive, so append extra lines.
       appendFileSync(file, numberedLines(LINES, 2 * LINES + 200));
-      const values = await committed(hub, topic, 2 * LINES);
+      const values = await readCommitted(hub, topic, 2 * LINES);
       worker.kill('SIGTERM');
       await worker.finished;
       ok(values.length >= 2 * LINES, `only ${values.length} lines`);
       equal(values.map((value) => `${value}\n`).join(''), numberedLines(0, values.length));
-      return `${values.length} lines through a kill of the hub and one of the worker`;
+      return `${values.length} lines; hub and worker each killed once`;
     }),
 };

@@ -1,5 +1,4 @@
-// Connect in standalone mode: lines of a file become records, and records lines of another file, also through a restart
-// of the hub and of the worker, whose connectors' offsets are its own.
+// Runs a file source and a file sink on standalone Kafka Connect across restarts of the hub and the worker.
 import { equal, ok } from 'node:assert/strict';
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -34,7 +33,7 @@ export const workerProperties = (kafkaPort: number, restPort: number): Record<st
   'key.converter': STRINGS,
   'value.converter': STRINGS,
   listeners: `http://127.0.0.1:${restPort}`,
-  // Its class path, without a scan of every jar.
+  // Avoids scanning every jar for plugins.
   'plugin.discovery': 'service_load',
   'offset.flush.interval.ms': '500',
 });
@@ -42,20 +41,22 @@ export const workerProperties = (kafkaPort: number, restPort: number): Record<st
 export const numberedLines = (from: number, to: number): string =>
   Array.from({ length: to - from }, (_none, index) => `line ${from + index}\n`).join('');
 
-/** The sink has written so many lines; then they are compared. */
-async function sunk(path: string, text: string): Promise<void> {
+/** Waits for the sink file to reach the length of `text`, then compares the contents. */
+async function expectSinkContent(path: string, text: string): Promise<void> {
   for (let attempt = 0; attempt < 600; attempt++) {
     if (existsSync(path) && readFileSync(path).length >= text.length) break;
-    // A file says nothing when it grows.
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
   const found = existsSync(path) ? readFileSync(path, 'utf8') : '';
-  const same = [...found].findIndex((character, index) => character !== text[index]);
-  ok(found === text, `the sink has ${found.length} of ${text.length} characters, and another at ${same}`);
+  const mismatchAt = [...found].findIndex((character, index) => character !== text[index]);
+  ok(
+    found === text,
+    `the sink has ${found.length} of ${text.length} characters, first mismatch at ${mismatchAt}`,
+  );
 }
 
 const standalone: InteropCase = {
-  name: 'Connect standalone: a file source and a file sink, through a restart of the hub and one of the worker, line for line',
+  name: 'Connect standalone copies a file exactly across restarts of the hub and the worker',
   needs: ['java-clients'],
   timeoutMs: 180_000,
   run: () =>
@@ -84,15 +85,15 @@ const standalone: InteropCase = {
       const start = (): Child => startJava(STANDALONE, files, 170_000);
       writeFileSync(source, numberedLines(0, 1_000));
       let worker = start();
-      await sunk(sink, numberedLines(0, 1_000));
+      await expectSinkContent(sink, numberedLines(0, 1_000));
       await hub.restart();
       appendFileSync(source, numberedLines(1_000, 2_000));
-      await sunk(sink, numberedLines(0, 2_000));
+      await expectSinkContent(sink, numberedLines(0, 2_000));
       worker.kill('SIGTERM');
       await worker.finished;
       appendFileSync(source, numberedLines(2_000, 3_000));
       worker = start();
-      await sunk(sink, numberedLines(0, 3_000));
+      await expectSinkContent(sink, numberedLines(0, 3_000));
       worker.kill('SIGTERM');
       await worker.finished;
       const raw = await RawKafka.connect(hub.kafkaPort);

@@ -1,5 +1,4 @@
-// Go's clients: franz-go, sarama and kafka-go, a program each under clients/go. They are built once into
-// node_modules/.cache, and again when their sources have changed.
+// Tests franz-go, sarama and kafka-go. The programs in clients/go are built into node_modules/.cache.
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,14 +11,17 @@ const cache = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'p
 
 const CONFIG_STEPS = ['described configs', 'altered configs'] as const;
 
-const programs: readonly { client: string; does: readonly string[] }[] = [
-  { client: 'franz-go', does: [...CONFIG_STEPS, 'produced idempotently', 'produced without idempotence'] },
-  { client: 'sarama', does: [...CONFIG_STEPS, 'produced idempotently'] },
-  // It has no idempotent producer.
-  { client: 'kafka-go', does: CONFIG_STEPS },
+const programs: readonly { client: string; extraSteps: readonly string[] }[] = [
+  {
+    client: 'franz-go',
+    extraSteps: [...CONFIG_STEPS, 'produced idempotently', 'produced without idempotence'],
+  },
+  { client: 'sarama', extraSteps: [...CONFIG_STEPS, 'produced idempotently'] },
+  // kafka-go has no idempotent producer.
+  { client: 'kafka-go', extraSteps: CONFIG_STEPS },
 ];
 
-/** Undefined when the programs are built, else why not. */
+/** Builds the programs. Returns the reason if that is not possible. */
 export async function prepareGo(): Promise<string | undefined> {
   if (!(await isInstalled('go'))) return 'go is not installed';
   const directory = builtDirectory();
@@ -35,10 +37,10 @@ export async function prepareGo(): Promise<string | undefined> {
   return undefined;
 }
 
-/** A program of clients/go, once it is built. */
+/** Path of a built program. */
 export const goProgram = (name: string): string => join(builtDirectory(), name);
 
-/** One for each state of the sources. */
+/** The build directory, keyed by a hash of the sources. */
 function builtDirectory(): string {
   const hash = createHash('sha256');
   for (const name of readdirSync(sources, { recursive: true, encoding: 'utf8' }).sort()) {
@@ -47,12 +49,12 @@ function builtDirectory(): string {
   return join(cache, `go-${hash.digest('hex').slice(0, 16)}`);
 }
 
-export const goClients: readonly InteropCase[] = programs.map(({ client, does }) => ({
-  name: `${client}: topics and their configs, records of each codec, a group and its rebalance, offsets by time`,
+export const goClients: readonly InteropCase[] = programs.map(({ client, extraSteps }) => ({
+  name: `${client}: topics, configs, compression, group rebalance, offsets by time`,
   needs: ['go'],
   async run({ kafkaPort }) {
     const topic = freshTopic(client);
     const output = (await run(goProgram(client), [`${kafkaPort}`, topic])).toString();
-    await checkClientProgram(kafkaPort, topic, output, [...COMMON_STEPS, ...does]);
+    await checkClientProgram(kafkaPort, topic, output, [...COMMON_STEPS, ...extraSteps]);
   },
 }));

@@ -1,5 +1,5 @@
-// Consumer groups with Apache's tools: listed, described, reset and deleted; and its consumer with the new group
-// protocol (KIP-848): two members and a rebalance, a classic group that is upgraded and goes back.
+// Tests consumer groups with Apache Kafka's tools: administration, a KIP-848 rebalance, and protocol upgrade and
+// downgrade.
 import { deepEqual, match } from 'node:assert/strict';
 import type { Child } from '../helpers/child.ts';
 import type { HubProcess } from '../helpers/hub-process.ts';
@@ -16,12 +16,11 @@ async function groups(hub: HubProcess, ...args: string[]): Promise<string> {
 
 async function topicOfFour(hub: HubProcess, name: string): Promise<string> {
   const topic = freshTopic(name);
-  const place = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
-  await kafkaTool(TOPICS, [...place, '--create', '--partitions', '4']);
+  const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
+  await kafkaTool(TOPICS, [...topicArgs, '--create', '--partitions', '4']);
   return topic;
 }
 
-/** One record to each of the four partitions. */
 async function produceToAll(hub: HubProcess, topic: string, value: string): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (let partition = 0; partition < 4; partition++) {
@@ -31,8 +30,8 @@ async function produceToAll(hub: HubProcess, topic: string, value: string): Prom
   raw.close();
 }
 
-/** How many partitions each member of the group has, once it is stable with so many. */
-async function sharesOf(hub: HubProcess, group: string, ...shares: number[]): Promise<void> {
+/** Waits until the group is stable and its members own the given numbers of partitions. */
+async function waitForAssignment(hub: HubProcess, group: string, ...expected: number[]): Promise<void> {
   for (let attempt = 0; ; attempt++) {
     const url = `${hub.adminUrl}/api/v1/groups/${group}/offsets`;
     const answer = (await (await fetch(url)).json()) as GroupAnswer;
@@ -40,9 +39,12 @@ async function sharesOf(hub: HubProcess, group: string, ...shares: number[]): Pr
     for (const { memberId } of answer.partitions ?? [])
       if (memberId !== null) counts.set(memberId, (counts.get(memberId) ?? 0) + 1);
     const found = [...counts.values()].sort();
-    if (answer.state === 'stable' && `${found}` === `${shares}`) return;
-    if (attempt === 200) throw new Error(`${group} has ${found}, not ${shares}: ${JSON.stringify(answer)}`);
-    // The members' heartbeats, five seconds apart, are what moves it.
+    if (answer.state === 'stable' && `${found}` === `${expected}`) return;
+    if (attempt === 200)
+      throw new Error(
+        `${group}: expected partition counts ${expected}, got ${found}: ${JSON.stringify(answer)}`,
+      );
+    // The rebalance advances with the members' heartbeats, every five seconds.
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
@@ -55,58 +57,61 @@ interface GroupAnswer {
 const values = (consumers: readonly Child[], prefix: string): string[] =>
   consumers.flatMap(({ output }) => output.split('\n').filter((line) => line.startsWith(prefix))).sort();
 
-const ofAll = (prefix: string): string[] => [0, 1, 2, 3].map((partition) => `${prefix}-${partition}`);
+const expectedValues = (prefix: string): string[] =>
+  [0, 1, 2, 3].map((partition) => `${prefix}-${partition}`);
 
-async function end(consumer: Child): Promise<void> {
+async function stopConsumer(consumer: Child): Promise<void> {
   consumer.kill('SIGTERM');
   await consumer.finished;
 }
 
 const twoMembers: InteropCase = {
-  name: "Apache's console consumers with group.protocol=consumer: two share, one leaves, nothing is lost or read twice",
+  name: 'console consumers with group.protocol=consumer rebalance without losing or duplicating records',
   needs: ['kafka-tools'],
   async run(hub) {
     const topic = await topicOfFour(hub, 'shared');
     const group = `group-of-${topic}`;
     const start = () => startConsoleConsumer(hub.kafkaPort, topic, group, ['group.protocol=consumer']);
     const first = start();
-    await sharesOf(hub, group, 4);
+    await waitForAssignment(hub, group, 4);
     await produceToAll(hub, topic, 'alone');
     await first.waitFor(/(?:alone-\d\s+){4}/);
     const second = start();
-    await sharesOf(hub, group, 2, 2);
+    await waitForAssignment(hub, group, 2, 2);
     await produceToAll(hub, topic, 'both');
     for (const consumer of [first, second]) await consumer.waitFor(/(?:both-\d\s+){2}/);
     const members = await groups(hub, '--describe', '--group', group, '--members', '--verbose');
     deepEqual(members.match(new RegExp(`^${group} `, 'gm'))?.length, 2);
-    await end(second);
-    await sharesOf(hub, group, 4);
+    await stopConsumer(second);
+    await waitForAssignment(hub, group, 4);
     await produceToAll(hub, topic, 'left');
     await first.waitFor(/(?:left-\d\s+){4}/);
-    await end(first);
-    for (const prefix of ['alone', 'both', 'left']) deepEqual(values([first, second], prefix), ofAll(prefix));
+    await stopConsumer(first);
+    for (const prefix of ['alone', 'both', 'left'])
+      deepEqual(values([first, second], prefix), expectedValues(prefix));
   },
 };
 
 const upgrade: InteropCase = {
-  name: "a group of Apache's classic consumer is upgraded by one of group.protocol=consumer, and goes back when that leaves",
+  name: 'a classic group upgrades when a group.protocol=consumer member joins, and downgrades when it leaves',
   needs: ['kafka-tools'],
   async run(hub) {
     const topic = await topicOfFour(hub, 'upgraded');
     const group = `group-of-${topic}`;
     const classic = startConsoleConsumer(hub.kafkaPort, topic, group, ['group.protocol=classic']);
-    await sharesOf(hub, group, 4);
+    await waitForAssignment(hub, group, 4);
     const modern = startConsoleConsumer(hub.kafkaPort, topic, group, ['group.protocol=consumer']);
-    await sharesOf(hub, group, 2, 2);
+    await waitForAssignment(hub, group, 2, 2);
     match(await groups(hub, '--list', '--type', 'consumer'), new RegExp(group));
     await produceToAll(hub, topic, 'both');
     for (const consumer of [classic, modern]) await consumer.waitFor(/(?:both-\d\s+){2}/);
-    await end(modern);
-    await sharesOf(hub, group, 4);
+    await stopConsumer(modern);
+    await waitForAssignment(hub, group, 4);
     await produceToAll(hub, topic, 'left');
     await classic.waitFor(/(?:left-\d\s+){4}/);
-    await end(classic);
-    for (const prefix of ['both', 'left']) deepEqual(values([classic, modern], prefix), ofAll(prefix));
+    await stopConsumer(classic);
+    for (const prefix of ['both', 'left'])
+      deepEqual(values([classic, modern], prefix), expectedValues(prefix));
   },
 };
 
@@ -140,7 +145,7 @@ const deleting: InteropCase = {
   },
 };
 
-/** Four partitions with a record each, and a group that has read them. */
+/** Creates four partitions with one record each, and a group with offsets at the log end. */
 async function groupWithOffsets(hub: HubProcess): Promise<{ topic: string; group: string }> {
   const topic = await topicOfFour(hub, 'admin');
   await produceToAll(hub, topic, 'v');

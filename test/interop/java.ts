@@ -1,20 +1,19 @@
-// Java: jars that Maven fetches once into node_modules/.cache, the programs of clients/java and clients/java-mqtt, compiled
-// there when their sources have changed, and virtual machines that run a class of either.
+// Fetches jars with Maven, compiles clients/java and clients/java-mqtt into node_modules/.cache, and starts JVMs.
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { Child, type ChildOptions, isInstalled, run } from '../helpers/child.ts';
 
-/** Jars as a pom names them. */
+/** The dependencies of a POM. */
 export interface JarSet {
   readonly pom: string;
-  /** Where they lie, or will. */
+  /** Download directory. */
   readonly directory: string;
 }
 
 export const cacheDirectory = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'polylog');
 
-/** Programs of one folder and the jars of its pom. */
+/** A source directory and its dependencies. */
 interface Programs {
   readonly sources: string;
   readonly jars: JarSet;
@@ -25,11 +24,11 @@ const programsOf = (folder: string, jarsDirectory: string): Programs => {
   return { sources, jars: { pom: join(sources, 'pom.xml'), directory: jarsDirectory } };
 };
 
-/** Clients of Kafka, Streams and Connect. A directory that already holds the jars can be named by POLYLOG_JAVA_LIBS. */
+/** Kafka clients, Streams and Connect. POLYLOG_JAVA_LIBS may name a directory that already contains the jars. */
 const kafka = programsOf('java', process.env['POLYLOG_JAVA_LIBS'] ?? join(cacheDirectory, 'kafka-java'));
 const mqtt = programsOf('java-mqtt', join(cacheDirectory, 'mqtt-java'));
 
-/** Undefined when the jars are there, else why not. */
+/** Fetches the jars unless cached. Returns the reason if they are unavailable. */
 export async function prepareJars({ pom, directory }: JarSet): Promise<string | undefined> {
   if (!(await isInstalled('java'))) return 'java is not installed (a JDK 17 is needed)';
   if (existsSync(directory)) return undefined;
@@ -44,9 +43,9 @@ export async function prepareJars({ pom, directory }: JarSet): Promise<string | 
   return undefined;
 }
 
-/** Undefined when the programs of clients/java are compiled, else why not. */
+/** Compiles clients/java. Returns the reason if a prerequisite is missing. */
 export const prepareJavaClients = (): Promise<string | undefined> => preparePrograms(kafka);
-/** The same of clients/java-mqtt. */
+/** Compiles clients/java-mqtt. Returns the reason if a prerequisite is missing. */
 export const prepareMqttJava = (): Promise<string | undefined> => preparePrograms(mqtt);
 
 async function preparePrograms(programs: Programs): Promise<string | undefined> {
@@ -72,7 +71,7 @@ function javaFiles({ sources }: Programs): string[] {
     .sort();
 }
 
-/** One for each state of the sources. */
+/** The class directory, keyed by a hash of the sources. */
 function classDirectory(programs: Programs): string {
   const hash = createHash('sha256');
   for (const name of javaFiles(programs))
@@ -80,12 +79,12 @@ function classDirectory(programs: Programs): string {
   return join(cacheDirectory, `java-${hash.digest('hex').slice(0, 16)}`);
 }
 
-/** The arguments of a virtual machine of its own for one command; what is logged goes to its standard error. */
+/** Builds the JVM arguments to run a class. Logging goes to stderr. */
 export function javaArguments(
   classPath: readonly string[],
   className: string,
   args: readonly string[],
-  // Compiling much costs more than it brings to a machine that lives for seconds.
+  // The optimising JIT does not pay off in a short-lived JVM.
   tuning: readonly string[] = ['-XX:TieredStopAtLevel=1', '-Xshare:auto', '-Xmx512m'],
 ): string[] {
   const logging = '-Dorg.slf4j.simpleLogger.defaultLogLevel=warn';
@@ -95,7 +94,7 @@ export function javaArguments(
 const programArguments = (programs: Programs, className: string, args: readonly string[]): string[] =>
   javaArguments([classDirectory(programs), join(programs.jars.directory, '*')], className, args);
 
-/** What a class of clients/java, or of its jars, prints. */
+/** Runs a class from clients/java or its jars and returns its stdout. */
 export const runJava = (
   className: string,
   args: readonly string[],
@@ -105,6 +104,6 @@ export const runJava = (
 export const startJava = (className: string, args: readonly string[], timeoutMs: number): Child =>
   new Child('java', programArguments(kafka, className, args), { timeoutMs });
 
-/** A class of clients/java-mqtt. */
+/** Starts a class from clients/java-mqtt. */
 export const startMqttJava = (className: string, args: readonly string[], timeoutMs: number): Child =>
   new Child('java', programArguments(mqtt, className, args), { timeoutMs });

@@ -1,5 +1,5 @@
-// Apache Kafka's own broker, one node on a temporary directory: what the hub's answers are compared with. The jars
-// come from Maven, once; a directory that already holds them can be named by POLYLOG_KAFKA_BROKER_LIBS.
+// Runs single-node Apache Kafka in a temporary directory as the reference broker. Maven fetches the jars unless
+// POLYLOG_KAFKA_BROKER_LIBS names a directory that contains them.
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
@@ -12,7 +12,7 @@ const jars: JarSet = {
   directory: process.env['POLYLOG_KAFKA_BROKER_LIBS'] ?? join(cacheDirectory, 'kafka-broker'),
 };
 
-/** Undefined when it can be started, else why not. */
+/** Returns the reason if the broker is unavailable. */
 export const prepareKafkaBroker = (): Promise<string | undefined> => prepareJars(jars);
 
 export interface KafkaBroker {
@@ -22,12 +22,12 @@ export interface KafkaBroker {
 }
 
 /**
- * Listens when it resolves; whether it is ready is for the client to see.
- * @param virtualMachine options of Java, in place of those for a machine that lives for seconds
+ * Resolves once the broker is listening. Its coordinators may still be loading.
+ * @param jvmOptions replaces the defaults, which suit short-lived JVMs
  */
 export async function startKafkaBroker(
   settings: Readonly<Record<string, string | number>>,
-  virtualMachine?: readonly string[],
+  jvmOptions?: readonly string[],
 ): Promise<KafkaBroker> {
   const directory = temporaryDirectory();
   const [port, controllerPort] = [await freePort(), await freePort()];
@@ -57,7 +57,7 @@ export async function startKafkaBroker(
       .join(''),
   );
   const program = (className: string, ...args: string[]): string[] =>
-    javaArguments([join(jars.directory, '*')], className, args, virtualMachine);
+    javaArguments([join(jars.directory, '*')], className, args, jvmOptions);
   const format = ['format', '-t', 'cG9seWxvZy1kaWZmZXJlbg', '-c', properties];
   await run('java', program('kafka.tools.StorageTool', ...format));
   const child = new Child(
@@ -70,7 +70,7 @@ export async function startKafkaBroker(
     port,
     pid: child.pid,
     async stop() {
-      // Its data is thrown away: nothing is gained by a clean end.
+      // The data is discarded, so skip the clean shutdown.
       child.kill('SIGKILL');
       await child.finished;
       directory.remove();

@@ -1,4 +1,4 @@
-// A record from each Kafka client arrives at each MQTT client, subscribed to the topic's name and to `#`.
+// Checks that a record from each Kafka client reaches each MQTT client.
 import { deepEqual } from 'node:assert/strict';
 import { npmKafkaClients, type PlainRecord } from '../helpers/kafka-clients.ts';
 import { type MqttClient, type MqttSubscription, npmMqttClients } from '../helpers/mqtt-clients.ts';
@@ -10,29 +10,29 @@ import { mosquittoClients } from './mosquitto.ts';
 
 const mqttClients = [...npmMqttClients, ...mosquittoClients];
 
-interface Waiting {
+interface Subscriber {
   readonly client: MqttClient;
   readonly filter: string;
   readonly subscription: MqttSubscription;
 }
 
-/** Every MQTT client, on the topic's name and on `#`. */
-function subscribeAll(port: number, topic: string): Promise<Waiting[]> {
-  const wanted = mqttClients.flatMap((client) => [topic, '#'].map((filter) => ({ client, filter })));
+/** Subscribes every MQTT client to the topic name and to `#`. */
+function subscribeAll(port: number, topic: string): Promise<Subscriber[]> {
+  const pairs = mqttClients.flatMap((client) => [topic, '#'].map((filter) => ({ client, filter })));
   return Promise.all(
-    wanted.map(async (each) => ({
-      ...each,
-      subscription: await each.client.subscribe(port, each.filter, 1),
+    pairs.map(async (pair) => ({
+      ...pair,
+      subscription: await pair.client.subscribe(port, pair.filter, 1),
     })),
   );
 }
 
 async function expectEverywhere(
-  waiting: readonly Waiting[],
+  subscribers: readonly Subscriber[],
   topic: string,
   record: PlainRecord,
 ): Promise<void> {
-  for (const { client, filter, subscription } of waiting) {
+  for (const { client, filter, subscription } of subscribers) {
     const message = await subscription.next();
     const seen = { client: client.name, filter, ...message };
     const userProperties =
@@ -47,8 +47,8 @@ async function expectEverywhere(
   }
 }
 
-async function closeAll(waiting: readonly Waiting[]): Promise<void> {
-  await Promise.all(waiting.map(({ subscription }) => subscription.close()));
+async function closeAll(subscribers: readonly Subscriber[]): Promise<void> {
+  await Promise.all(subscribers.map(({ subscription }) => subscription.close()));
 }
 
 const producers = [
@@ -59,16 +59,16 @@ const producers = [
 
 const eachProducer = producers.map(
   ({ client, needs }): InteropCase => ({
-    name: `a record of ${client.name} arrives at ${mqttClients.map(({ name }) => name).join(', ')}, by name and by #`,
+    name: `a record from ${client.name} arrives at ${mqttClients.map(({ name }) => name).join(', ')}, by name and by #`,
     needs: [...needs, 'mosquitto_sub'],
     async run({ kafkaPort, mqttPort }) {
       const topic = freshTopic('from-kafka');
-      const waiting = await subscribeAll(mqttPort, topic);
+      const subscribers = await subscribeAll(mqttPort, topic);
       try {
         const record = {
           key: Buffer.from('a key'),
           value: Buffer.from(`a record of ${client.name}, grün ✓`),
-          // MQTT.js shows properties of one name together, so those of the same name stand together here.
+          // MQTT.js groups user properties by name, so keep equal names adjacent.
           headers: [
             ['a', '1'],
             ['a', '3'],
@@ -76,9 +76,9 @@ const eachProducer = producers.map(
           ].map(([name = '', value = '']) => [name, Buffer.from(value)] as const),
         };
         await client.produce(kafkaPort, topic, [record]);
-        await expectEverywhere(waiting, topic, record);
+        await expectEverywhere(subscribers, topic, record);
       } finally {
-        await closeAll(waiting);
+        await closeAll(subscribers);
       }
     },
   }),
@@ -89,21 +89,21 @@ const withoutValue: InteropCase = {
   needs: ['kcat', 'mosquitto_sub'],
   async run({ kafkaPort, mqttPort }) {
     const topic = freshTopic('tombstone');
-    const waiting = await subscribeAll(mqttPort, topic);
+    const subscribers = await subscribeAll(mqttPort, topic);
     const record = { key: Buffer.from('gone'), value: null, headers: [] };
     try {
       await kcat.produce(kafkaPort, topic, [record]);
-      await expectEverywhere(waiting, topic, record);
+      await expectEverywhere(subscribers, topic, record);
     } finally {
-      await closeAll(waiting);
+      await closeAll(subscribers);
     }
   },
 };
 
-/** Whether a client really compresses is its business: the value is long and dull enough that it does. */
+/** The value is long and repetitive so that the client does not skip compression. */
 const compressed = ['none', 'gzip', 'snappy', 'lz4', 'zstd'].map(
   (codec): InteropCase => ({
-    name: `records that kcat compresses with ${codec} arrive whole`,
+    name: `records that kcat compresses with ${codec} arrive intact`,
     needs: ['kcat', 'mosquitto_sub'],
     async run({ kafkaPort, mqttPort }) {
       const topic = freshTopic(`compressed-${codec}`);

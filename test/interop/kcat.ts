@@ -2,7 +2,7 @@
 import { run } from '../helpers/child.ts';
 import type { KafkaClient } from '../helpers/kafka-clients.ts';
 
-/** Produces one record a call: then the value may be any bytes. */
+/** Runs kcat once per record, so that values may contain arbitrary bytes. */
 export const kcat: KafkaClient = {
   name: 'kcat',
   groupsHeaders: false,
@@ -13,15 +13,15 @@ export const kcat: KafkaClient = {
   },
 
   async consume(port, groupId, topic, count) {
-    // Lengths in front of what may hold anything.
+    // Length-prefix the binary key and value.
     const format = '%K %S %h\\n%k%s';
     const options = ['-X', 'auto.offset.reset=earliest', '-c', `${count}`, '-f', format];
     let output = await run('kcat', ['-q', '-b', `127.0.0.1:${port}`, '-G', groupId, topic, ...options]);
     return Array.from({ length: count }, () => {
       const head = /^(-?\d+) (-?\d+) (.*)\n/.exec(output.toString('latin1'));
-      if (head === null) throw new Error(`kcat said: ${output}`);
+      if (head === null) throw new Error(`unexpected kcat output: ${output}`);
       const [line, keyLength, valueLength, headersText = ''] = head;
-      // The rest was read as latin1 to keep positions; names and values of headers are UTF-8.
+      // latin1 preserved the byte positions; the headers are UTF-8.
       const headers = Buffer.from(headersText, 'latin1').toString();
       const take = (length: number): Buffer => {
         const bytes = output.subarray(0, length);
@@ -48,19 +48,19 @@ export async function produceWithKcat(
   port: number,
   topic: string,
   record: Parameters<KafkaClient['produce']>[2][number],
-  more: readonly string[] = [],
+  extraArgs: readonly string[] = [],
 ): Promise<void> {
   const { key, value, headers } = record;
   const common = ['-q', '-b', `127.0.0.1:${port}`, '-P', '-t', topic];
   const headerOptions = headers.flatMap(([name, text]) => ['-H', `${name}=${text}`]);
-  const args = [...common, ...headerOptions, ...more];
+  const args = [...common, ...headerOptions, ...extraArgs];
   if (value === null) {
-    // An empty line is no record to kcat; a key with nothing behind it is one, and with -Z its value is null.
-    if (key === null) throw new Error('kcat cannot produce a record of nothing');
+    // kcat skips empty lines. With -Z, a key followed by an empty value produces a null value.
+    if (key === null) throw new Error('kcat cannot produce a record with a null key and a null value');
     await run('kcat', [...args, '-Z', '-K', ':'], { input: `${key}:\n` });
     return;
   }
   const keyOptions = key === null ? [] : ['-k', key.toString()];
-  // No delimiter that occurs: standard input is one value.
+  // The delimiter never occurs, so all of stdin is one value.
   await run('kcat', [...args, ...keyOptions, '-D', '\u0001\u0002no delimiter\u0003'], { input: value });
 }

@@ -1,5 +1,4 @@
-// The files of a log, read by a program that knows FORMAT.md and nothing else: test/interop/read-log.py and
-// `polylog log dump` say the same of every record.
+// Checks that read-log.py, an independent reader based only on docs/storage-format.md, agrees with `polylog log dump`.
 import { deepEqual, ok } from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -22,15 +21,15 @@ const linesOf = (output: Buffer): Line[] =>
     .filter((line) => line !== '')
     .map((line) => JSON.parse(line) as Line);
 
-/** By partition directory, records as read-log.py prints them: with what their batch says. */
-async function dumped(place: string): Promise<ReadonlyMap<string, Line[]>> {
-  const args = [program, 'log', 'dump', place, '--key', 'hex', '--value', 'hex'];
+/** Runs `log dump` and returns the records by partition directory, in the output format of read-log.py. */
+async function dumpRecords(path: string): Promise<ReadonlyMap<string, Line[]>> {
+  const args = [program, 'log', 'dump', path, '--key', 'hex', '--value', 'hex'];
   const records = new Map<string, Line[]>();
   let batch: unknown[] = [];
   const names = ['transactional', 'control', 'append-time', 'aborts'];
   for (const line of linesOf(await run(process.execPath, args))) {
     if (line['frame'] === 'batch') {
-      const set = line['attributes'] as string[]; // what dump prints as a list of names
+      const set = line['attributes'] as string[];
       const bits = set.reduce((sum, name) => sum | (1 << names.indexOf(name)), 0);
       batch = [bits, line['producerId'], line['producerEpoch'], line['baseSequence']];
       continue;
@@ -44,10 +43,10 @@ async function dumped(place: string): Promise<ReadonlyMap<string, Line[]>> {
   return records;
 }
 
-/** Below the log start a dump shows what is still in the files, and a reader does not. */
-async function agree(directory: string, all: ReadonlyMap<string, Line[]>): Promise<Line[]> {
+/** Compares both readers from the log start offset, since the dump also shows records below it. */
+async function compareReaders(directory: string, all: ReadonlyMap<string, Line[]>): Promise<Line[]> {
   const manifest: unknown = JSON.parse(readFileSync(join(directory, 'manifest.json'), 'utf8'));
-  const { logStartOffset } = manifest as { logStartOffset: number }; // storage/FORMAT.md
+  const { logStartOffset } = manifest as { logStartOffset: number };
   const expected = (all.get(directory) ?? []).filter(({ offset }) => Number(offset) >= logStartOffset);
   const read = linesOf(await python(script, [directory]));
   deepEqual(read, expected);
@@ -56,16 +55,16 @@ async function agree(directory: string, all: ReadonlyMap<string, Line[]>): Promi
 
 export const logFiles: readonly InteropCase[] = [
   {
-    name: 'log files: Python by FORMAT.md alone reads the golden data directories as dump does',
+    name: 'log files: an independent Python reader agrees with log dump on the format fixtures',
     needs: ['python3'],
     async run() {
       let records = 0;
       for (const fixture of readdirSync(fixtures)) {
         const topics = join(fixtures, fixture, 'directory', 'topics');
-        const all = await dumped(join(fixtures, fixture, 'directory'));
+        const all = await dumpRecords(join(fixtures, fixture, 'directory'));
         for (const topic of readdirSync(topics)) {
           for (const partition of readdirSync(join(topics, topic)).filter((name) => /^[0-9]+$/.test(name))) {
-            records += (await agree(join(topics, topic, partition), all)).length;
+            records += (await compareReaders(join(topics, topic, partition), all)).length;
           }
         }
       }
@@ -73,13 +72,13 @@ export const logFiles: readonly InteropCase[] = [
     },
   },
   {
-    name: 'log files: Python by FORMAT.md alone reads what a running hub has acknowledged',
+    name: 'log files: an independent Python reader sees the records that a running hub acknowledged',
     needs: ['python3', 'mosquitto_pub'],
-    run: readWhatTheHubWrote,
+    run: readLiveLog,
   },
 ];
 
-async function readWhatTheHubWrote(hub: HubProcess): Promise<void> {
+async function readLiveLog(hub: HubProcess): Promise<void> {
   const topic = freshTopic('files');
   const raw = await RawKafka.connect(hub.kafkaPort);
   await raw.ensureTopic(topic);
@@ -100,7 +99,7 @@ async function readWhatTheHubWrote(hub: HubProcess): Promise<void> {
   raw.close();
   await run('mosquitto_pub', ['-p', `${hub.mqttPort}`, '-q', '1', '-t', `${topic}/a/b`, '-m', 'from MQTT']);
   const directory = join(hub.dataDirectory, 'topics', topic, '0');
-  const read = await agree(directory, await dumped(directory));
+  const read = await compareReaders(directory, await dumpRecords(directory));
   const mqttTopic = Buffer.from(`${topic}/a/b`).toString('hex');
   deepEqual(
     read.map(({ key, value }) => [key, value]),

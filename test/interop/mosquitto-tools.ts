@@ -1,27 +1,35 @@
-// What mqtt-clients.ts asks of every client, done with mosquitto_pub and mosquitto_sub.
+// Runs the steps of mqtt-clients.ts with mosquitto_pub and mosquitto_sub.
 import { deepEqual } from 'node:assert/strict';
 import { Child, run } from '../helpers/child.ts';
 import type { SaidMessage } from './said-message.ts';
 
 /** QoS, RETAIN, topic, and payload in hexadecimal. */
 const SHORT_FORMAT = 'message %q %r %t %x';
-/** Of 5: each property a line of its own, none where there is none. */
+/** MQTT 5: adds one line per property. */
 const LONG_FORMAT = 'message %q %r %t %x\\ncontent %C\\nresponse %R\\ncorrelation %D\\nuser %P\\nend';
 
-/** @returns what came of the record that `produce` writes, once there is a subscription for it */
+/** @returns the message delivered for the record that `produce` writes */
 export async function playMosquittoTools(
   port: number,
   version: 4 | 5,
   topic: string,
   produce: () => Promise<void>,
 ): Promise<SaidMessage> {
-  const place = ['-p', `${port}`, '-V', version === 5 ? '5' : '311'];
-  const publish = (name: string, payload: string, ...more: string[]): Promise<Buffer> =>
-    run('mosquitto_pub', [...place, '-t', `${topic}/${name}`, '-s', ...more], { input: payload });
-  const subscribe = (name: string, ...more: string[]): Child =>
-    new Child('stdbuf', ['-oL', 'mosquitto_sub', '-d', ...place, '-t', `${topic}/${name}`, ...more]);
-  const subscribed = async (name: string, ...more: string[]): Promise<Child> => {
-    const child = subscribe(name, ...more);
+  const connectArgs = ['-p', `${port}`, '-V', version === 5 ? '5' : '311'];
+  const publish = (name: string, payload: string, ...extraArgs: string[]): Promise<Buffer> =>
+    run('mosquitto_pub', [...connectArgs, '-t', `${topic}/${name}`, '-s', ...extraArgs], { input: payload });
+  const subscribe = (name: string, ...extraArgs: string[]): Child =>
+    new Child('stdbuf', [
+      '-oL',
+      'mosquitto_sub',
+      '-d',
+      ...connectArgs,
+      '-t',
+      `${topic}/${name}`,
+      ...extraArgs,
+    ]);
+  const subscribed = async (name: string, ...extraArgs: string[]): Promise<Child> => {
+    const child = subscribe(name, ...extraArgs);
     await child.waitFor(/^Subscribed/m);
     return child;
   };
@@ -34,22 +42,22 @@ export async function playMosquittoTools(
   );
 
   const session = ['-q', '2', '-c', '-i', `${topic}-away`, ...(version === 5 ? ['-x', '600'] : [])];
-  await run('mosquitto_sub', [...place, '-t', `${topic}/session`, ...session, '-E']);
+  await run('mosquitto_sub', [...connectArgs, '-t', `${topic}/session`, ...session, '-E']);
   for (const qos of [1, 2]) await publish('session', `at ${qos}`, '-q', `${qos}`);
-  const back = subscribe('session', ...session, '-C', '2', '-F', SHORT_FORMAT);
-  deepEqual(await messagesOf(back, topic), ['1 0 session at 1', '2 0 session at 2']);
+  const resumed = subscribe('session', ...session, '-C', '2', '-F', SHORT_FORMAT);
+  deepEqual(await messagesOf(resumed, topic), ['1 0 session at 1', '2 0 session at 2']);
 
   await publish('retained', 'kept', '-q', '1', '-r');
   const retained = subscribe('retained', '-q', '1', '-C', '2', '-F', SHORT_FORMAT);
   await retained.waitFor(/^message /m);
-  await run('mosquitto_pub', [...place, '-t', `${topic}/retained`, '-q', '1', '-r', '-n']);
+  await run('mosquitto_pub', [...connectArgs, '-t', `${topic}/retained`, '-q', '1', '-r', '-n']);
   deepEqual(await messagesOf(retained, topic), ['1 1 retained kept', '1 0 retained ']);
 
-  const told = await subscribed('will', '-q', '1', '-C', '1', '-F', SHORT_FORMAT);
+  const willSubscriber = await subscribed('will', '-q', '1', '-C', '1', '-F', SHORT_FORMAT);
   const will = ['--will-topic', `${topic}/will`, '--will-payload', 'gone', '--will-qos', '1'];
-  const breaks = await subscribed('nothing', ...will);
-  breaks.kill('SIGKILL');
-  deepEqual(await messagesOf(told, topic), ['1 0 will gone']);
+  const willClient = await subscribed('nothing', ...will);
+  willClient.kill('SIGKILL');
+  deepEqual(await messagesOf(willSubscriber, topic), ['1 0 will gone']);
 
   await publish('to-kafka', 'from MQTT', '-q', '2', ...(version === 5 ? publishProperties(topic) : []));
 
@@ -57,23 +65,23 @@ export async function playMosquittoTools(
   const fromKafka = await subscribed('from-kafka', '-q', '1', '-C', '1', '-F', format);
   await produce();
   const { stdout } = await fromKafka.finished;
-  const at = (what: string): string | null => {
+  const field = (what: string): string | null => {
     const text = new RegExp(`^${what} (.+)$`, 'm').exec(stdout.toString('latin1'))?.[1];
     return text === undefined ? null : Buffer.from(text, 'latin1').toString();
   };
-  const [, , to = '', payload = ''] = (at('message') ?? '').split(' ');
+  const [, , to = '', payload = ''] = (field('message') ?? '').split(' ');
   const correlation = /^correlation (.+)$/m.exec(stdout.toString('latin1'))?.[1];
   return {
     topic: to,
     payload,
-    contentType: at('content'),
-    responseTopic: at('response'),
+    contentType: field('content'),
+    responseTopic: field('response'),
     correlationData: correlation === undefined ? null : Buffer.from(correlation, 'latin1').toString('hex'),
-    // Names and values have no blanks and no colons here.
-    userProperties: (at('user') ?? '')
+    // The test's names and values contain no spaces or colons.
+    userProperties: (field('user') ?? '')
       .split(' ')
-      .filter((each) => each !== '')
-      .map((each) => each.split(':') as [string, string]),
+      .filter((property) => property !== '')
+      .map((property) => property.split(':') as [string, string]),
   };
 }
 
@@ -81,7 +89,7 @@ function publishProperties(topic: string): string[] {
   const properties = [
     ['content-type', 'text/plain'],
     ['response-topic', `${topic}/answer`],
-    // A byte of 0 ends an argument of a program.
+    // A command-line argument cannot contain a zero byte.
     ['correlation-data', '\x01\x02'],
     ['payload-format-indicator', '1'],
     ['message-expiry-interval', '3600'],
@@ -92,7 +100,7 @@ function publishProperties(topic: string): string[] {
   return properties.flatMap((property) => ['-D', 'publish', ...property]);
 }
 
-/** `QOS RETAIN NAME PAYLOAD` of each message, once it has ended. */
+/** Waits for the child to exit and returns `QOS RETAIN NAME PAYLOAD` for each message. */
 async function messagesOf(child: Child, topic: string): Promise<string[]> {
   const { stdout } = await child.finished;
   return [...stdout.toString().matchAll(/^message (\d) (\d) (\S+) ([0-9a-f]*)$/gm)].map(

@@ -9,7 +9,7 @@ function mosquitto(version: 4 | 5): MqttClient {
     version,
 
     async subscribe(port, filter, qos) {
-      // -d says when the subscription stands; the payload in hex says where it ends.
+      // -d reports the SUBACK. Hex encoding keeps the payload on one line.
       const args = [
         '-d',
         '-p',
@@ -32,7 +32,7 @@ function mosquitto(version: 4 | 5): MqttClient {
           return parseMessage((await child.waitFor(pattern))[1] ?? '');
         },
         async close() {
-          // On SIGTERM it says goodbye from its signal handler, and now and then waits for itself for ever.
+          // On SIGTERM, mosquitto_sub disconnects inside its signal handler and occasionally deadlocks.
           child.kill('SIGKILL');
           await child.finished;
         },
@@ -40,7 +40,7 @@ function mosquitto(version: 4 | 5): MqttClient {
     },
 
     async publish(port, { topic, payload, userProperties }, qos) {
-      // Given any, mosquitto_pub speaks MQTT 5 whatever -V says.
+      // Any property makes mosquitto_pub use MQTT 5, regardless of -V.
       const properties = (version === 5 ? userProperties : []).flatMap(([name, value]) => [
         '-D',
         'publish',
@@ -54,7 +54,7 @@ function mosquitto(version: 4 | 5): MqttClient {
   };
 }
 
-/** `message <hex payload> <topic> <name:value name:value …>`, names and values without blanks in these tests. */
+/** Parses `message <hex payload> <topic> <name:value …>`. Names and values must not contain spaces. */
 function parseMessage(line: string): MqttMessage {
   const [, payload = '', topic = '', ...properties] = line.trimEnd().split(' ');
   return {

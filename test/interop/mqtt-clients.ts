@@ -1,6 +1,5 @@
-// MQTT clients of other languages (clients/), each in the versions it speaks: QoS 0 to 2 both ways, a session that is
-// resumed, retained messages, a will, and properties to and from Kafka's headers. A program says what it did as
-// `did: WORDS`; what lies in the topic, and what comes of a record of Kafka, is checked here.
+// Runs the MQTT client programs in clients/ in each protocol version they support. A program prints `did: STEP` per
+// step. This file checks the mapping between MQTT properties and Kafka headers in both directions.
 import { deepEqual, equal } from 'node:assert/strict';
 import { join } from 'node:path';
 import { Child } from '../helpers/child.ts';
@@ -31,7 +30,7 @@ interface Program {
   readonly client: string;
   readonly versions: readonly (4 | 5)[];
   readonly needs: readonly ProgramName[];
-  /** Whether it shows properties of one name together, wherever they stood. */
+  /** Whether the client groups user properties by name instead of preserving their order. */
   readonly groups?: boolean;
   /** @param args the port, the version and the topic */
   start(args: readonly string[]): Child;
@@ -76,14 +75,13 @@ const programs: readonly Program[] = [
   },
 ];
 
-const WHAT =
-  'QoS 0 to 2, a session resumed, retained messages, a will, properties to and from headers of Kafka';
+const FEATURES = 'QoS 0 to 2, session resumption, retained messages, wills, properties as Kafka headers';
 
 export const mqttClients: readonly InteropCase[] = [
   ...programs.flatMap((program) =>
     program.versions.map(
       (version): InteropCase => ({
-        name: `${program.client} ${version === 5 ? '5' : '3.1.1'}: ${WHAT}`,
+        name: `${program.client} ${version === 5 ? '5' : '3.1.1'}: ${FEATURES}`,
         needs: program.needs,
         run: (hub) => playProgram(hub, program, version),
       }),
@@ -91,7 +89,7 @@ export const mqttClients: readonly InteropCase[] = [
   ),
   ...([4, 5] as const).map(
     (version): InteropCase => ({
-      name: `mosquitto_pub and mosquitto_sub ${version === 5 ? '5' : '3.1.1'}: ${WHAT}`,
+      name: `mosquitto_pub and mosquitto_sub ${version === 5 ? '5' : '3.1.1'}: ${FEATURES}`,
       needs: ['mosquitto_sub', 'mosquitto_pub'],
       async run(hub) {
         const topic = freshTopic('mosquitto-tools');
@@ -130,7 +128,7 @@ const USER_PROPERTIES = [
 
 async function produceForMqtt({ kafkaPort }: HubProcess, topic: string): Promise<void> {
   const [kafka] = npmKafkaClients.filter(({ groupsHeaders }) => !groupsHeaders);
-  if (kafka === undefined) throw new Error('no client of Kafka');
+  if (kafka === undefined) throw new Error('no Kafka client preserves header order');
   const headers = [
     ...USER_PROPERTIES.map(([name, value]) => [name, Buffer.from(value)] as const),
     ['mqtt.content-type', Buffer.from('text/plain')] as const,
@@ -142,19 +140,19 @@ async function produceForMqtt({ kafkaPort }: HubProcess, topic: string): Promise
 }
 
 function checkMessage(message: unknown, topic: string, version: 4 | 5, groups: boolean): void {
-  const has = version === 5;
+  const hasProperties = version === 5;
   const expected: SaidMessage = {
     topic: `${topic}/from-kafka`,
     payload: Buffer.from('from Kafka').toString('hex'),
-    contentType: has ? 'text/plain' : null,
-    responseTopic: has ? `${topic}/answer` : null,
-    correlationData: has ? '0001ff' : null,
-    userProperties: has ? inOrder(USER_PROPERTIES, groups) : [],
+    contentType: hasProperties ? 'text/plain' : null,
+    responseTopic: hasProperties ? `${topic}/answer` : null,
+    correlationData: hasProperties ? '0001ff' : null,
+    userProperties: hasProperties ? inOrder(USER_PROPERTIES, groups) : [],
   };
   deepEqual(message, expected);
 }
 
-/** The record of the publish for Kafka: key, value, user properties in order, and what the hub tells of the rest. */
+/** Checks the stored record: key, value, user properties in order, and the `mqtt.*` headers. */
 async function checkStored(
   { kafkaPort }: HubProcess,
   topic: string,
@@ -166,21 +164,21 @@ async function checkStored(
   const records = await raw.fetchAll(topic, 0);
   raw.close();
   const record = records.find(({ key }) => key?.toString() === `${topic}/to-kafka`);
-  if (record === undefined) throw new Error('nothing was stored for Kafka');
+  if (record === undefined) throw new Error('the published message was not stored');
   const headers = record.headers.map(([name, value]) => [name, value?.toString('latin1') ?? ''] as const);
-  const own = headers.filter(([name]) => !name.startsWith('mqtt.'));
-  const told = Object.fromEntries(headers.filter(([name]) => name.startsWith('mqtt.')));
-  delete told['mqtt.client-id'];
-  const given = inOrder(USER_PROPERTIES, groups).map(([name, value]) => [
+  const userHeaders = headers.filter(([name]) => !name.startsWith('mqtt.'));
+  const mqttHeaders = Object.fromEntries(headers.filter(([name]) => name.startsWith('mqtt.')));
+  delete mqttHeaders['mqtt.client-id'];
+  const published = inOrder(USER_PROPERTIES, groups).map(([name, value]) => [
     name,
     Buffer.from(value).toString('latin1'),
   ]);
   deepEqual(
-    { value: record.value?.toString(), own, told },
+    { value: record.value?.toString(), userHeaders, mqttHeaders },
     {
       value: 'from MQTT',
-      own: version === 5 ? given : [],
-      told: {
+      userHeaders: version === 5 ? published : [],
+      mqttHeaders: {
         'mqtt.topic': `${topic}/to-kafka`,
         'mqtt.qos': '2',
         ...(version === 5
@@ -197,12 +195,12 @@ async function checkStored(
   );
 }
 
-/** As they were given, or of each name together in the order of first appearance. */
+/** Returns the properties unchanged, or grouped by name in order of first appearance. */
 function inOrder(
   properties: readonly (readonly [string, string])[],
   groups: boolean,
 ): (readonly [string, string])[] {
   if (!groups) return [...properties];
   const names = [...new Set(properties.map(([name]) => name))];
-  return names.flatMap((name) => properties.filter(([each]) => each === name));
+  return names.flatMap((name) => properties.filter(([key]) => key === name));
 }

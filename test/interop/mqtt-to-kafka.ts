@@ -8,7 +8,7 @@ import { apacheTools } from './kafka-tools.ts';
 import { kcat } from './kcat.ts';
 import { mosquittoClients } from './mosquitto.ts';
 
-/** Every byte there is, zero and line ends among them. */
+/** All 256 byte values. */
 const payload = Buffer.from(Array.from({ length: 256 }, (_value, index) => index));
 const userProperties = [
   ['unit', '°C'],
@@ -30,7 +30,7 @@ const publishers = [
 export const mqttToKafka: readonly InteropCase[] = publishers.flatMap((publisher) =>
   consumers.map(
     (consumer): InteropCase => ({
-      name: `a publish of ${publisher.client.name} to plant/1/temp arrives at a consumer group of ${consumer.client.name}`,
+      name: `a publish from ${publisher.client.name} to plant/1/temp arrives at a consumer group of ${consumer.client.name}`,
       needs: [...publisher.needs, ...consumer.needs],
       async run({ kafkaPort, mqttPort }) {
         const topic = freshTopic('plant');
@@ -39,22 +39,22 @@ export const mqttToKafka: readonly InteropCase[] = publishers.flatMap((publisher
         const [record] = await consumer.client.consume(kafkaPort, `group-${topic}`, topic, 1);
         if (record === undefined) throw new Error('no record');
         deepEqual({ key: record.key?.toString(), value: record.value }, { key: mqttTopic, value: payload });
-        // MQTT.js groups what it is given by name, kafkajs what it shows.
+        // MQTT.js and kafkajs group properties and headers by name.
         const asGrouped = publisher.client.name.startsWith('MQTT.js') || consumer.client.groupsHeaders;
         const expected =
           publisher.client.version === 5 ? userProperties.map(([name, value]) => `${name}=${value}`) : [];
-        deepEqual(ownHeaders(record), asGrouped ? grouped(expected) : expected);
+        deepEqual(userHeaders(record), asGrouped ? grouped(expected) : expected);
       },
     }),
   ),
 );
 
-/** What the client added; `mqtt.…` is what the hub tells about the publish. */
-function ownHeaders({ headers }: PlainRecord): string[] {
+/** Excludes the `mqtt.*` headers that the hub adds. */
+function userHeaders({ headers }: PlainRecord): string[] {
   return headers.filter(([name]) => !name.startsWith('mqtt.')).map(([name, value]) => `${name}=${value}`);
 }
 
-/** In the order of each name's first appearance. */
+/** Groups headers by name, in order of first appearance. */
 function grouped(headers: readonly string[]): string[] {
   const names = [...new Set(headers.map((header) => header.split('=')[0]))];
   return names.flatMap((name) => headers.filter((header) => header.split('=')[0] === name));

@@ -1,4 +1,4 @@
-// Offsets by time: the admin endpoint, Apache's get-offsets and kcat agree with each other and with the truth.
+// Checks offset lookup by timestamp through the admin API, kafka-get-offsets and kcat.
 import { deepEqual } from 'node:assert/strict';
 import { run } from '../helpers/child.ts';
 import type { HubProcess } from '../helpers/hub-process.ts';
@@ -8,10 +8,7 @@ import { getOffset } from './kafka-tools.ts';
 
 const hourMs = 3_600_000;
 
-/**
- * Six records in three batches, with times that go back and forth: offset 4 has the largest, and the first record
- * at or after a time is not always where the times are sorted.
- */
+/** Six records in three batches with non-monotonic timestamps. Offset 4 has the largest. */
 function recordTimes(nowMs: number): number[][] {
   const base = Math.floor(nowMs / 1_000) * 1_000;
   return [
@@ -50,7 +47,7 @@ async function adminOffset(hub: HubProcess, topic: string, at: string): Promise<
     (await run('curl', ['-sS', '--fail-with-body', url])).toString(),
   ) as OffsetsAnswer;
   const found = answer.partitions[0]?.at[0];
-  if (found === undefined) throw new Error(`no answer in ${JSON.stringify(answer)}`);
+  if (found === undefined) throw new Error(`no offset in ${JSON.stringify(answer)}`);
   return found.offset;
 }
 
@@ -75,14 +72,14 @@ const atTimes: InteropCase = {
       deepEqual({ query, admin: await adminOffset(hub, topic, query) }, { query, admin: offset });
       deepEqual({ query, kafka: await getOffset(hub.kafkaPort, topic, query) }, { query, kafka: offset });
     }
-    // Nothing at or after it: Apache's tool prints no offset, the admin endpoint the log end.
+    // After the last timestamp, kafka-get-offsets prints nothing and the admin API returns the log end offset.
     deepEqual(await getOffset(hub.kafkaPort, topic, `${nowMs + hourMs}`), undefined);
     deepEqual(await adminOffset(hub, topic, `${nowMs + hourMs}`), end);
     for (const hours of [1, 3, 6]) {
       const timeMs = nowMs - hours * hourMs + 60_000;
       const offset = await getOffset(hub.kafkaPort, topic, `${timeMs}`);
       deepEqual(await adminOffset(hub, topic, new Date(timeMs).toISOString()), offset);
-      // A minute of leeway keeps the clock from passing a record's time between two questions.
+      // The one-minute margin keeps the relative time from crossing a record timestamp between queries.
       deepEqual(await adminOffset(hub, topic, `-${hours * 60 - 1}m`), offset);
     }
   },

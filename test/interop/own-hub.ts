@@ -1,5 +1,4 @@
-// A hub of a case's own, on ports that stay its: one that can be stopped or killed under its clients and comes back
-// where they look for it.
+// A hub dedicated to one case. It keeps its ports across restarts, so clients can reconnect.
 import { createServer } from 'node:net';
 import { describeRunning } from '../helpers/child.ts';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
@@ -9,20 +8,20 @@ export interface OwnHub {
   readonly mqttPort: number;
   readonly adminPort: number;
   readonly directory: string;
-  /** SIGTERM, its end, and a start. */
+  /** Stops the hub with SIGTERM and starts it again. */
   restart(): Promise<void>;
-  /** SIGKILL, its end, and a start. */
+  /** Kills the hub with SIGKILL and starts it again. */
   killAndStart(): Promise<void>;
 }
 
-/** Runs `use` with a hub that is stopped, and whose files are removed, afterwards; a failure tells what all that runs said. */
+/** Runs `use` with a temporary hub. On failure, the error includes the output of all running child processes. */
 export async function withOwnHub<Result>(
-  more: string,
+  extraConfig: string,
   use: (hub: OwnHub) => Promise<Result>,
 ): Promise<Result> {
   const directory = temporaryDirectory();
   const ports = { kafka: await freePort(), mqtt: await freePort(), http: await freePort() };
-  const start = (): Promise<HubProcess> => startHubProcess(directory.path, more, undefined, ports);
+  const start = (): Promise<HubProcess> => startHubProcess(directory.path, extraConfig, undefined, ports);
   let running = await start();
   const stop = async (): Promise<void> => {
     const { code, stderr } = await running.stop();
@@ -46,7 +45,7 @@ export async function withOwnHub<Result>(
     await stop();
     return result;
   } catch (error) {
-    // What the hub and its clients said is lost once they are ended.
+    // Capture the output before the processes are killed.
     const problem = error instanceof Error ? (error.stack ?? error.message) : String(error);
     throw new Error(`${problem}\nstill running:\n${describeRunning()}`, { cause: error });
   } finally {
@@ -56,8 +55,8 @@ export async function withOwnHub<Result>(
 }
 
 /**
- * Below those that systems hand out: nobody is given it while the hub is away, and a client that knocks meanwhile is
- * not connected to itself.
+ * Picks a port below the ephemeral range, so that it is not reassigned while the hub is down and a reconnecting client
+ * cannot self-connect.
  */
 export async function freePort(): Promise<number> {
   for (;;) {

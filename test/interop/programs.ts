@@ -1,4 +1,4 @@
-// Which programs from elsewhere are here, and why one is not.
+// Detects and prepares the external programs that the cases need.
 import { isInstalled } from '../helpers/child.ts';
 import type { ProgramName } from './case.ts';
 import { prepareGo } from './go-clients.ts';
@@ -8,7 +8,7 @@ import { prepareKafkaTools } from './kafka-tools.ts';
 import { prepareSequences } from './mqtt-sequences/mqtt-sequences.ts';
 import { preparePython, preparePythonWithKafka, preparePythonWithMqtt } from './python.ts';
 
-/** Fetched or built before they can be used. */
+/** Programs that must be fetched or built first. */
 type PreparedName =
   | 'kafka-tools'
   | 'kafka-broker'
@@ -43,17 +43,15 @@ const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefine
   'mqtt-sequences': prepareSequences,
 };
 
-/** Why each missing program cannot be used; a program that is not in the map can. */
+/** Maps each unavailable program to the reason. */
 export async function missingPrograms(): Promise<ReadonlyMap<ProgramName, string>> {
   const missing = new Map<ProgramName, string>();
   for (const [program, command] of Object.entries(INSTALLED_BY)) {
-    // The keys of a record of program names are program names.
     if (!(await isInstalled(program)))
       missing.set(program as ProgramName, `${program} is not installed (${command})`);
   }
   for (const [program, prepare] of Object.entries(PREPARED_BY)) {
     const problem = await prepare();
-    // As above.
     if (problem !== undefined) missing.set(program as ProgramName, problem);
   }
   return missing;

@@ -1,4 +1,4 @@
-// Python's clients: kafka-python, confluent-kafka (librdkafka) and aiokafka.
+// Tests kafka-python, confluent-kafka (librdkafka) and aiokafka.
 import { join } from 'node:path';
 import { freshTopic, type InteropCase } from './case.ts';
 import { COMMON_STEPS, checkClientProgram, checkSteps } from './client-program.ts';
@@ -8,9 +8,9 @@ const script = join(import.meta.dirname, 'clients', 'python-clients.py');
 
 const clients = ['kafka-python', 'confluent-kafka', 'aiokafka'] as const;
 
-const everything = clients.map(
+const clientCases = clients.map(
   (client): InteropCase => ({
-    name: `${client}: topics, records of each codec, an idempotent producer, a group and its rebalance, offsets by time`,
+    name: `${client}: topics, compression, idempotence, group rebalance, offsets by time`,
     needs: ['python-kafka'],
     async run({ kafkaPort }) {
       const topic = freshTopic(client);
@@ -22,7 +22,7 @@ const everything = clients.map(
 
 const configs = clients.map(
   (client): InteropCase => ({
-    name: `${client}: configs of a topic, described and altered`,
+    name: `${client}: describes and alters topic configs`,
     needs: ['python-kafka'],
     async run({ kafkaPort }) {
       const args = [client, `${kafkaPort}`, freshTopic(client), 'configs'];
@@ -32,4 +32,4 @@ const configs = clients.map(
   }),
 );
 
-export const pythonClients: readonly InteropCase[] = [...everything, ...configs];
+export const pythonClients: readonly InteropCase[] = [...clientCases, ...configs];

@@ -1,4 +1,4 @@
-// Python with packages of PyPI, each set in a virtual environment of its own under node_modules/.cache.
+// Creates one Python virtual environment per package set under node_modules/.cache.
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled, run } from '../helpers/child.ts';
@@ -17,7 +17,7 @@ const kafka: Environment = {
     'kafka-python==3.0.12',
     'confluent-kafka==2.16.1',
     'aiokafka==0.14.0',
-    // The codecs that kafka-python and aiokafka do not bring.
+    // Compression codecs for kafka-python and aiokafka.
     'cramjam==2.14.0',
     'python-snappy==0.7.3',
     'lz4==4.4.5',
@@ -27,12 +27,12 @@ const kafka: Environment = {
 
 const mqtt: Environment = { directory: join(cache, 'python-mqtt'), packages: ['paho-mqtt==2.2.0'] };
 
-/** Undefined when it can be used, else why not. */
+/** Returns the reason if Python is unavailable. */
 export const preparePython = (): Promise<string | undefined> => prepare(msgpack);
 export const preparePythonWithKafka = (): Promise<string | undefined> => prepare(kafka);
 export const preparePythonWithMqtt = (): Promise<string | undefined> => prepare(mqtt);
 
-/** What a script prints. Only the interpreter of an environment is used, which may be moved; its scripts may not. */
+/** Runs a script and returns its stdout. Uses the interpreter directly, because renaming a venv breaks its scripts. */
 export const python = (script: string, args: readonly string[]): Promise<Buffer> =>
   run(interpreterOf(msgpack.directory), [script, ...args]);
 export const pythonWithKafka = (script: string, args: readonly string[]): Promise<Buffer> =>
@@ -46,8 +46,8 @@ async function prepare({ directory, packages }: Environment): Promise<string | u
   if (existsSync(directory)) return undefined;
   const partial = `${directory}.partial`;
   rmSync(partial, { recursive: true, force: true });
-  const made = await new Child('python3', ['-m', 'venv', partial]).finished;
-  if (made.code !== 0) return `python3 -m venv failed: ${lastLine(made.stdout, made.stderr)}`;
+  const venv = await new Child('python3', ['-m', 'venv', partial]).finished;
+  if (venv.code !== 0) return `python3 -m venv failed: ${lastLine(venv.stdout, venv.stderr)}`;
   const pip = ['-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', ...packages];
   const installed = await new Child(interpreterOf(partial), pip, { timeoutMs: 300_000 }).finished;
   if (installed.code !== 0)

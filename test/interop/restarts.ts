@@ -1,5 +1,5 @@
-// Apache's producers and consumers while the hub is stopped, or killed, and comes back: nothing that was acknowledged
-// is missing, and of an idempotent producer nothing is there twice.
+// Restarts and kills the hub under Java producers and consumers. No acknowledged record may be lost, and an idempotent
+// producer must not create duplicates.
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import type { Child } from '../helpers/child.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
@@ -16,7 +16,7 @@ const PARTITIONS = 4;
 const NO_DELAY = '[kafka]\ngroup_initial_rebalance_delay = "0s"\n';
 
 const LOAD_RECORDS = 1_000_000;
-/** At which percent of the load what happens to the hub. */
+/** Disruptions, by percentage of records acknowledged. */
 const events = [
   { percent: 10, kind: 'killAndStart' },
   { percent: 30, kind: 'restart' },
@@ -26,7 +26,7 @@ const events = [
 ] as const;
 
 const idempotent: InteropCase = {
-  name: 'an idempotent Java producer at full speed while the hub is killed with SIGKILL and restarted: exact count, no duplicate, no gap',
+  name: 'an idempotent Java producer has no duplicates or gaps across SIGKILL and restarts of the hub',
   needs: ['java-clients', 'kafka-tools'],
   timeoutMs: 240_000,
   run: () =>
@@ -43,7 +43,7 @@ const idempotent: InteropCase = {
       const raw = await RawKafka.connect(hub.kafkaPort);
       for (let partition = 0; partition < PARTITIONS; partition++) await checkNumbers(raw, topic, partition);
       raw.close();
-      return `${LOAD_RECORDS} records through 3 kills and 2 restarts, each there once and in order`;
+      return `${LOAD_RECORDS} records stored once and in order across 3 kills and 2 restarts`;
     }),
 };
 
@@ -67,36 +67,36 @@ async function checkNumbers(raw: RawKafka, topic: string, partition: number): Pr
 
 async function topicOfFour(hub: OwnHub): Promise<string> {
   const topic = freshTopic('restarts');
-  const place = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
-  await kafkaTool(TOPICS, [...place, '--create', '--partitions', `${PARTITIONS}`]);
+  const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
+  await kafkaTool(TOPICS, [...topicArgs, '--create', '--partitions', `${PARTITIONS}`]);
   return topic;
 }
 
 const VERIFIABLE_RECORDS = 30_000;
 
-const throughs = [
-  { kind: 'restart', named: 'a restart', protocol: 'classic' },
-  { kind: 'killAndStart', named: 'kill -9', protocol: 'consumer' },
+const disruptions = [
+  { kind: 'restart', label: 'a restart', protocol: 'classic' },
+  { kind: 'killAndStart', label: 'kill -9', protocol: 'consumer' },
 ] as const;
 
-const verifiable = throughs.map(
-  ({ kind, named, protocol }): InteropCase => ({
-    name: `Apache's verifiable producer and consumer, group.protocol=${protocol}, through ${named} of the hub: what was acknowledged is read`,
+const verifiable = disruptions.map(
+  ({ kind, label, protocol }): InteropCase => ({
+    name: `Apache's verifiable consumer, group.protocol=${protocol}, reads every acknowledged record across ${label} of the hub`,
     needs: ['kafka-tools'],
     timeoutMs: 120_000,
     run: () =>
       withOwnHub(NO_DELAY, async (hub) => {
         const topic = await topicOfFour(hub);
-        const place = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
+        const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
         const group = ['--group-id', `group-of-${topic}`, '--group-protocol', protocol];
-        const consumer = startKafkaTool(VERIFIABLE_CONSUMER, [...place, ...group, '--verbose']);
+        const consumer = startKafkaTool(VERIFIABLE_CONSUMER, [...topicArgs, ...group, '--verbose']);
         await consumer.waitFor(/"partitions_assigned"/);
-        const many = ['--max-messages', `${VERIFIABLE_RECORDS}`, '--throughput', '5000'];
-        const producer = startKafkaTool(VERIFIABLE_PRODUCER, [...place, ...many]);
+        const loadArgs = ['--max-messages', `${VERIFIABLE_RECORDS}`, '--throughput', '5000'];
+        const producer = startKafkaTool(VERIFIABLE_PRODUCER, [...topicArgs, ...loadArgs]);
         await producer.waitFor(new RegExp(`"value":"${VERIFIABLE_RECORDS / 3}"`));
         await hub[kind]();
         equal((await producer.finished).code, 0);
-        await readThrough(hub, topic, consumer);
+        await waitForLogEnd(hub, topic, consumer);
         consumer.kill('SIGTERM');
         await consumer.waitFor(/"shutdown_complete"/);
         return compare(acknowledged(producer), consumer);
@@ -104,45 +104,46 @@ const verifiable = throughs.map(
   }),
 );
 
-interface Place {
+interface RecordInfo {
   readonly partition: number;
   readonly offset: number;
   readonly value: string;
 }
 
-interface ToolEvent extends Partial<Place> {
+interface ToolEvent extends Partial<RecordInfo> {
   readonly name: string;
 }
 
-/** What a verifiable tool says, a JSON object a line. */
+/** Parses the JSON-lines output of a verifiable producer or consumer. */
 function eventsOf(tool: Child, name: string): ToolEvent[] {
   const lines = tool.output.split('\n').filter((line) => line.startsWith('{') && line.includes(`"${name}"`));
   return lines.map((line) => JSON.parse(line) as ToolEvent).filter((event) => event.name === name);
 }
 
-const placesOf = (tool: Child, name: string): Map<string, string> =>
+const valuesByPosition = (tool: Child, name: string): Map<string, string> =>
   new Map(eventsOf(tool, name).map(({ partition, offset, value }) => [`${partition}:${offset}`, `${value}`]));
 
-const acknowledged = (producer: Child): Map<string, string> => placesOf(producer, 'producer_send_success');
+const acknowledged = (producer: Child): Map<string, string> =>
+  valuesByPosition(producer, 'producer_send_success');
 
-/** The consumer has reached the end of each partition. */
-async function readThrough(hub: OwnHub, topic: string, consumer: Child): Promise<void> {
+/** Waits until the consumer reaches the end of every partition. */
+async function waitForLogEnd(hub: OwnHub, topic: string, consumer: Child): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (let partition = 0; partition < PARTITIONS; partition++) {
     const { highWatermark } = await raw.fetch(topic, partition, 0);
-    const told = `(?=.*"partition":${partition}\\b)(?=.*"offset":${highWatermark - 1}\\b)`;
-    await consumer.waitFor(new RegExp(`^${told}.*"record_data"|"record_data"${told}`, 'm'));
+    const lastRecord = `(?=.*"partition":${partition}\\b)(?=.*"offset":${highWatermark - 1}\\b)`;
+    await consumer.waitFor(new RegExp(`^${lastRecord}.*"record_data"|"record_data"${lastRecord}`, 'm'));
   }
   raw.close();
 }
 
 function compare(sent: ReadonlyMap<string, string>, consumer: Child): string {
   const events = eventsOf(consumer, 'record_data');
-  const read = placesOf(consumer, 'record_data');
+  const read = valuesByPosition(consumer, 'record_data');
   ok(sent.size > VERIFIABLE_RECORDS / 2, `only ${sent.size} were acknowledged`);
-  for (const [place, value] of sent) equal(read.get(place), value, `${place} was acknowledged`);
+  for (const [position, value] of sent) equal(read.get(position), value, `${position} was acknowledged`);
   deepEqual(new Set(read.values()).size, read.size, 'no value has two offsets');
-  return `${sent.size} of ${VERIFIABLE_RECORDS} acknowledged, ${read.size} read, ${events.length - read.size} of them again`;
+  return `${sent.size} of ${VERIFIABLE_RECORDS} acknowledged, ${read.size} read, ${events.length - read.size} redelivered`;
 }
 
 export const restarts: readonly InteropCase[] = [idempotent, ...verifiable];

@@ -1,9 +1,9 @@
-// What a client says of a message that came to it.
+// A received MQTT message, as reported by a client program.
 
-/** null or none is what the message did not have. */
+/** Absent properties are null or empty. */
 export interface SaidMessage {
   readonly topic: string;
-  /** As hexadecimal, as is the correlation data. */
+  /** Hex-encoded, like `correlationData`. */
   readonly payload: string;
   readonly contentType: string | null;
   readonly responseTopic: string | null;

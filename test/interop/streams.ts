@@ -1,4 +1,4 @@
-// Kafka Streams counts words: its repartition and changelog topics, its store and its group's offsets are the hub's work.
+// Runs a Kafka Streams word count, which exercises repartition topics, changelog topics and group offsets.
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { join } from 'node:path';
 import type { Child } from '../helpers/child.ts';
@@ -12,7 +12,6 @@ import { withOwnHub } from './own-hub.ts';
 const LINES = 300;
 const WORDS = ['log', 'topic', 'record', 'offset', 'segment', 'batch', 'hub'];
 
-/** Line i says the first i modulo 7 plus one words. */
 const lineOf = (index: number): string => WORDS.slice(0, (index % WORDS.length) + 1).join(' ');
 
 function expectedCounts(lines: number): Map<string, number> {
@@ -31,7 +30,7 @@ async function sendLines(port: number, topic: string, from: number, to: number):
   raw.close();
 }
 
-/** Each count of each word, in the order in which it was made. */
+/** Returns the successive counts of each word. */
 async function countsIn(port: number, topic: string): Promise<Map<string, number[]>> {
   const raw = await RawKafka.connect(port);
   const counts = new Map<string, number[]>();
@@ -43,16 +42,15 @@ async function countsIn(port: number, topic: string): Promise<Map<string, number
   return counts;
 }
 
-/** Resolves when the last count of each word is what it should be. */
-async function countedWords(port: number, topic: string, lines: number): Promise<Map<string, number[]>> {
+/** Waits until every word has reached its expected count. */
+async function waitForCounts(port: number, topic: string, lines: number): Promise<Map<string, number[]>> {
   const expected = expectedCounts(lines);
   for (let attempt = 0; ; attempt++) {
     const counts = await countsIn(port, topic);
     const done = [...expected].every(([word, count]) => (counts.get(word)?.at(-1) ?? 0) >= count);
     if (done) return counts;
-    const found = [...counts].map(([word, made]) => `${word} ${made.at(-1)}`).join(', ');
-    if (attempt === 600) throw new Error(`the counts stay at: ${found}`);
-    // A topology says nothing of how far it is.
+    const found = [...counts].map(([word, history]) => `${word} ${history.at(-1)}`).join(', ');
+    if (attempt === 600) throw new Error(`counts stalled at: ${found}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }
@@ -64,7 +62,7 @@ async function ensureTopics(hub: { kafkaPort: number }, ...topics: string[]): Pr
 }
 
 const counting: InteropCase = {
-  name: 'Kafka Streams counts words at least once, stops, and goes on where it was: every count is right',
+  name: 'Kafka Streams with at_least_once counts words correctly across an application restart',
   needs: ['java-clients'],
   timeoutMs: 120_000,
   async run({ kafkaPort }) {
@@ -80,7 +78,7 @@ const counting: InteropCase = {
         const streams = startJava('WordCount', args, 100_000);
         await streams.waitFor(/state: RUNNING/, 60_000);
         await sendLines(kafkaPort, input, from, to);
-        const counts = await countedWords(kafkaPort, output, to);
+        const counts = await waitForCounts(kafkaPort, output, to);
         streams.kill('SIGTERM');
         await streams.waitFor(/did: closed/);
         checkCounts(counts, to);
@@ -88,11 +86,11 @@ const counting: InteropCase = {
     } finally {
       state.remove();
     }
-    return `${2 * LINES} lines, ${[...expectedCounts(2 * LINES)].map((each) => each.join(' ')).join(', ')}`;
+    return `${2 * LINES} lines, ${[...expectedCounts(2 * LINES)].map((entry) => entry.join(' ')).join(', ')}`;
   },
 };
 
-/** Nothing failed meanwhile: each word was counted one by one. */
+/** Asserts that the counts of each word are exactly 1, 2, 3, … */
 function checkCounts(counts: ReadonlyMap<string, readonly number[]>, lines: number): void {
   for (const [word, count] of expectedCounts(lines))
     deepEqual(
@@ -102,39 +100,37 @@ function checkCounts(counts: ReadonlyMap<string, readonly number[]>, lines: numb
     );
 }
 
-const LINES_A_KILL = 1_500;
+const LINES_PER_KILL = 1_500;
 const KILLS = 3;
 
-/** As few batches as may be, so that the hub is killed while most lines are still to be counted. */
+/** Sends large batches, so that most lines are still unprocessed when the hub is killed. */
 async function sendLinesAtOnce(port: number, topic: string, from: number, to: number): Promise<void> {
   const raw = await RawKafka.connect(port);
   for (let index = from; index < to; index += 500) {
-    const some = Array.from({ length: Math.min(500, to - index) }, (_none, at) => lineOf(index + at));
-    const records = some.map((line) => ({ key: null, value: Buffer.from(line), headers: [] }));
+    const batch = Array.from({ length: Math.min(500, to - index) }, (_none, at) => lineOf(index + at));
+    const records = batch.map((line) => ({ key: null, value: Buffer.from(line), headers: [] }));
     equal((await raw.produce(topic, 0, recordBatch(records))).error, 0);
   }
   raw.close();
 }
 
-/** How many records there are, aborted ones and markers among them. */
-async function endOf(port: number, topic: string): Promise<number> {
+async function highWatermarkOf(port: number, topic: string): Promise<number> {
   const raw = await RawKafka.connect(port);
   const { highWatermark } = await raw.fetch(topic, 0, 0);
   raw.close();
   return highWatermark;
 }
 
-/** Counts go on being made. */
-async function grows(port: number, topic: string, from: number): Promise<void> {
-  for (let attempt = 0; (await endOf(port, topic)) <= from; attempt++) {
-    ok(attempt < 600, `${topic} stays at ${from}`);
-    // A topology says nothing of how far it is.
+/** Waits until the high watermark exceeds `from`. */
+async function waitForGrowth(port: number, topic: string, from: number): Promise<void> {
+  for (let attempt = 0; (await highWatermarkOf(port, topic)) <= from; attempt++) {
+    ok(attempt < 600, `${topic} stalled at offset ${from}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }
 
 export const streamsExactlyOnce: InteropCase = {
-  name: 'Kafka Streams counts words with exactly_once_v2 while the hub and the application are killed with SIGKILL: each count is there once, in order',
+  name: 'Kafka Streams with exactly_once_v2 emits each count once and in order despite SIGKILL of the hub and the application',
   needs: ['java-clients'],
   timeoutMs: 300_000,
   run: () =>
@@ -147,26 +143,26 @@ export const streamsExactlyOnce: InteropCase = {
       let streams = start();
       await streams.waitFor(/state: RUNNING/, 60_000);
       for (let kill = 0; kill < KILLS; kill++) {
-        const before = await endOf(hub.kafkaPort, output);
-        await sendLinesAtOnce(hub.kafkaPort, input, kill * LINES_A_KILL, (kill + 1) * LINES_A_KILL);
-        await grows(hub.kafkaPort, output, before);
+        const before = await highWatermarkOf(hub.kafkaPort, output);
+        await sendLinesAtOnce(hub.kafkaPort, input, kill * LINES_PER_KILL, (kill + 1) * LINES_PER_KILL);
+        await waitForGrowth(hub.kafkaPort, output, before);
         await hub.killAndStart();
         if (kill !== 1) continue;
         streams.kill('SIGKILL');
         await streams.finished;
         streams = start();
       }
-      const lines = KILLS * LINES_A_KILL;
-      await countedWords(hub.kafkaPort, output, lines);
+      const lines = KILLS * LINES_PER_KILL;
+      await waitForCounts(hub.kafkaPort, output, lines);
       streams.kill('SIGTERM');
       await streams.waitFor(/did: closed/);
       const counts = new Map<string, number[]>();
       for (const { key, value } of await readRecords(hub.kafkaPort, output, 'read_committed'))
         counts.set(`${key}`, [...(counts.get(`${key}`) ?? []), Number(value)]);
       checkCounts(counts, lines);
-      const made = [...counts.values()].reduce((sum, { length }) => sum + length, 0);
+      const committed = [...counts.values()].reduce((sum, { length }) => sum + length, 0);
       const all = await readRecords(hub.kafkaPort, output, 'read_uncommitted');
-      return `${lines} lines through ${KILLS} kills of the hub and one of the application: ${made} counts committed, ${all.length - made} aborted`;
+      return `${lines} lines through ${KILLS} kills of the hub and one of the application: ${committed} counts committed, ${all.length - committed} aborted`;
     }),
 };
 

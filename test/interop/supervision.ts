@@ -1,5 +1,4 @@
-// Who watches over a hub, by their own programs: systemd's verdict on the unit and what it would be told, Prometheus's on
-// the alert rules and on the metrics.
+// Validates the systemd unit, sd_notify messages, alert rules and metrics with the systemd and Prometheus tools.
 import { equal, ok } from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +10,7 @@ const repository = join(import.meta.dirname, '..', '..');
 const deploy = join(repository, 'config', 'deploy');
 
 const alertRules: InteropCase = {
-  name: 'promtool check rules: the alert rules that are shipped',
+  name: 'promtool check rules accepts the shipped alert rules',
   needs: ['promtool'],
   async run() {
     return (await run('promtool', ['check', 'rules', join(deploy, 'alerts.yml')]))
@@ -22,11 +21,11 @@ const alertRules: InteropCase = {
   },
 };
 
-/** What promtool would name otherwise, and prom-client names so. */
-const OF_OTHERS = /^(?:nodejs_|process_)/;
+/** prom-client's default metrics, some of which violate promtool's naming rules. */
+const DEFAULT_METRICS = /^(?:nodejs_|process_)/;
 
 const metrics: InteropCase = {
-  name: 'promtool check metrics: what a running hub gives',
+  name: 'promtool check metrics accepts /metrics',
   needs: ['promtool'],
   async run(hub) {
     const text = await (await fetch(`${hub.adminUrl}/metrics`)).text();
@@ -35,28 +34,28 @@ const metrics: InteropCase = {
       .finished;
     const complaints = `${stdout}${stderr}`
       .split('\n')
-      .filter((line) => line !== '' && !OF_OTHERS.test(line));
+      .filter((line) => line !== '' && !DEFAULT_METRICS.test(line));
     equal(complaints.join('\n'), '');
-    // 3: it would have names otherwise; anything else is text that it cannot read.
+    // Exit code 3 means lint warnings only.
     ok(code === 0 || code === 3, `exit ${code}`);
   },
 };
 
 const unit: InteropCase = {
-  name: 'systemd-analyze verify: the unit',
+  name: 'systemd-analyze verify accepts the unit',
   needs: ['systemd-analyze'],
   async run() {
     const directory = temporaryDirectory();
     try {
-      // It looks for the programs, which are not installed here.
+      // systemd-analyze requires the executables to exist.
       const text = readFileSync(join(deploy, 'polylog.service'), 'utf8');
       const file = join(directory.path, 'polylog.service');
       writeFileSync(file, text.replaceAll('/opt/polylog/node_modules/.bin/polylog', '/bin/true'));
       const { code, stdout, stderr } = await new Child('systemd-analyze', ['verify', '--man=no', file])
         .finished;
-      // Of other units of this machine it may say more.
-      const said = `${stdout}${stderr}`.split('\n').filter((line) => line.includes('polylog'));
-      equal(said.join('\n'), '');
+      // Ignore warnings about other units on this machine.
+      const warnings = `${stdout}${stderr}`.split('\n').filter((line) => line.includes('polylog'));
+      equal(warnings.join('\n'), '');
       equal(code, 0, `${stdout}${stderr}`);
     } finally {
       directory.remove();
@@ -64,7 +63,7 @@ const unit: InteropCase = {
   },
 };
 
-/** Writes down what is told, a datagram a line; what comes with it (systemd-notify's barrier) is closed unread. */
+/** Prints one line per datagram. Attached file descriptors (systemd-notify's barrier) are discarded. */
 const LISTENER = `
 import socket, sys
 listener = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -75,7 +74,7 @@ while True:
 `;
 
 const notified: InteropCase = {
-  name: 'systemd-notify: READY, WATCHDOG and STOPPING arrive at the socket that systemd would have',
+  name: 'systemd-notify: READY, WATCHDOG and STOPPING arrive at NOTIFY_SOCKET',
   needs: ['systemd-notify', 'python3'],
   async run() {
     const directory = temporaryDirectory();

@@ -1,4 +1,4 @@
-// Apache's tools for topics, configs, directories and the cluster: what they change is so, and what they show is true.
+// Tests Apache Kafka's admin tools for topics, configs, log directories, transactions and the cluster.
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -21,7 +21,7 @@ const NODE = '1';
 
 type Tool = (className: string, ...args: string[]) => Promise<string>;
 
-/** Runs tools against the hub and returns what they say. */
+/** Returns a function that runs a tool against the hub and returns its output. */
 function toolsOf(port: number): Tool {
   return async (className, ...args) => {
     const server = ['--bootstrap-server', `127.0.0.1:${port}`];
@@ -36,18 +36,18 @@ function configsIn(output: string): Record<string, string> {
 }
 
 const topicsAndConfigs: InteropCase = {
-  name: "Apache's kafka-topics adds partitions, kafka-configs sets, shows and takes back what topics have",
+  name: "Apache's kafka-topics adds partitions, and kafka-configs sets, describes and deletes topic configs",
   needs: ['kafka-tools'],
   async run(hub) {
     const tool = toolsOf(hub.kafkaPort);
     const topic = freshTopic('tools');
-    const named = ['--topic', topic];
-    await tool(TOPICS, '--create', ...named, '--partitions', '2', '--config', 'retention.ms=5000');
-    await tool(TOPICS, '--alter', ...named, '--partitions', '4');
-    const described = await tool(TOPICS, '--describe', ...named);
+    const topicArgs = ['--topic', topic];
+    await tool(TOPICS, '--create', ...topicArgs, '--partitions', '2', '--config', 'retention.ms=5000');
+    await tool(TOPICS, '--alter', ...topicArgs, '--partitions', '4');
+    const described = await tool(TOPICS, '--describe', ...topicArgs);
     match(described, /PartitionCount: 4\tReplicationFactor: 1\tConfigs: retention\.ms=5000$/m);
     equal(described.match(/Leader: 1\tReplicas: 1\tIsr: 1/g)?.length, 4);
-    await rejects(tool(TOPICS, '--alter', ...named, '--partitions', '3'), /InvalidPartitions/);
+    await rejects(tool(TOPICS, '--alter', ...topicArgs, '--partitions', '3'), /InvalidPartitions/);
 
     const entity = ['--entity-type', 'topics', '--entity-name', topic];
     const added = 'cleanup.policy=[compact,delete],max.message.bytes=2000';
@@ -60,28 +60,28 @@ const topicsAndConfigs: InteropCase = {
     const all = configsIn(await tool(CONFIGS, '--describe', ...entity, '--all'));
     equal(Object.keys(all).length, 37);
     equal(all['retention.ms'], '604800000');
-    const unhonoured = ['--add-config', 'remote.storage.enable=true'];
-    await rejects(tool(CONFIGS, '--alter', ...entity, ...unhonoured), /tiered storage is not supported/);
+    const unsupported = ['--add-config', 'remote.storage.enable=true'];
+    await rejects(tool(CONFIGS, '--alter', ...entity, ...unsupported), /tiered storage is not supported/);
   },
 };
 
 const brokerConfigs: InteropCase = {
-  name: "Apache's kafka-configs shows what is true of the broker, and is told that a file says it",
+  name: "Apache's kafka-configs describes broker configs but cannot alter them",
   needs: ['kafka-tools'],
   async run(hub) {
     const tool = toolsOf(hub.kafkaPort);
     const entity = ['--entity-type', 'brokers', '--entity-name', NODE];
-    const shown = configsIn(await tool(CONFIGS, '--describe', ...entity, '--all'));
-    equal(shown['log.dirs'], hub.dataDirectory);
-    equal(shown['advertised.listeners'], `kafka://127.0.0.1:${hub.kafkaPort}`);
-    deepEqual([shown['num.partitions'], shown['default.replication.factor']], ['1', '1']);
+    const configs = configsIn(await tool(CONFIGS, '--describe', ...entity, '--all'));
+    equal(configs['log.dirs'], hub.dataDirectory);
+    equal(configs['advertised.listeners'], `kafka://127.0.0.1:${hub.kafkaPort}`);
+    deepEqual([configs['num.partitions'], configs['default.replication.factor']], ['1', '1']);
     const change = ['--add-config', 'log.retention.ms=5000'];
     await rejects(tool(CONFIGS, '--alter', ...entity, ...change), /configuration file/);
   },
 };
 
 const directoriesAndOffsets: InteropCase = {
-  name: "Apache's kafka-log-dirs, get-offsets, kafka-cluster and kafka-transactions show what is there",
+  name: "Apache's kafka-log-dirs, get-offsets, kafka-cluster and kafka-transactions report the hub's state",
   needs: ['kafka-tools'],
   async run(hub) {
     const tool = toolsOf(hub.kafkaPort);
@@ -108,7 +108,7 @@ const directoriesAndOffsets: InteropCase = {
 };
 
 const transactionsTool: InteropCase = {
-  name: "Apache's kafka-transactions lists and describes what is open, finds nothing that hangs, and sees the hub's own abort",
+  name: "Apache's kafka-transactions describes an open transaction, finds none hanging, and sees an admin API abort",
   needs: ['kafka-tools'],
   async run(hub) {
     const tool = toolsOf(hub.kafkaPort);
@@ -116,10 +116,10 @@ const transactionsTool: InteropCase = {
     const id = `${topic}-id`;
     await tool(TOPICS, '--create', '--topic', topic);
     const client = await BrokerClient.connect(hub.kafkaPort);
-    const asked = { transactionalId: id, transactionTimeoutMs: 60_000 };
-    const made = await client.ask('initProducerId', 4, asked);
-    if (made === 'closed') throw new Error('the hub closed the connection');
-    const { producerId, producerEpoch } = made;
+    const request = { transactionalId: id, transactionTimeoutMs: 60_000 };
+    const response = await client.ask('initProducerId', 4, request);
+    if (response === 'closed') throw new Error('the hub closed the connection');
+    const { producerId, producerEpoch } = response;
     await client.ask('addPartitionsToTxn', 3, {
       ...{ v3AndBelowTransactionalId: id, v3AndBelowProducerId: producerId },
       ...{ v3AndBelowProducerEpoch: producerEpoch, v3AndBelowTopics: [{ name: topic, partitions: [0] }] },
@@ -136,7 +136,7 @@ const transactionsTool: InteropCase = {
 };
 
 const reassignments: InteropCase = {
-  name: "Apache's kafka-reassign-partitions and kafka-leader-election find everything where it belongs",
+  name: "Apache's kafka-reassign-partitions and kafka-leader-election succeed as no-ops",
   needs: ['kafka-tools'],
   async run(hub) {
     const tool = toolsOf(hub.kafkaPort);

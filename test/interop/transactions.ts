@@ -1,5 +1,5 @@
-// Transactions of clients from elsewhere: what they commit is seen by their own readers of committed records and by an
-// MQTT subscriber, what they abort by neither, and who is fenced is told so.
+// Tests transactions with third-party clients: read_committed consumers and MQTT subscribers see committed records
+// only, and fenced producers get an error.
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { join } from 'node:path';
 import { Producer } from '@platformatic/kafka';
@@ -34,7 +34,7 @@ const java: InteropCase = {
     checkSteps(`${await runJava('TransactionProgram', [`${hub.kafkaPort}`, topic])}`, JAVA_STEPS);
     const committed = await readValues(hub.kafkaPort, topic, 'read_committed');
     const all = await readValues(hub.kafkaPort, topic, 'read_uncommitted');
-    // To each of two partitions: seven of ten, the late one, one with an offset and one of who fenced.
+    // Per partition: seven of ten transactions, plus the late commit, the one with offsets and the fencing producer's.
     equal(committed.length, 2 * (7 + 3));
     ok(committed.every((value) => value.startsWith('committed')));
     deepEqual(
@@ -48,7 +48,7 @@ const java: InteropCase = {
 };
 
 const franzGo: InteropCase = {
-  name: 'franz-go GroupTransactSession: two sessions share a topic and copy it, some transactions aborted; each record is there once',
+  name: 'franz-go GroupTransactSession: two sessions copy each record exactly once despite aborts',
   needs: ['go'],
   async run(hub) {
     const topic = freshTopic('sessions');
@@ -60,9 +60,10 @@ const franzGo: InteropCase = {
       'described transactions',
       'all',
     ]);
-    const said = output.split('\n').filter((line) => line.startsWith('record: '));
-    // As above.
-    const values = said.map((line) => (JSON.parse(line.slice('record: '.length)) as { value: string }).value);
+    const lines = output.split('\n').filter((line) => line.startsWith('record: '));
+    const values = lines.map(
+      (line) => (JSON.parse(line.slice('record: '.length)) as { value: string }).value,
+    );
     const copied = Array.from({ length: 600 }, (_none, index) => `copied-${index}`);
     deepEqual(values.toSorted(), copied.toSorted());
     await view.check(copied);
@@ -75,14 +76,14 @@ const RECORDS = 5;
 
 const isAborted = (number: number): boolean => number % 3 === 1;
 
-/** What programs that make ten transactions of five records commit. */
+/** The values committed by the programs that run ten transactions of five records. */
 const committedValues: readonly string[] = Array.from({ length: TRANSACTIONS }, (_none, number) => number)
   .filter((number) => !isAborted(number))
   .flatMap((number) => Array.from({ length: RECORDS }, (_none, index) => `committed ${number} ${index}`));
 
 const python = (['confluent-kafka', 'kafka-python', 'aiokafka'] as const).map(
   (client): InteropCase => ({
-    name: `${client} transactions: commits and aborts with offsets, fencing; its reader of committed records and an MQTT subscriber`,
+    name: `${client} transactions: commits and aborts with offsets, fencing; a read_committed consumer and an MQTT subscriber`,
     needs: ['python-kafka'],
     async run(hub) {
       const topic = freshTopic(`transactions-${client}`);
@@ -90,10 +91,10 @@ const python = (['confluent-kafka', 'kafka-python', 'aiokafka'] as const).map(
       const script = join(import.meta.dirname, 'clients', 'python-transactions.py');
       const output = `${await pythonWithKafka(script, [client, `${hub.kafkaPort}`, topic])}`;
       checkSteps(output, ['committed and aborted with offsets', 'was fenced', 'all']);
-      const said = output.split('\n').filter((line) => line.startsWith('value: '));
+      const lines = output.split('\n').filter((line) => line.startsWith('value: '));
       const expected = ['committed before', ...committedValues];
       deepEqual(
-        said.map((line) => line.slice('value: '.length)),
+        lines.map((line) => line.slice('value: '.length)),
         expected,
       );
       await view.check(expected);
@@ -106,16 +107,16 @@ const kafkajs: InteropCase = {
   needs: [],
   async run(hub) {
     const topic = freshTopic('transactions-kafkajs');
-    await makeTopics(hub, topic, `${topic}-in`);
+    await createTopics(hub, topic, `${topic}-in`);
     const view = await subscribeToCommitted(hub, topic);
     const kafka = new Kafka({ brokers: [`127.0.0.1:${hub.kafkaPort}`], logLevel: logLevel.NOTHING });
     const groupId = `group-of-${topic}`;
     const admin = kafka.admin();
-    const made = () => {
+    const createProducer = () => {
       const transactionalId = `id-of-${topic}`;
       return kafka.producer({ transactionalId, maxInFlightRequests: 1, idempotent: true });
     };
-    const [producer, other] = [made(), made()];
+    const [producer, other] = [createProducer(), createProducer()];
     await Promise.all([admin.connect(), producer.connect()]);
     const committedOffset = async (): Promise<number> => {
       const [answer] = await admin.fetchOffsets({ groupId, topics: [`${topic}-in`] });
@@ -137,17 +138,17 @@ const kafkajs: InteropCase = {
         equal(await committedOffset(), before);
       } else {
         await transaction.commit();
-        // It does not ask for stable offsets only: what it is told may be of before the marker.
+        // kafkajs does not set requireStable, so it may see the old offset until the marker is written.
         while ((await committedOffset()) !== number + 1);
       }
     }
     const fenced = await producer.transaction();
     await fenced.send({ topic, messages: [{ value: 'aborted for it was fenced' }] });
     await other.connect();
-    const heir = await other.transaction();
+    const successor = await other.transaction();
     await rejects(fenced.commit(), /fenced|epoch|newer/i);
-    await heir.send({ topic, messages: [{ value: 'committed by who fenced' }] });
-    await heir.commit();
+    await successor.send({ topic, messages: [{ value: 'committed by who fenced' }] });
+    await successor.commit();
     const expected = [...committedValues, 'committed by who fenced'];
     const consumer = kafka.consumer({ groupId: `readers-of-${topic}` });
     await consumer.connect();
@@ -161,17 +162,17 @@ const kafkajs: InteropCase = {
       consumer.run({ eachMessage }).catch(reject);
     });
     deepEqual(read, expected);
-    await Promise.all([consumer, admin, other, producer].map((each) => each.disconnect()));
+    await Promise.all([consumer, admin, other, producer].map((client) => client.disconnect()));
     await view.check(expected);
   },
 };
 
 const platformatic: InteropCase = {
-  name: '@platformatic/kafka transactions: commits and aborts; a reader of committed records and an MQTT subscriber',
+  name: '@platformatic/kafka transactions: commits and aborts; a read_committed consumer and an MQTT subscriber',
   needs: ['java-clients'],
   async run(hub) {
     const topic = freshTopic('transactions-platformatic');
-    await makeTopics(hub, topic);
+    await createTopics(hub, topic);
     const view = await subscribeToCommitted(hub, topic);
     const producer = new Producer<Buffer, Buffer, Buffer, Buffer>({
       clientId: 'platformatic',
@@ -194,7 +195,7 @@ const platformatic: InteropCase = {
   },
 };
 
-async function makeTopics(hub: HubProcess, ...topics: string[]): Promise<void> {
+async function createTopics(hub: HubProcess, ...topics: string[]): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (const topic of topics) await raw.ensureTopic(topic);
   raw.close();

@@ -1,9 +1,9 @@
-// Programs about administration: configs, partitions, elections, reassignments, directories, the cluster. Data.
+// Request programs for the admin APIs: configs, partitions, elections, reassignments and the cluster.
 import type { Program } from './program.ts';
 import { send, topic } from './requests.ts';
 
 const NODE = 1;
-const NOBODY = 4711;
+const UNKNOWN_NODE = 4711;
 const [TOPIC, BROKER, LOGGER, METRICS, GROUP] = [2, 4, 8, 16, 32];
 
 const describeOf = (resourceType: number, resourceName: string, keys: readonly string[] | null = null) =>
@@ -40,8 +40,8 @@ const replace = (
     validateOnly,
   });
 
-const described: Program = {
-  name: 'configs described',
+const describeConfigs: Program = {
+  name: 'describing configs',
   steps: [
     ...topic('described', 2, [['retention.ms', '5000']]),
     ...[1, 2, 3, 4].map((version) =>
@@ -58,11 +58,11 @@ const described: Program = {
     describeOf(0, 'x'),
     describeOf(1, 'x'),
     describeOf(77, 'x'),
-    describeOf(BROKER, `${NOBODY}`),
+    describeOf(BROKER, `${UNKNOWN_NODE}`),
     describeOf(BROKER, 'abc'),
     describeOf(BROKER, ''),
     describeOf(BROKER, `${NODE}`, ['num.partitions', 'node.id', 'no.such']),
-    describeOf(LOGGER, `${NOBODY}`),
+    describeOf(LOGGER, `${UNKNOWN_NODE}`),
     describeOf(LOGGER, 'abc'),
     describeOf(LOGGER, ''),
     describeOf(METRICS, ''),
@@ -70,7 +70,7 @@ const described: Program = {
   ],
 };
 
-const seenAs = (retentionMs: string) =>
+const waitForRetention = (retentionMs: string) =>
   send(
     'describeConfigs',
     4,
@@ -86,8 +86,8 @@ const seenAs = (retentionMs: string) =>
     { until: ['results.0.configs.2.value', retentionMs] },
   );
 
-const changed: Program = {
-  name: 'configs changed',
+const alterConfigs: Program = {
+  name: 'altering configs',
   steps: [
     ...topic('changed', 2, [['retention.ms', '5000']]),
     ...(
@@ -130,9 +130,9 @@ const changed: Program = {
       [TOPIC, 'a/b'],
       [0, 'x'],
       [77, 'x'],
-      [BROKER, `${NOBODY}`],
+      [BROKER, `${UNKNOWN_NODE}`],
       [BROKER, 'abc'],
-      [LOGGER, `${NOBODY}`],
+      [LOGGER, `${UNKNOWN_NODE}`],
       [LOGGER, 'abc'],
       [LOGGER, ''],
     ].map(([type, name]) => change(Number(type), `${name}`, [['retention.ms', 0, '5']])),
@@ -144,7 +144,7 @@ const changed: Program = {
       validateOnly: true,
     }),
     send('incrementalAlterConfigs', 0, { resources: [], validateOnly: false }),
-    seenAs('7000'),
+    waitForRetention('7000'),
     replace(TOPIC, 'changed', [['no.such', '1']]),
     replace(TOPIC, 'changed', [['retention.ms', null]]),
     replace(TOPIC, 'changed', [
@@ -154,10 +154,10 @@ const changed: Program = {
     replace(TOPIC, 'changed', [['retention.ms', 'x']]),
     replace(TOPIC, 'nope', []),
     replace(77, 'x', []),
-    replace(BROKER, `${NOBODY}`, []),
+    replace(BROKER, `${UNKNOWN_NODE}`, []),
     replace(TOPIC, 'changed', [['retention.ms', '9000']], false),
     send('alterConfigs', 0, { resources: [], validateOnly: false }),
-    seenAs('9000'),
+    waitForRetention('9000'),
   ],
 };
 
@@ -173,11 +173,11 @@ const extend = (topics: readonly unknown[], validateOnly = true, version = 3) =>
   send('createPartitions', version, { topics, timeoutMs: 5_000, validateOnly });
 
 const partitions: Program = {
-  name: 'partitions added',
+  name: 'creating partitions',
   steps: [
     ...topic('grown', 2),
     ...[3, 2, 1, 0, -1].map((count) => extend([partitionsOf('grown', count)])),
-    ...[[[NODE]], [[NODE], [NODE]], [[NOBODY]], [[NODE, NODE]], [[]], []].map((assignments) =>
+    ...[[[NODE]], [[NODE], [NODE]], [[UNKNOWN_NODE]], [[NODE, NODE]], [[]], []].map((assignments) =>
       extend([partitionsOf('grown', 3, assignments)]),
     ),
     extend([partitionsOf('nope', 3)]),
@@ -223,7 +223,7 @@ const reassignments: Program = {
   name: 'reassignments',
   steps: [
     ...topic('moved', 2),
-    ...[[NODE], null, [NOBODY], [NODE, NODE], [], [NODE, NOBODY], [-1]].map((replicas) =>
+    ...[[NODE], null, [UNKNOWN_NODE], [NODE, NODE], [], [NODE, UNKNOWN_NODE], [-1]].map((replicas) =>
       reassign([{ name: 'moved', partitions: [{ partitionIndex: 0, replicas }] }]),
     ),
     reassign([
@@ -243,8 +243,8 @@ const reassignments: Program = {
   ],
 };
 
-const shown: Program = {
-  name: 'topics, directories, producers and resources shown',
+const describeApis: Program = {
+  name: 'describing topics, the cluster, producers and resources',
   steps: [
     ...topic('shown', 2),
     send('describeTopicPartitions', 0, {
@@ -323,10 +323,10 @@ const shown: Program = {
 };
 
 export const adminPrograms: readonly Program[] = [
-  described,
-  changed,
+  describeConfigs,
+  alterConfigs,
   partitions,
   elections,
   reassignments,
-  shown,
+  describeApis,
 ];

@@ -1,5 +1,5 @@
-// A connection that sends what it is told, in any version, and gives back whole answers: the codec of this repository
-// on both sides, so that a field that one broker fills and the other does not is seen.
+// Sends any request in any version and decodes the full response with this project's codecs, so that every field can be
+// compared between brokers.
 import { connect, type Socket } from 'node:net';
 import { FrameReader } from '../../../protocols/kafka/framing.ts';
 import { writeRequestFrame } from '../../../protocols/kafka/wire/headers.ts';
@@ -14,7 +14,7 @@ export type ApiName = Exclude<keyof typeof api, 'legacyProduce'>;
 const ANSWER_MS = 20_000;
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 
-/** The answer; or that the broker closed the connection instead. */
+/** A decoded response, or 'closed' if the broker closed the connection. */
 export type Answer = Readonly<Record<string, unknown>> | 'closed';
 
 export class BrokerClient {
@@ -53,12 +53,12 @@ export class BrokerClient {
 
   async ask(name: ApiName, version: number, request: Readonly<Record<string, unknown>>): Promise<Answer> {
     const { key } = api[name];
-    // Requests are data, of any API: the writer refuses what does not fit the schema.
+    // Requests are untyped; the writer rejects values that do not fit the schema.
     const messages = api[name] as unknown as { request: Message<Fields>; response: Message<Fields> };
     const header = { apiKey: key, apiVersion: version, correlationId: 1, clientId: 'differential' };
     writeRequestFrame(this.#writer, header, messages.request, request);
     const frame = await new Promise<Buffer | undefined>((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`${name} ${version} was not answered`)), ANSWER_MS);
+      const timer = setTimeout(() => reject(new Error(`${name} v${version} timed out`)), ANSWER_MS);
       this.#waiting.push((answer) => {
         clearTimeout(timer);
         resolve(answer);

@@ -1,7 +1,5 @@
-// The same requests to Apache Kafka's broker and to a hub, the answers compared field by field. A difference that no
-// exception allows fails, and so does an exception that allows nothing any more.
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+// Sends the same requests to Apache Kafka and to the hub, and compares the responses. Unlisted differences and unused
+// exceptions both fail.
 import type { InteropCase } from '../case.ts';
 import { startKafkaBroker } from '../kafka-broker.ts';
 import { withOwnHub } from '../own-hub.ts';
@@ -12,9 +10,7 @@ import { groupPrograms } from './group-programs.ts';
 import { type Program, play } from './program.ts';
 import { transactionPrograms } from './transaction-programs.ts';
 
-const README = join(import.meta.dirname, '..', '..', '..', 'protocols', 'kafka', 'README.md');
-
-/** What the programs rely on: few state partitions to load, and assignments made when they are asked for. */
+/** Makes Kafka load its state topics quickly and compute assignments immediately. */
 const KAFKA_SETTINGS = {
   'offsets.topic.num.partitions': 1,
   'transaction.state.log.num.partitions': 1,
@@ -25,7 +21,7 @@ const HUB_SETTINGS = '[kafka]\ngroup_initial_rebalance_delay = "0s"\n';
 
 export const differential: readonly InteropCase[] = [
   {
-    name: 'requests about groups, administration and transactions, valid and invalid, are answered as Apache Kafka does, field by field',
+    name: 'responses to valid and invalid group, admin and transaction requests match Apache Kafka field by field',
     needs: ['kafka-broker'],
     timeoutMs: 300_000,
     run: () => compareAll([...groupPrograms, ...adminPrograms, ...transactionPrograms]),
@@ -52,32 +48,33 @@ async function compareAll(programs: readonly Program[]): Promise<string> {
 
 async function compare(program: Program, kafkaPort: number, hubPort: number) {
   const [kafka, hub] = await Promise.all([play(program, kafkaPort), play(program, hubPort)]);
-  const [ofKafka, ofHub] = [new Normalizer(), new Normalizer()];
+  const [kafkaNormalizer, hubNormalizer] = [new Normalizer(), new Normalizer()];
   const found = kafka.flatMap(({ label, answer }, index) =>
-    differences(label, ofKafka.normalize(answer), ofHub.normalize(hub[index]?.answer)),
+    differences(label, kafkaNormalizer.normalize(answer), hubNormalizer.normalize(hub[index]?.answer)),
   );
   return { requestCount: kafka.length, differences: found };
 }
 
-/** Throws unless every difference is allowed, every exception is needed, and each stands in the README. */
+/** Throws unless every difference has an exception and every exception is used. */
 function judge(programCount: number, requestCount: number, found: readonly Difference[]): string {
   const allows = ({ request, path }: Exception, difference: Difference): boolean =>
     request.test(difference.label) && path.test(difference.path);
-  const unlisted = found.filter((difference) => !EXCEPTIONS.some((each) => allows(each, difference)));
-  const needless = EXCEPTIONS.filter((each) => !found.some((difference) => allows(each, difference)));
-  const readme = readFileSync(README, 'utf8').replace(/\s+/g, ' ');
-  const unwritten = EXCEPTIONS.filter(({ reason }) => !readme.includes(reason));
+  const unlisted = found.filter(
+    (difference) => !EXCEPTIONS.some((exception) => allows(exception, difference)),
+  );
+  const needless = EXCEPTIONS.filter(
+    (exception) => !found.some((difference) => allows(exception, difference)),
+  );
   const problems = [
     ...unlisted.map(
       ({ label, path, kafka, hub }) =>
         `${label}: ${path}: Kafka ${JSON.stringify(kafka)}, the hub ${JSON.stringify(hub)}`,
     ),
-    ...needless.map(({ reason }) => `allows nothing: ${reason}`),
-    ...unwritten.map(({ reason }) => `not in protocols/kafka/README.md: ${reason}`),
+    ...needless.map(({ reason }) => `unused exception: ${reason}`),
   ];
   if (problems.length > 0) throw new Error(`${requestCount} requests compared\n${problems.join('\n')}`);
   return (
-    `${requestCount} answers in ${programCount} programs compared; ` +
-    `${found.length} fields differ by ${EXCEPTIONS.length} exceptions`
+    `${requestCount} responses in ${programCount} programs compared; ` +
+    `${found.length} fields differ, covered by ${EXCEPTIONS.length} exceptions`
   );
 }

@@ -1,9 +1,9 @@
-// Where the hub's answers may differ from Apache Kafka's. Each reason stands word for word in protocols/kafka/README.md.
+// Intentional differences from Apache Kafka. Document new ones in docs/kafka.md.
 
 export interface Exception {
-  /** Program, number of the step, API and version. */
+  /** Matches the program name, step number, API and version. */
   readonly request: RegExp;
-  /** Of the field. */
+  /** Matches the field path. */
   readonly path: RegExp;
   readonly reason: string;
 }
@@ -17,21 +17,21 @@ export const EXCEPTIONS: readonly Exception[] = [
   {
     request: /(createTopics|describeConfigs) v/,
     path: /configs\[min\.insync\.replicas\]/,
-    reason: '`min.insync.replicas` is a default of the hub, where Kafka keeps a dynamic one for its cluster',
+    reason: '`min.insync.replicas` is reported as a default; Kafka reports a dynamic cluster config',
   },
   {
     request: /^offsets of a group without members #\d+ offsetDelete v0/,
     path: /^(errorCode|topics\[.*\])$/,
-    reason: 'A group that has neither members nor offsets is gone at once',
+    reason: 'A group without members or offsets is deleted immediately',
   },
   {
     request: /^producers of transactions #\d+ describeTransactions v0/,
     path: /^transactionStates\[3\]$/,
-    reason: 'A transactional id that DescribeTransactions names twice is described once',
+    reason: 'DescribeTransactions deduplicates transactional ids',
   },
   {
     request: /listConfigResources v1/,
     path: /^configResources\[1\]$/,
-    reason: 'There are no loggers to list',
+    reason: 'ListConfigResources returns no broker loggers',
   },
 ];

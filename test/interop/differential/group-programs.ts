@@ -1,4 +1,4 @@
-// Programs about groups: the classic protocol, the consumer protocol (KIP-848), offsets and administration. Data.
+// Request programs for groups: the classic protocol, the consumer protocol (KIP-848), offsets and administration.
 import type { Program } from './program.ts';
 import {
   assignment,
@@ -44,14 +44,18 @@ const coordinators: Program = {
   ],
 };
 
-/** One member in each version: joins, syncs, beats, commits, leaves. */
+/** The life cycle of a single member, for each JoinGroup version. */
 const oneMember = versions(0, 9).map((version): Program => {
   const group = `alone-${version}`;
   const needsId = version >= 4;
   const member = { groupId: group, memberId: '$member' };
   const generation = { ...member, generationId: 1 };
-  const [syncs, beats, leaves] = [Math.min(version, 5), Math.min(version, 4), Math.min(version, 5)];
-  const named = syncs >= 5 ? { protocolType: 'consumer', protocolName: 'range' } : {};
+  const [syncVersion, heartbeatVersion, leaveVersion] = [
+    Math.min(version, 5),
+    Math.min(version, 4),
+    Math.min(version, 5),
+  ];
+  const protocolFields = syncVersion >= 5 ? { protocolType: 'consumer', protocolName: 'range' } : {};
   return {
     name: `one member, JoinGroup ${version}`,
     steps: [
@@ -59,35 +63,35 @@ const oneMember = versions(0, 9).map((version): Program => {
       join(version, { groupId: group }, { keep: { member: 'memberId' } }),
       ...(needsId ? [join(version, member)] : []),
       describe(group),
-      sync(syncs, {
+      sync(syncVersion, {
         ...generation,
-        ...named,
+        ...protocolFields,
         assignments: [{ memberId: '$member', assignment: assignment('t', 0, 1) }],
       }),
-      beat(beats, generation),
+      beat(heartbeatVersion, generation),
       describe(group),
       join(version, member),
-      sync(syncs, {
+      sync(syncVersion, {
         ...member,
         generationId: 2,
-        ...named,
+        ...protocolFields,
         assignments: [{ memberId: '$member', assignment: Buffer.from('x') }],
       }),
-      sync(syncs, { ...member, generationId: 2, ...named }),
-      leaves >= 3
-        ? send('leaveGroup', leaves, {
+      sync(syncVersion, { ...member, generationId: 2, ...protocolFields }),
+      leaveVersion >= 3
+        ? send('leaveGroup', leaveVersion, {
             groupId: group,
             members: [{ memberId: '$member', groupInstanceId: null }],
           })
-        : send('leaveGroup', leaves, member),
-      beat(beats, generation),
+        : send('leaveGroup', leaveVersion, member),
+      beat(heartbeatVersion, generation),
       describe(group),
     ],
   };
 });
 
 const wrongJoins: Program = {
-  name: 'joins that are refused',
+  name: 'rejected joins',
   steps: [
     ...ready('wrong'),
     join(5, { groupId: '' }),
@@ -110,7 +114,7 @@ const wrongJoins: Program = {
 };
 
 const wrongMembers: Program = {
-  name: 'members and generations that are not',
+  name: 'unknown members and illegal generations',
   steps: [
     ...topic('offsets', 2),
     ...ready('fenced'),
@@ -190,7 +194,7 @@ const wrongMembers: Program = {
 };
 
 const twoMembers: Program = {
-  name: 'two members and a third',
+  name: 'rebalance with two members',
   steps: [
     ...ready('two'),
     join(5, { groupId: 'two' }, { keep: { one: 'memberId' } }),
@@ -420,7 +424,7 @@ const consumerGroup: Program = {
     ...[3, 2, 4, -1].map((epoch) =>
       commit(9, 'consumers', { generationIdOrMemberEpoch: epoch, memberId: 'a', topics: sharedCommit(0) }),
     ),
-    // What a member commits at an epoch that it has left: of a partition that it has kept, and of one that it has not.
+    // Commits with a stale epoch, for a partition that the member still owns and for a revoked one.
     commit(9, 'consumers', { generationIdOrMemberEpoch: 2, memberId: 'a', topics: sharedCommit(1) }),
     commit(9, 'consumers', { generationIdOrMemberEpoch: 2, memberId: 'a', topics: sharedCommit(2) }),
     commit(9, 'consumers', { generationIdOrMemberEpoch: 2, memberId: 'a', topics: sharedCommit(0, 1) }),
@@ -462,8 +466,8 @@ function sharedCommit(...partitions: readonly number[]) {
   ];
 }
 
-const consumerRefusals: Program = {
-  name: 'consumer protocol: what is refused',
+const consumerRejections: Program = {
+  name: 'consumer protocol: rejected heartbeats',
   steps: [
     ...ready('refused'),
     ...topicForGroups('plain', 2),
@@ -525,7 +529,7 @@ const consumerRegex: Program = {
 };
 
 const upgrade: Program = {
-  name: 'a classic group that is upgraded and goes back',
+  name: 'upgrade and downgrade of a classic group',
   steps: [
     ...ready('upgraded'),
     ...topicForGroups('moving', 4),
@@ -595,7 +599,7 @@ export const groupPrograms: readonly Program[] = [
   administration,
   subscribed,
   consumerGroup,
-  consumerRefusals,
+  consumerRejections,
   consumerStatic,
   consumerRegex,
   upgrade,

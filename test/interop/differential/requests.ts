@@ -1,4 +1,4 @@
-// Requests as the programs write them down: what they all have in common stands here once.
+// Request builders with default field values.
 import type { ApiName } from './broker-client.ts';
 import type { Request, Step } from './program.ts';
 
@@ -12,18 +12,18 @@ export const send = (api: ApiName, version: number, fields: Fields, extra: Extra
   ...extra,
 });
 
-/** A topic, and its id as `$id:NAME`. */
+/** Creates a topic and saves its ID as `$id:NAME`. */
 export function topic(
   name: string,
   partitions = 1,
   configs: readonly (readonly [string, string])[] = [],
 ): Step[] {
-  const made = {
+  const newTopic = {
     ...{ name, numPartitions: partitions, replicationFactor: 1, assignments: [] },
     configs: configs.map(([key, value]) => ({ name: key, value })),
   };
   return [
-    send('createTopics', 7, { topics: [made], timeoutMs: 10_000, validateOnly: false }),
+    send('createTopics', 7, { topics: [newTopic], timeoutMs: 10_000, validateOnly: false }),
     send(
       'metadata',
       12,
@@ -33,13 +33,13 @@ export function topic(
   ];
 }
 
-/** Until its coordinator serves it. */
+/** Waits until the group's coordinator has loaded. */
 export const ready = (group: string): Step[] => [
   send('findCoordinator', 4, { keyType: 0, coordinatorKeys: [group] }, { patient: true }),
   send('offsetFetch', 8, { groups: [{ groupId: group, topics: [] }] }, { patient: true }),
 ];
 
-/** A topic that the coordinator of groups has learnt of: Kafka's is told later than the rest of its broker. */
+/** Creates a topic and waits until the group coordinator sees it, which in Kafka happens after Metadata does. */
 export const topicForGroups = (name: string, partitions = 1): Step[] => [
   ...topic(name, partitions),
   send(
@@ -50,7 +50,7 @@ export const topicForGroups = (name: string, partitions = 1): Step[] => [
   ),
 ];
 
-/** Metadata of a member of a classic group that wants these topics. */
+/** Encodes a classic-protocol subscription. */
 export const subscription = (...topics: readonly string[]): Buffer =>
   Buffer.concat([
     Buffer.from([0, 0, 0, 0, 0, topics.length]),
@@ -105,7 +105,7 @@ export const commit = (
     ...fields,
   });
 
-/** ConsumerGroupHeartbeat of a member that joins, unless `fields` say otherwise. */
+/** Builds a ConsumerGroupHeartbeat, with epoch 0 (join) by default. */
 export const consumer = (groupId: string, memberId: string, fields: Fields = {}): Request =>
   send('consumerGroupHeartbeat', 1, { groupId, memberId, memberEpoch: 0, ...fields });
 
@@ -114,7 +114,7 @@ export const joining = (...topics: readonly string[]): Fields => ({
   ...{ subscribedTopicNames: topics, topicPartitions: [] },
 });
 
-/** What a member says that it has. */
+/** The partitions that a member reports as owned. */
 export const owning = (name: string, ...partitions: readonly number[]): Fields => ({
   topicPartitions: partitions.length === 0 ? [] : [{ topicId: `$id:${name}`, partitions }],
 });

@@ -1,4 +1,4 @@
-// Programs about transactions: both kinds of clients (KIP-890), what is refused, offsets that wait for the end. Data.
+// Request programs for transactions: protocol V1 and V2 (KIP-890), rejections and transactional offsets.
 import type { Program } from './program.ts';
 import { commit, type Extra, join, ready, send, topic } from './requests.ts';
 
@@ -7,15 +7,15 @@ type Fields = Readonly<Record<string, unknown>>;
 const init = (version: number, id: string | null, fields: Fields = {}, extra: Extra = {}) =>
   send('initProducerId', version, { transactionalId: id, transactionTimeoutMs: 60_000, ...fields }, extra);
 
-/** The id and epoch of a producer, for the requests that follow. */
+/** Saves the producer ID and epoch for later requests. */
 const keep = { producer: 'producerId', epoch: 'producerEpoch' };
-const mine = { producerId: '$producer', producerEpoch: '$epoch' };
-const nobody = { producerId: 987_654, producerEpoch: 0 };
+const savedProducer = { producerId: '$producer', producerEpoch: '$epoch' };
+const unknownProducer = { producerId: 987_654, producerEpoch: 0 };
 
-const places = (...topics: readonly (readonly [string, readonly number[]])[]) =>
+const topicPartitions = (...topics: readonly (readonly [string, readonly number[]])[]) =>
   topics.map(([name, partitions]) => ({ name, partitions }));
 
-const add = (version: number, id: string, topics: readonly unknown[], producer: Fields = mine) =>
+const add = (version: number, id: string, topics: readonly unknown[], producer: Fields = savedProducer) =>
   send('addPartitionsToTxn', version, {
     v3AndBelowTransactionalId: id,
     v3AndBelowProducerId: producer['producerId'],
@@ -23,22 +23,27 @@ const add = (version: number, id: string, topics: readonly unknown[], producer: 
     v3AndBelowTopics: topics,
   });
 
-const end = (version: number, id: string, committed: boolean, producer: Fields = mine, extra: Extra = {}) =>
-  send('endTxn', version, { transactionalId: id, committed, ...producer }, extra);
+const end = (
+  version: number,
+  id: string,
+  committed: boolean,
+  producer: Fields = savedProducer,
+  extra: Extra = {},
+) => send('endTxn', version, { transactionalId: id, committed, ...producer }, extra);
 
-/** Until the markers of the last one are written. */
+/** Retries until the markers of the previous transaction are written. */
 const addWhenDone = (version: number, id: string, topics: readonly unknown[]) => ({
   ...add(version, id, topics),
   until: ['resultsByTopicV3AndBelow.0.resultsByPartition.0.partitionErrorCode', 0] as const,
 });
 
-const addOffsets = (version: number, id: string, groupId: string, producer: Fields = mine) =>
+const addOffsets = (version: number, id: string, groupId: string, producer: Fields = savedProducer) =>
   send('addOffsetsToTxn', version, { transactionalId: id, groupId, ...producer });
 
 const commitIn = (version: number, id: string, groupId: string, fields: Fields = {}) =>
   send('txnOffsetCommit', version, {
     ...{ transactionalId: id, groupId },
-    ...mine,
+    ...savedProducer,
     topics: [
       {
         name: 'spent',
@@ -64,7 +69,7 @@ const producers: Program = {
     init(4, 'first', { transactionTimeoutMs: -1 }),
     init(4, 'first', { transactionTimeoutMs: 900_001 }),
     init(4, ''),
-    init(4, 'first', mine, { patient: true, keep }),
+    init(4, 'first', savedProducer, { patient: true, keep }),
     init(4, 'first', { producerId: 987_654, producerEpoch: 1 }),
     init(4, 'first', { producerId: '$producer', producerEpoch: 9_000 }),
     init(4, 'never seen', { producerId: 5, producerEpoch: 5 }),
@@ -83,60 +88,60 @@ const producers: Program = {
   ],
 };
 
-const older: Program = {
-  name: 'transactions of clients that add partitions',
+const transactionsV1: Program = {
+  name: 'transactions V1: explicit AddPartitionsToTxn',
   steps: [
     ...topic('spent', 2),
     readyFor('older'),
     init(4, 'older', {}, { patient: true, keep }),
     end(3, 'older', true),
-    add(3, 'older', places(['spent', [0, 1]])),
-    ...[0, 1, 2].map((version) => add(version, 'older', places(['spent', [0]]))),
-    add(3, 'older', places(['spent', [0, 9]], ['unknown', [0]])),
+    add(3, 'older', topicPartitions(['spent', [0, 1]])),
+    ...[0, 1, 2].map((version) => add(version, 'older', topicPartitions(['spent', [0]]))),
+    add(3, 'older', topicPartitions(['spent', [0, 9]], ['unknown', [0]])),
     add(3, 'older', []),
-    add(3, 'never', places(['spent', [0]])),
-    add(3, '', places(['spent', [0]])),
-    add(3, 'older', places(['spent', [0]]), nobody),
-    add(3, 'older', places(['spent', [0]]), { producerId: '$producer', producerEpoch: 9_000 }),
+    add(3, 'never', topicPartitions(['spent', [0]])),
+    add(3, '', topicPartitions(['spent', [0]])),
+    add(3, 'older', topicPartitions(['spent', [0]]), unknownProducer),
+    add(3, 'older', topicPartitions(['spent', [0]]), { producerId: '$producer', producerEpoch: 9_000 }),
     describeOpen('older'),
     end(3, 'never', true),
     end(3, '', true),
-    end(3, 'older', true, nobody),
+    end(3, 'older', true, unknownProducer),
     end(3, 'older', true, { producerId: '$producer', producerEpoch: 9_000 }),
     end(3, 'older', true),
     { ...end(3, 'older', true), until: ['errorCode', 0] },
     { ...end(3, 'older', false), until: ['errorCode', 48] },
-    addWhenDone(3, 'older', places(['spent', [0]])),
+    addWhenDone(3, 'older', topicPartitions(['spent', [0]])),
     end(0, 'older', false),
     { ...end(1, 'older', false), until: ['errorCode', 0] },
     { ...end(2, 'older', true), until: ['errorCode', 48] },
-    addWhenDone(3, 'older', places(['spent', [0]])),
+    addWhenDone(3, 'older', topicPartitions(['spent', [0]])),
     init(4, 'older', {}, { patient: true, keep: { second: 'producerEpoch' } }),
     end(3, 'older', true),
     {
-      ...add(3, 'older', places(['spent', [0]])),
+      ...add(3, 'older', topicPartitions(['spent', [0]])),
       until: ['resultsByTopicV3AndBelow.0.resultsByPartition.0.partitionErrorCode', 90],
     },
-    init(4, 'older', mine),
+    init(4, 'older', savedProducer),
     end(3, 'older', true, { producerId: '$producer', producerEpoch: '$second' }),
   ],
 };
 
-/** When it was opened is not the same for both. */
+/** The start time differs between the brokers and is not compared. */
 function describeOpen(id: string) {
   return send('describeTransactions', 0, { transactionalIds: [id] });
 }
 
-const newer: Program = {
-  name: 'transactions of clients that let producing add them',
+const transactionsV2: Program = {
+  name: 'transactions V2: partitions added by Produce',
   steps: [
     ...topic('spent', 2),
     readyFor('newer'),
     init(5, 'newer', {}, { patient: true, keep }),
-    // The hub has it asked again once: its records may be behind it.
+    // The hub first returns a retriable error, because the transaction's records may still be in flight.
     { ...end(5, 'newer', true), until: ['errorCode', 48] },
-    end(5, 'newer', false, mine, { patient: true, keep }),
-    { ...end(5, 'newer', false, nobody), until: ['errorCode', 49] },
+    end(5, 'newer', false, savedProducer, { patient: true, keep }),
+    { ...end(5, 'newer', false, unknownProducer), until: ['errorCode', 49] },
     end(5, 'never', false),
     end(5, '', false),
     end(4, 'newer', true),
@@ -153,7 +158,7 @@ const offsets: Program = {
     init(4, 'payer', {}, { patient: true, keep }),
     addOffsets(3, 'never', 'spenders'),
     addOffsets(3, '', 'spenders'),
-    addOffsets(3, 'payer', 'spenders', nobody),
+    addOffsets(3, 'payer', 'spenders', unknownProducer),
     addOffsets(3, 'payer', 'spenders', { producerId: '$producer', producerEpoch: 9_000 }),
     addOffsets(3, 'payer', 'spenders'),
     addOffsets(3, 'payer', ''),
@@ -194,7 +199,7 @@ function fetchOffsets(requireStable: boolean) {
 }
 
 const completed: Program = {
-  name: 'offsets of a transaction at its end',
+  name: 'transactional offsets after commit and abort',
   steps: [
     ...topic('spent', 2),
     ...ready('savers'),
@@ -220,7 +225,7 @@ const completed: Program = {
 };
 
 const markers: Program = {
-  name: 'markers that no coordinator sent',
+  name: 'WriteTxnMarkers from a client',
   steps: [
     ...topic('marked', 1),
     send('writeTxnMarkers', 1, { markers: [] }),
@@ -238,4 +243,11 @@ const markers: Program = {
   ],
 };
 
-export const transactionPrograms: readonly Program[] = [producers, older, newer, offsets, completed, markers];
+export const transactionPrograms: readonly Program[] = [
+  producers,
+  transactionsV1,
+  transactionsV2,
+  offsets,
+  completed,
+  markers,
+];

@@ -1,4 +1,4 @@
-// Two servers' transcripts of a scenario, side by side.
+// Compares two brokers' transcripts of a scenario.
 import type { Played } from './play.ts';
 import type { Scenario } from './scenario.ts';
 
@@ -16,33 +16,33 @@ export function differences(
   peer: Played,
   hub: Played,
 ): Difference[] {
-  const [ofPeer, ofHub] = [told(peer, members), told(hub, members)];
-  return [...new Set([...ofPeer.keys(), ...ofHub.keys()])]
-    .filter((place) => ofPeer.get(place) !== ofHub.get(place))
+  const [peerPackets, hubPackets] = [flatten(peer, members), flatten(hub, members)];
+  return [...new Set([...peerPackets.keys(), ...hubPackets.keys()])]
+    .filter((place) => peerPackets.get(place) !== hubPackets.get(place))
     .map((place) => ({
       scenario: `${version} ${name}`,
       place,
-      peer: ofPeer.get(place) ?? 'nothing',
-      hub: ofHub.get(place) ?? 'nothing',
+      peer: peerPackets.get(place) ?? 'nothing',
+      hub: hubPackets.get(place) ?? 'nothing',
     }));
 }
 
-/** What was told at each place. */
-function told({ transcripts }: Played, members: readonly string[]): Map<string, string> {
+/** Flattens the transcripts into one string per `Difference.location`. */
+function flatten({ transcripts }: Played, members: readonly string[]): Map<string, string> {
   const places = new Map<string, string>();
   const shared = new Map<string, string[]>();
   for (const [connection, { answers, deliveries }] of transcripts) {
     const isMember = members.includes(connection.split(' ')[0] ?? '');
-    for (const [kind, each] of Object.entries(answers)) {
-      // How many a member is released depends on how many it is given.
-      if (!(isMember && kind === 'pubrel')) places.set(`${connection} ${kind}`, each.join(' '));
+    for (const [kind, packets] of Object.entries(answers)) {
+      // A member's PUBREL count depends on how the broker distributes messages.
+      if (!(isMember && kind === 'pubrel')) places.set(`${connection} ${kind}`, packets.join(' '));
     }
-    for (const [topic, each] of Object.entries(deliveries)) {
-      if (isMember) shared.set(topic, [...(shared.get(topic) ?? []), ...each.map(withoutIdentifier)]);
-      else places.set(`${connection} ${topic}`, each.join(' '));
+    for (const [topic, packets] of Object.entries(deliveries)) {
+      if (isMember) shared.set(topic, [...(shared.get(topic) ?? []), ...packets.map(withoutIdentifier)]);
+      else places.set(`${connection} ${topic}`, packets.join(' '));
     }
   }
-  for (const [topic, each] of shared) places.set(`members ${topic}`, each.sort().join(' '));
+  for (const [topic, packets] of shared) places.set(`members ${topic}`, packets.sort().join(' '));
   return places;
 }
 

@@ -1,15 +1,15 @@
-// Where the hub and its peers differ, and why.
+// Known differences between the hub and the reference brokers.
 import type { Difference } from './comparison.ts';
 
 export interface Exception {
   readonly scenario: RegExp;
   readonly place: RegExp;
-  /** What the peer says, as the hub does. */
+  /** Converts the peer's transcript into the one expected from the hub. */
   readonly translated?: (peer: string) => string;
-  /** What each of them says, where that is no translation. */
+  /** Patterns for both transcripts, used if `translated` is absent. */
   readonly peer?: RegExp;
   readonly hub?: RegExp;
-  /** Nobody waits long for what the peer brings and the hub does not. */
+  /** The hub sends fewer packets than the peer, so wait only briefly for the missing ones. */
   readonly hubBringsLess?: true;
   readonly reason: string;
 }
@@ -24,61 +24,64 @@ export function allows(exception: Exception, difference: Difference): boolean {
   return peer.test(difference.peer) && hub.test(difference.hub);
 }
 
-/** Two deliveries of which the hub makes the second one alone, its first. */
-const secondAlone = (peer: string): string =>
+/** Drops the first of two deliveries and renumbers the second. */
+const dropFirstDelivery = (peer: string): string =>
   peer.replace(/^.*? (?=\{"payload")/, '').replace('"identifier":2', '"identifier":1');
 
-/** Each payload once; of what is released, two. */
+/** Removes duplicate payloads, or keeps the first two PUBREL packets. */
 const withoutRepeats = (peer: string): string =>
   peer.startsWith('{"identifier"')
     ? peer.replace(/^(\{[^}]*\} \{[^}]*\}) .*$/, '$1')
     : peer
         .split(' ')
-        .filter((told, index, all) => all.findIndex((each) => payloadOf(each) === payloadOf(told)) === index)
+        .filter(
+          (packet, index, all) => all.findIndex((other) => payloadOf(other) === payloadOf(packet)) === index,
+        )
         .join(' ');
 
-const payloadOf = (told: string): string => /"payload":"[^"]*"/.exec(told)?.[0] ?? told;
+const payloadOf = (packet: string): string => /"payload":"[^"]*"/.exec(packet)?.[0] ?? packet;
 
 export const MOSQUITTO: readonly Exception[] = [
   {
     scenario: /^5 /,
     place: / puback$/,
     translated: (peer) => peer.replaceAll('"reasonCode":16', '"reasonCode":0'),
-    reason: '"No matching subscribers" (0x10) is for a server to say or not (section 3.4.2.1)',
+    reason:
+      'the hub does not send the optional reason code 0x10, "No matching subscribers" (section 3.4.2.1)',
   },
   {
-    scenario: /^5 flow: (PUBREL|PUBREC) of nothing$/,
+    scenario: /^5 flow: (PUBREL|PUBREC) with an unknown identifier$/,
     place: /^a 1 (pubcomp|pubrel)$/,
     translated: (peer) => peer.replace('"reasonCode":0', '"reasonCode":146'),
-    reason: 'an identifier that nobody knows is answered with 0x92 (sections 3.6.2.1 and 3.7.2.1)',
+    reason: 'an unknown packet identifier returns 0x92 (sections 3.6.2.1 and 3.7.2.1)',
   },
   {
-    scenario: /^5 filter that is none: [^$]/,
+    scenario: /^5 invalid filter: [^$]/,
     place: /^a 1 disconnect$/,
     translated: (peer) => peer.replace('129', '143'),
-    reason: 'a filter that is none is "Topic Filter invalid" (0x8F) before it is "Malformed Packet"',
+    reason: 'an invalid filter returns "Topic Filter invalid" (0x8F) rather than "Malformed Packet"',
   },
   {
-    scenario: /^[45] filter that is none: \$share/,
+    scenario: /^[45] invalid filter: \$share/,
     place: /^a 1 (suback|pingresp)$/,
     peer: /^(\{\}|\{"identifier":10,"granted":\[1\]\})$/,
     hub: NOTHING,
     hubBringsLess: true,
-    reason: 'mosquitto takes a share without a name or a filter as a name; what is none is not subscribed to',
+    reason: 'a `$share` filter without a share name or topic filter is rejected; mosquitto accepts it',
   },
   {
-    scenario: /^[45] filter that is none: \$share/,
+    scenario: /^[45] invalid filter: \$share/,
     place: /^a 1 (disconnect|end)$/,
     peer: NOTHING,
     hub: /^(end|\{"reasonCode":143\})$/,
-    reason: 'a share name is not empty, and a filter is behind it [MQTT-4.8.2-1]',
+    reason: 'a share name must be non-empty and followed by a filter [MQTT-4.8.2-1]',
   },
   {
     scenario: /retained: .*not for a shared subscription/,
     place: /^a 1 ~\/t$/,
-    translated: secondAlone,
+    translated: dropFirstDelivery,
     hubBringsLess: true,
-    reason: 'a shared subscription is sent no retained messages (section 4.8.2)',
+    reason: 'a shared subscription receives no retained messages (section 4.8.2)',
   },
   {
     scenario: /^5 no local: not with a shared subscription/,
@@ -91,24 +94,25 @@ export const MOSQUITTO: readonly Exception[] = [
     scenario: /^4 overlap: .*at different QoS/,
     place: /^a 1 (~\/t|pubrel)$/,
     peer: /^(nothing|\{"payload":"x","qos":0,"dup":false,"retain":false\})$/,
-    hub: /^(\{"identifier":"its own"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
-    reason: 'one copy at the highest QoS [MQTT-3.3.5-1] of 3.1.1, where mosquitto sends one at any QoS',
+    hub: /^(\{"identifier":"server-assigned"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
+    reason:
+      'in 3.1.1, overlapping subscriptions receive one copy at the highest QoS [MQTT-3.3.5-1]; mosquitto may use a lower QoS',
   },
   {
     scenario: /^5 overlap: /,
     place: /^\w+ 1 (~\/t|pubrel)$/,
-    peer: /^(\{"payload":"x","qos":\d,[^ ]*\}\}?( |$)){2,}$|^(\{"identifier":"its own"[^ ]*( |$)){2,}$/,
-    hub: /^\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1[^ ]*\}$|^\{"identifier":"its own"[^ ]*\}$/,
+    peer: /^(\{"payload":"x","qos":\d,[^ ]*\}\}?( |$)){2,}$|^(\{"identifier":"server-assigned"[^ ]*( |$)){2,}$/,
+    hub: /^\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1[^ ]*\}$|^\{"identifier":"server-assigned"[^ ]*\}$/,
     hubBringsLess: true,
     reason:
-      'one copy at the highest QoS with all identifiers [MQTT-3.3.4-2], where mosquitto sends one for each filter',
+      'in MQTT 5, overlapping subscriptions receive one copy at the highest QoS with all identifiers [MQTT-3.3.4-2]; mosquitto sends one per filter',
   },
   {
     scenario: /^5 (.*taken over|takeover: )/,
     place: /^\w+ \d disconnect$/,
     peer: NOTHING,
     hub: /^\{"reasonCode":142\}$/,
-    reason: 'who is taken over is told so (0x8E) [MQTT-3.1.4-3]',
+    reason: 'a session takeover sends DISCONNECT 0x8E to the old connection [MQTT-3.1.4-3]',
   },
   {
     scenario:
@@ -116,7 +120,8 @@ export const MOSQUITTO: readonly Exception[] = [
     place: / (disconnect|connack)$/,
     peer: NOTHING,
     hub: /^\{("code"|"reasonCode"):(129|130)[,}]/,
-    reason: 'a protocol error is told, where mosquitto just ends (section 4.13)',
+    reason:
+      'protocol errors are reported with a reason code; mosquitto only closes the connection (section 4.13)',
   },
   {
     scenario: /^5 bad: a payload format of 2$/,
@@ -124,14 +129,14 @@ export const MOSQUITTO: readonly Exception[] = [
     peer: NOTHING,
     hub: /^(end|\{"reasonCode":130\})$/,
     reason:
-      'a payload format other than 0 and 1 is a protocol error (section 2.2.2.2), which mosquitto lets pass',
+      'a Payload Format Indicator other than 0 or 1 is a protocol error (section 2.2.2.2); mosquitto accepts it',
   },
   {
     scenario: /^5 bad: (Retain Handling 3|a Subscription Identifier of 0)$/,
     place: /^a 1 disconnect$/,
     translated: (peer) => peer.replace('129', '130'),
     reason:
-      'the standard calls it a protocol error (0x82), mosquitto malformed (sections 3.8.3.1 and 3.8.2.1.2)',
+      'Retain Handling 3 and Subscription Identifier 0 are protocol errors (0x82); mosquitto reports a malformed packet (sections 3.8.3.1 and 3.8.2.1.2)',
   },
   {
     scenario: /^4 bad: (SUBACK|UNSUBACK|PINGRESP|PINGREQ with|PUBACK with flags)/,
@@ -140,104 +145,104 @@ export const MOSQUITTO: readonly Exception[] = [
     hub: /^(nothing|end)$/,
     hubBringsLess: true,
     reason:
-      'what a client may not send, or with flags or a body that it has not, ends the connection [MQTT-2.2.2-2] [MQTT-4.8.0-1]',
+      'a server-only packet, invalid flags or an unexpected body closes the connection [MQTT-2.2.2-2] [MQTT-4.8.0-1]',
   },
   {
     scenario: /^5 limits: Receive Maximum of 2/,
     place: /^a 1 ~\/t$/,
     translated: (peer) => peer.replace(/ \{"payload":"zero","qos":0,.*\}$/, ''),
     hubBringsLess: true,
-    reason: 'QoS 0 may wait too while nothing else may be sent (section 4.9)',
+    reason: 'QoS 0 messages also wait while the send quota is zero (section 4.9)',
   },
 ];
 
-/** aedes' own deviations from 3.1.1, which the hub does not share. */
+/** Cases in which aedes deviates from MQTT 3.1.1 or lacks a feature. */
 export const AEDES: readonly Exception[] = [
   {
-    scenario: /flow: (DUP of the publisher|a QoS 2 publish that comes twice)/,
+    scenario: /flow: (DUP of the publisher|a QoS 2 publish sent twice)/,
     place: /^a 1 (~\/t|pubrel)$/,
     translated: (peer) => withoutRepeats(peer).replace('"dup":true', '"dup":false'),
     reason:
-      'passes DUP of the publisher on [MQTT-3.3.1-3], and now and then a QoS 2 message twice [MQTT-4.3.3-2]',
+      "propagates the publisher's DUP flag [MQTT-3.3.1-3] and sometimes delivers a QoS 2 message twice [MQTT-4.3.3-2]",
   },
   {
     scenario: /(flow: many in a row|retained: at QoS 2|qos: published at 2, subscribed at 1|mixed)/,
     place: / ~\/[^ ]*$/,
     translated: (peer) => peer.replaceAll('"qos":2', '"qos":1'),
-    reason: 'delivers at the QoS of the message where the subscription has a lower one [MQTT-3.8.4-6]',
+    reason: 'does not downgrade to the QoS of the subscription [MQTT-3.8.4-6]',
   },
   {
     scenario: /(flow: many in a row|retained: at QoS 2|qos: published at 2, subscribed at 1|mixed)/,
     place: / pubrel$/,
-    peer: /^(\{"identifier":"its own"\}( |$))+$/,
+    peer: /^(\{"identifier":"server-assigned"\}( |$))+$/,
     hub: NOTHING,
     hubBringsLess: true,
-    reason: 'delivers at the QoS of the message where the subscription has a lower one, and releases it',
+    reason: 'sends PUBREL for messages that it should have downgraded from QoS 2',
   },
   {
     scenario: / overlap: /,
     place: /^\w+ 1 (~\/t|pubrel)$/,
     peer: /^(nothing|\{"payload":"x","qos":[01],"dup":false,"retain":false(,"identifier":1)?\})$/,
-    hub: /^(\{"identifier":"its own"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
-    reason: 'delivers at any QoS of the filters that match, not the highest [MQTT-3.3.5-1]',
+    hub: /^(\{"identifier":"server-assigned"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
+    reason: 'does not use the highest QoS of the matching filters [MQTT-3.3.5-1]',
   },
   {
-    scenario: /session: (there is none at first|a QoS 2 publish goes on)/,
+    scenario: /session: (Session Present|a QoS 2 publish completes)/,
     place: / connack$/,
     translated: (peer) => peer.replace('"sessionPresent":false', '"sessionPresent":true'),
-    reason: 'says that there is no session where it has no subscription [MQTT-3.2.2-2]',
+    reason: 'clears Session Present if the session has no subscriptions [MQTT-3.2.2-2]',
   },
   {
-    scenario: /session: what was not acknowledged/,
+    scenario: /session: unacknowledged/,
     place: /^a 2 ~\/t$/,
     translated: (peer) => peer.replace(/("payload":"(?:one|two)","qos":\d,"dup":)false/g, '$1true'),
-    reason: 'sends again without DUP [MQTT-3.3.1-1]',
+    reason: 'redelivers without DUP [MQTT-3.3.1-1]',
   },
   {
-    scenario: /session: PUBREL comes again/,
+    scenario: /session: PUBREL is resent/,
     place: /^a (1 end|1 pubrel|2 ~\/t)$/,
     hubBringsLess: true,
-    reason: 'does not know a PUBREC of its own message, and sends the message again [MQTT-4.4.0-1]',
+    reason: 'does not recognise the PUBREC and resends the message [MQTT-4.4.0-1]',
   },
   {
-    scenario: /session: retained messages come while it was away/,
+    scenario: /session: retained messages queued/,
     place: /^a 2 ~\/t$/,
     translated: (peer) => peer.replace('"retain":true', '"retain":false'),
-    reason: 'sets RETAIN on what a session was sent live [MQTT-3.3.1-9]',
+    reason: 'sets RETAIN on messages queued for an existing subscription [MQTT-3.3.1-9]',
   },
   {
-    scenario: /limits: no client identifier and a session to keep/,
+    scenario: /limits: no client identifier and a persistent session/,
     place: /^a 1 (connack|end)$/,
     peer: /^(nothing|\{"code":0,.*)$/,
     hub: /^(end|\{"code":2,.*)$/,
-    reason: 'takes a client without identifier that wants a session [MQTT-3.1.3-8]',
+    reason: 'accepts an empty client identifier with a persistent session [MQTT-3.1.3-8]',
   },
   {
     scenario: /( shared: |retained: .*not for a shared|to the members of a group)/,
     place: / ~\/[^ ]*$/,
     peer: NOTHING,
     hub: /^\{"payload":/,
-    reason: 'has no shared subscriptions: they are not of 3.1.1',
+    reason: 'has no shared subscriptions, which are not part of 3.1.1',
   },
   {
-    scenario: /filter that is none: \$share/,
+    scenario: /invalid filter: \$share/,
     place: /^a 1 (suback|pingresp|end)$/,
     peer: /^(nothing|\{\}|\{"identifier":10,"granted":\[1\]\})$/,
     hub: /^(nothing|end)$/,
     hubBringsLess: true,
-    reason: 'takes a share without a name or a filter as any other filter',
+    reason: 'treats an incomplete $share filter as an ordinary filter',
   },
   {
     scenario:
-      /bad: (PINGREQ with a body|PUBLISH with identifier 0|PUBLISH to a topic (that|with U)|PUBACK without|SUBSCRIBE with identifier 0|UNSUBSCRIBE of nothing|a will at QoS 3|a password without)/,
+      /bad: (PINGREQ with a body|PUBLISH with identifier 0|PUBLISH to a topic (that|with U)|PUBACK without|SUBSCRIBE with identifier 0|UNSUBSCRIBE without filters|a will at QoS 3|a password without)/,
     place: /^a 1 (connack|puback|suback|unsuback|pingresp|end)$/,
     peer: /^(nothing|\{.*\})$/,
     hub: /^(nothing|end)$/,
     hubBringsLess: true,
-    reason: 'goes on after packets that are malformed [MQTT-4.8.0-1]',
+    reason: 'keeps the connection open after a malformed packet [MQTT-4.8.0-1]',
   },
   {
-    scenario: /bad: a version to come/,
+    scenario: /bad: an unsupported version/,
     place: /^a 1 connack$/,
     peer: NOTHING,
     hub: /^\{"code":1,/,

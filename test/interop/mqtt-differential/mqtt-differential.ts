@@ -1,5 +1,5 @@
-// The same scenarios to mosquitto, to aedes and to a hub, what each client was given compared. A difference that no
-// exception allows fails, and so does an exception that allows nothing any more.
+// Runs the same scenarios against mosquitto, aedes and the hub, and compares the packets that each client receives.
+// Unlisted differences and unused exceptions both fail.
 import { writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
@@ -14,20 +14,20 @@ import { play } from './play.ts';
 import type { Scenario } from './scenario.ts';
 import { scenarios } from './scenarios.ts';
 
-/** Scenarios do not meet, so several are played at a time. */
-const AT_A_TIME = 12;
-/** On a machine with much other work it takes minutes. */
+/** Scenarios use disjoint topics and client identifiers, so they can run concurrently. */
+const CONCURRENCY = 12;
+/** A run takes minutes on a busy machine. */
 const RUN_MS = 600_000;
 
 export const mqttDifferential: readonly InteropCase[] = [
   {
-    name: 'scenarios of several MQTT clients end as with mosquitto, in 3.1.1 and 5',
+    name: 'multi-client MQTT 3.1.1 and 5 scenarios match mosquitto',
     needs: ['mosquitto'],
     timeoutMs: RUN_MS,
     run: () => withMosquitto((port) => compareAll(scenarios, port, MOSQUITTO)),
   },
   {
-    name: 'scenarios of several MQTT clients end as with aedes, in 3.1.1',
+    name: 'multi-client MQTT 3.1.1 scenarios match aedes',
     needs: [],
     timeoutMs: RUN_MS,
     run: () =>
@@ -53,19 +53,19 @@ async function compareAll(
     const work = async (): Promise<void> => {
       for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
         const [index, scenario] = next;
-        // All in one topic of the hub's: hundreds would take longer to make and to close than all else.
+        // Map all scenarios to one Kafka topic; creating hundreds would dominate the run time.
         const prefix = `scenario/${index}`;
         const title = `${scenario.version} ${scenario.name}`;
         const peer = await play(scenario, { port: peerPort, prefix });
         const bringsLess = exceptions.some(
-          (each) => each.hubBringsLess === true && each.scenario.test(title),
+          (exception) => exception.hubBringsLess === true && exception.scenario.test(title),
         );
-        const ours = await play(scenario, { port: hub.mqttPort, prefix, learned: peer, bringsLess });
-        found.push(...differences(scenario, peer, ours));
+        const hubResult = await play(scenario, { port: hub.mqttPort, prefix, learned: peer, bringsLess });
+        found.push(...differences(scenario, peer, hubResult));
         packetCount += [...(peer.counts.at(-1)?.values() ?? [])].reduce((sum, count) => sum + count, 0);
       }
     };
-    await Promise.all(Array.from({ length: AT_A_TIME }, work));
+    await Promise.all(Array.from({ length: CONCURRENCY }, work));
     return judge(all.length, packetCount, found, exceptions);
   });
 }
@@ -76,19 +76,23 @@ function judge(
   found: readonly Difference[],
   exceptions: readonly Exception[],
 ): string {
-  const unlisted = found.filter((each) => !exceptions.some((exception) => allows(exception, each)));
-  const needless = exceptions.filter((exception) => !found.some((each) => allows(exception, each)));
+  const unlisted = found.filter(
+    (difference) => !exceptions.some((exception) => allows(exception, difference)),
+  );
+  const needless = exceptions.filter(
+    (exception) => !found.some((difference) => allows(exception, difference)),
+  );
   const problems = [
     ...unlisted.map(
       ({ scenario, place, peer, hub }) => `${scenario}: ${place}:\n  peer ${peer}\n  hub  ${hub}`,
     ),
-    ...needless.map(({ reason }) => `allows nothing: ${reason}`),
+    ...needless.map(({ reason }) => `unused exception: ${reason}`),
   ];
   if (problems.length > 0) throw new Error(`${scenarioCount} scenarios compared\n${problems.join('\n')}`);
   const different = new Set(found.map(({ scenario }) => scenario)).size;
   return (
-    `${scenarioCount} scenarios, ${packetCount} packets and ends compared; ` +
-    `${different} scenarios differ by ${exceptions.length} exceptions`
+    `${scenarioCount} scenarios, ${packetCount} packets and closes compared; ` +
+    `${different} scenarios differ, covered by ${exceptions.length} exceptions`
   );
 }
 

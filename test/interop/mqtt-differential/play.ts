@@ -1,37 +1,37 @@
-// Plays a scenario against a server. After each step every client is pinged until nothing else comes: what a server
-// answers or delivers because of the step is in front of its PINGRESP, so that what does not come is told without a
-// pause. A server that delivers in time of its own, once a message is on disk, has passed on what was published before
-// when an observer has the message that was published last. Which packets a step brings is learned from the first
-// server; another one has time until it has brought as many.
+// Runs a scenario against one broker and detects the end of each step without sleeping:
+// - Every client is pinged until nothing new arrives. Packets caused by the step precede the PINGRESP.
+// - A broker may deliver asynchronously, after a flush. An observer therefore publishes a sentinel; once it arrives,
+//   earlier messages have been delivered.
+// - The second broker is given time to send as many packets as the reference broker did.
 import { setTimeout as delay } from 'node:timers/promises';
 import type { IConnectPacket, Packet } from 'mqtt-packet';
 import { PlayedClient, type Transcript } from './played-client.ts';
 import type { Connect, Scenario, Step, Version } from './scenario.ts';
 
-/** How often nothing may have come until nothing will: a server notices cut connections between two rounds, say. */
+/** Consecutive idle ping rounds that end a step. A broker may notice a dropped connection only between rounds. */
 const QUIET_ROUNDS = 3;
-/** Only what does not come is waited for so long; where that is known, not so long. */
-const LATE_MS = 10_000;
-const LESS_MS = 500;
-/** Of the observer: no filter of a scenario matches it but those that end in `#`. */
+/** How long to wait for expected packets. The short timeout applies if some are known to be missing. */
+const TIMEOUT_MS = 10_000;
+const SHORT_TIMEOUT_MS = 500;
+/** The observer's topic. Only scenario filters ending in `#` match it. */
 const WITNESS_TOPIC = 'witness/of/all/that/was/published';
 
 export interface Played {
-  /** Of each connection: the client's name and which of its connections it is. */
+  /** Keyed by `<client> <connection number>`. */
   readonly transcripts: ReadonlyMap<string, Transcript>;
-  /** How many packets each connection, and all members together, had been given after each step. */
+  /** Cumulative packet counts after each step; see `ScenarioRun.counts`. */
   readonly counts: readonly ReadonlyMap<string, number>[];
 }
 
 /** The connections of one scenario to one server. */
-class Stage {
+class ScenarioRun {
   readonly connections = new Map<string, PlayedClient>();
   readonly current = new Map<string, PlayedClient>();
   readonly #port: number;
   readonly #prefix: string;
-  /** How many packets each connection was brought less than the first server's. */
+  /** Each connection's packet deficit relative to the reference broker. */
   readonly #missing = new Map<string, number>();
-  readonly #lateMs: number;
+  readonly #timeoutMs: number;
   #observer: PlayedClient | undefined;
   #wake: () => void = () => undefined;
 
@@ -41,7 +41,7 @@ class Stage {
     this.#members = members;
     this.#port = port;
     this.#prefix = prefix;
-    this.#lateMs = bringsLess ? LESS_MS : LATE_MS;
+    this.#timeoutMs = bringsLess ? SHORT_TIMEOUT_MS : TIMEOUT_MS;
   }
 
   async open(version: Version, silent: boolean): Promise<PlayedClient> {
@@ -60,39 +60,39 @@ class Stage {
   async openObserver(): Promise<void> {
     const observer = await this.open(4, false);
     this.#observer = observer;
-    observer.send(named(connectPacket('observer', {}, 4), this.#prefix));
+    observer.send(withPrefix(connectPacket('observer', {}, 4), this.#prefix));
     const subscriptions = [{ topic: `${this.#prefix}/${WITNESS_TOPIC}`, qos: 0 as const }];
     observer.send({ cmd: 'subscribe', messageId: 1, subscriptions });
-    await this.#must(() => observer.isSettled, 'the observer was not let in');
+    await this.#waitOrThrow(() => observer.isSettled, 'the observer failed to connect');
   }
 
-  /** Waits for answers to what was sent and for as many packets as are expected, then until nothing more comes. */
+  /** Waits for all acknowledgements and expected packets, then until no more arrive. */
   async settle(
     actor: PlayedClient | undefined,
     expected: ReadonlyMap<string, number> | undefined,
   ): Promise<void> {
-    const shortOf = (): [name: string, count: number][] => {
+    const deficits = (): [name: string, count: number][] => {
       const counts = this.counts();
       return [...(expected ?? [])].map(([name, count]) => [name, count - (counts.get(name) ?? 0)]);
     };
     const hasAll = (): boolean =>
       [...this.connections.values()].every(({ isSettled }) => isSettled) &&
-      shortOf().every(([name, count]) => count <= (this.#missing.get(name) ?? 0));
-    await this.until(hasAll, this.#lateMs);
-    for (const [name, count] of shortOf()) this.#missing.set(name, count);
+      deficits().every(([name, count]) => count <= (this.#missing.get(name) ?? 0));
+    await this.until(hasAll, this.#timeoutMs);
+    for (const [name, count] of deficits()) this.#missing.set(name, count);
     for (let quiet = 0; quiet < QUIET_ROUNDS; ) {
       const before = this.#eventCount();
-      // First whoever did something: what it caused is with the others before they are asked.
+      // Ping the acting client first, so that its packet is processed before the others are pinged.
       if (actor !== undefined) await this.#ping([actor]);
-      if (quiet === 0) await this.#witness();
+      if (quiet === 0) await this.#sendSentinel();
       await this.#ping([...this.connections.values()]);
       quiet = this.#eventCount() === before ? quiet + 1 : 0;
     }
   }
 
-  /** False when the condition is not met in time. */
-  async until(condition: () => boolean, lateMs = LATE_MS): Promise<boolean> {
-    const untilMs = performance.now() + lateMs;
+  /** Returns false on timeout. */
+  async until(condition: () => boolean, timeoutMs = TIMEOUT_MS): Promise<boolean> {
+    const untilMs = performance.now() + timeoutMs;
     while (!condition()) {
       const leftMs = untilMs - performance.now();
       if (leftMs <= 0) return false;
@@ -107,7 +107,7 @@ class Stage {
     return true;
   }
 
-  /** How many packets have come: to each connection, to all members of a shared subscription together. */
+  /** Packets received per connection. Members of a shared subscription are counted together. */
   counts(): ReadonlyMap<string, number> {
     const counts = new Map<string, number>();
     for (const [name, { eventCount }] of this.connections) {
@@ -122,26 +122,26 @@ class Stage {
     this.#observer?.destroy();
   }
 
-  async #must(condition: () => boolean, otherwise: string): Promise<void> {
-    if (!(await this.until(condition))) throw new Error(`${this.#prefix}: ${otherwise}`);
+  async #waitOrThrow(condition: () => boolean, message: string): Promise<void> {
+    if (!(await this.until(condition))) throw new Error(`${this.#prefix}: ${message}`);
   }
 
   async #ping(clients: readonly PlayedClient[]): Promise<void> {
-    const asked = clients.filter(({ isServed }) => isServed);
-    for (const client of asked) client.ping();
-    await this.#must(
-      () => asked.every(({ isServed, unansweredPings }) => !isServed || unansweredPings === 0),
-      'PINGREQ is not answered',
+    const connected = clients.filter(({ isServed }) => isServed);
+    for (const client of connected) client.ping();
+    await this.#waitOrThrow(
+      () => connected.every(({ isServed, unansweredPings }) => !isServed || unansweredPings === 0),
+      'timed out waiting for PINGRESP',
     );
   }
 
-  async #witness(): Promise<void> {
+  async #sendSentinel(): Promise<void> {
     const observer = this.#observer;
     if (observer === undefined) return;
     const wanted = observer.witnessCount + 1;
     const topic = `${this.#prefix}/${WITNESS_TOPIC}`;
     observer.send({ cmd: 'publish', topic, payload: '', qos: 0, dup: false, retain: false });
-    await this.#must(() => observer.witnessCount >= wanted, 'the witness did not come');
+    await this.#waitOrThrow(() => observer.witnessCount >= wanted, 'timed out waiting for the sentinel');
   }
 
   #eventCount(): number {
@@ -152,40 +152,40 @@ class Stage {
 export interface PlayOptions {
   readonly port: number;
   readonly prefix: string;
-  /** What the first server brought. */
+  /** The reference broker's result. */
   readonly learned?: Played;
-  /** This one is known to bring less than it. */
+  /** This broker is known to send fewer packets than the reference. */
   readonly bringsLess?: boolean;
 }
 
 export async function play(scenario: Scenario, options: PlayOptions): Promise<Played> {
   const { prefix, learned } = options;
-  const stage = new Stage(scenario, options);
-  const { connections, current } = stage;
+  const run = new ScenarioRun(scenario, options);
+  const { connections, current } = run;
   const counts: ReadonlyMap<string, number>[] = [];
   try {
-    await stage.openObserver();
+    await run.openObserver();
     for (const [index, step] of scenario.steps.entries()) {
-      if (step.do === 'pass') await delay(step.seconds * 1_000);
+      if (step.do === 'sleep') await delay(step.seconds * 1_000);
       else if (step.do === 'connect' || step.do === 'open') {
-        const client = await openConnection(stage, step, scenario.version, prefix);
+        const client = await openConnection(run, step, scenario.version, prefix);
         const nth = [...connections.keys()].filter((name) => name.startsWith(`${step.client} `)).length + 1;
         connections.set(`${step.client} ${nth}`, client);
         current.set(step.client, client);
       } else if (step.do === 'await') {
         const client = clientOf(step.client, current);
-        await stage.until(() => client.deliveredCount(step.topic) >= step.count);
+        await run.until(() => client.deliveredCount(step.topic) >= step.count);
       } else act(step, clientOf(step.client, current), prefix);
-      const actor = step.do === 'pass' ? undefined : current.get(step.client);
-      await stage.settle(actor, learned?.counts[index]);
-      counts.push(stage.counts());
+      const actor = step.do === 'sleep' ? undefined : current.get(step.client);
+      await run.settle(actor, learned?.counts[index]);
+      counts.push(run.counts());
     }
     return {
       transcripts: new Map([...connections].map(([name, client]) => [name, client.transcript()])),
       counts,
     };
   } finally {
-    stage.close();
+    run.close();
   }
 }
 
@@ -196,15 +196,15 @@ function clientOf(name: string, current: ReadonlyMap<string, PlayedClient>): Pla
 }
 
 async function openConnection(
-  stage: Stage,
+  run: ScenarioRun,
   step: Extract<Step, { do: 'connect' | 'open' }>,
   version: Version,
   prefix: string,
 ): Promise<PlayedClient> {
   const packet = step.do === 'connect' ? connectPacket(step.client, step.packet, version) : undefined;
   const silent = step.do === 'connect' && step.packet.keepsSilent === true;
-  const client = await stage.open(packet?.protocolVersion ?? version, silent);
-  if (packet !== undefined) client.send(named(packet, prefix));
+  const client = await run.open(packet?.protocolVersion ?? version, silent);
+  if (packet !== undefined) client.send(withPrefix(packet, prefix));
   return client;
 }
 
@@ -213,7 +213,7 @@ function connectPacket(
   { keepsSilent, ...packet }: Connect,
   version: Version,
 ): IConnectPacket & { readonly protocolVersion: Version } {
-  const protocolVersion = (packet.protocolVersion as Version | undefined) ?? version; // no scenario names another
+  const protocolVersion = (packet.protocolVersion as Version | undefined) ?? version;
   return {
     cmd: 'connect',
     protocolId: protocolVersion === 3 ? 'MQIsdp' : 'MQTT',
@@ -226,22 +226,22 @@ function connectPacket(
 }
 
 function act(
-  step: Exclude<Step, { do: 'connect' | 'open' | 'pass' | 'await' }>,
+  step: Exclude<Step, { do: 'connect' | 'open' | 'sleep' | 'await' }>,
   client: PlayedClient,
   prefix: string,
 ) {
-  if (step.do === 'cut') client.destroy();
+  if (step.do === 'drop') client.destroy();
   else if (step.do === 'bytes') client.sendBytes(Buffer.from(step.hex.replace(/\s/g, ''), 'hex'));
-  else client.send(named(step.packet, prefix));
+  else client.send(withPrefix(step.packet, prefix));
 }
 
-/** Every text of the packet that begins with `~`, or has it behind `$share/…/`, under the scenario's own name. */
-function named<Kind extends Packet>(packet: Kind, prefix: string): Kind {
+/** Replaces `~` with `prefix` at the start of each string in the packet, or after `$share/…/`. */
+function withPrefix<Kind extends Packet>(packet: Kind, prefix: string): Kind {
   const rename = (value: unknown): unknown => {
     if (typeof value === 'string') return value.replace(/^(\$share\/[^/]*\/)?~/, `$1${prefix}`);
     if (Buffer.isBuffer(value) || typeof value !== 'object' || value === null) return value;
     if (Array.isArray(value)) return value.map(rename);
-    return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, rename(each)]));
+    return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, rename(field)]));
   };
-  return rename(packet) as Kind; // of the same shape
+  return rename(packet) as Kind;
 }

@@ -1,48 +1,46 @@
-// One connection of a scenario: sends packets or bytes, answers what comes as a client does, and writes down what
-// came, as it is compared.
+// One connection of a scenario. Sends packets, acknowledges like a normal client, and records a normalised transcript.
 import { connect, type Socket } from 'node:net';
 import type { IPublishPacket, Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import type { Version } from './scenario.ts';
 
-/** What a connection was given. Packet identifiers of the server's choice are numbered as each topic has them. */
+/** The packets that a connection received. Server-assigned packet identifiers are renumbered per topic. */
 export interface Transcript {
-  /** In order by kind of packet, and the end of the connection. */
+  /** Control packets by type, in order. `end` records the close of the connection. */
   readonly answers: Readonly<Record<string, readonly string[]>>;
-  /** In order by topic. */
+  /** PUBLISH packets by topic, in order. */
   readonly deliveries: Readonly<Record<string, readonly string[]>>;
 }
 
 export interface PlayedClientOptions {
   readonly port: number;
   readonly version: Version;
-  /** Answers no PUBLISH and no PUBREC. */
+  /** Sends no acknowledgements. */
   readonly silent: boolean;
   readonly prefix: string;
-  /** What comes to it is counted apart. */
+  /** Messages on this topic are counted but not recorded. */
   readonly witnessTopic: string;
   onEvent(): void;
 }
 
 export class PlayedClient {
-  /** How many packets came, the end being one. */
+  /** Packets received, plus one if the connection closed. */
   eventCount = 0;
-  /** How many messages came to the witness's topic. */
   witnessCount = 0;
-  /** PINGREQ of {@link ping} that were not answered yet. */
+  /** Outstanding {@link ping} calls. */
   unansweredPings = 0;
-  /** How many of what it sent has not been answered, which a server does in time of its own. */
-  #unansweredCount = 0;
+  /** Sent packets that await an acknowledgement. */
+  #pendingAcks = 0;
   #accepted = false;
-  /** Whether an answer to the first packet or an end must come, whichever it is. */
+  /** Set after the first write, when the broker must send CONNACK or close. */
   #hasBegun = false;
-  #hasLeft = false;
+  #sentDisconnect = false;
   #ended = false;
-  /** Of each PINGREQ that is under way, whether the scenario has it. */
+  /** For each in-flight PINGREQ, whether it is a scenario step. */
   readonly #pings: boolean[] = [];
   readonly #socket: Socket;
   readonly #options: PlayedClientOptions;
-  readonly #answers: Record<string, string[]> = {};
+  readonly #responses: Record<string, string[]> = {};
   readonly #deliveries: Record<string, string[]> = {};
   readonly #identifiers = new Map<string, number[]>();
   readonly #aliases = new Map<number, string>();
@@ -52,11 +50,11 @@ export class PlayedClient {
     this.#options = options;
     socket.setNoDelay(true);
     const parser = mqttPacket.parser({ protocolVersion: options.version });
-    parser.on('packet', (packet) => this.#take(packet));
-    parser.on('error', () => this.#note('not understood', ''));
+    parser.on('packet', (packet) => this.#onPacket(packet));
+    parser.on('error', () => this.#record('malformed packet', ''));
     socket.on('data', (bytes) => parser.parse(bytes));
     socket.on('end', () => this.#end()).on('close', () => this.#end());
-    // A reset is an end like others.
+    // A connection reset counts as a normal close.
     socket.on('error', () => undefined);
   }
 
@@ -66,23 +64,22 @@ export class PlayedClient {
     return new PlayedClient(socket, options);
   }
 
-  /** Whether the server owes nothing: an answer, or the end after a first packet that is none or after DISCONNECT. */
+  /** True if no acknowledgement is outstanding, nor the close that must follow DISCONNECT or a rejected CONNECT. */
   get isSettled(): boolean {
     if (this.#ended) return true;
-    if (this.#hasLeft || (this.#hasBegun && !this.#accepted)) return false;
-    return this.#unansweredCount === 0;
+    if (this.#sentDisconnect || (this.#hasBegun && !this.#accepted)) return false;
+    return this.#pendingAcks === 0;
   }
 
-  /** Whether PINGREQ is answered, or the connection ends instead. */
   get isServed(): boolean {
-    return this.#accepted && !this.#hasLeft && !this.#ended;
+    return this.#accepted && !this.#sentDisconnect && !this.#ended;
   }
 
   send(packet: Packet): void {
-    if (isAnswered(packet)) this.#unansweredCount += 1;
+    if (expectsAck(packet)) this.#pendingAcks += 1;
     if (packet.cmd === 'pingreq') this.#pings.push(true);
     this.sendBytes(mqttPacket.generate(packet, { protocolVersion: this.#options.version }));
-    if (packet.cmd === 'disconnect') this.#hasLeft = true;
+    if (packet.cmd === 'disconnect') this.#sentDisconnect = true;
   }
 
   sendBytes(bytes: Buffer): void {
@@ -90,7 +87,7 @@ export class PlayedClient {
     this.#socket.write(bytes);
   }
 
-  /** Asks whether all has come; neither the question nor its answer is of the scenario. */
+  /** Sends a PINGREQ for synchronisation. Its PINGRESP is not recorded. */
   ping(): void {
     this.#pings.push(false);
     this.unansweredPings += 1;
@@ -102,23 +99,23 @@ export class PlayedClient {
     this.#socket.destroy();
   }
 
-  /** To a topic as the scenario calls it. */
+  /** @param topic the name used in the scenario, starting with `~` */
   deliveredCount(topic: string): number {
     return this.#deliveries[topic]?.length ?? 0;
   }
 
   transcript(): Transcript {
-    return { answers: this.#answers, deliveries: this.#deliveries };
+    return { answers: this.#responses, deliveries: this.#deliveries };
   }
 
   #end(): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.#note('end', 'end');
+    this.#record('end', 'end');
     this.#socket.destroy();
   }
 
-  #take(packet: Packet): void {
+  #onPacket(packet: Packet): void {
     const { silent } = this.#options;
     if (packet.cmd === 'pingresp' && this.#pings.shift() === false) {
       this.unansweredPings -= 1;
@@ -127,14 +124,14 @@ export class PlayedClient {
     }
     if (packet.cmd === 'connack') this.#accepted = (packet.reasonCode ?? packet.returnCode ?? 0) === 0;
     const ends = packet.cmd === 'pubrec' && (silent || (packet.reasonCode ?? 0) >= 0x80);
-    // Twice the same packet may have one answer, and bytes are answered that were not counted.
-    if (ANSWERS.has(packet.cmd) || ends) this.#unansweredCount = Math.max(0, this.#unansweredCount - 1);
-    if (!silent) this.#answer(packet);
-    if (packet.cmd === 'publish') this.#takePublish(packet);
-    else this.#note(packet.cmd, this.#told(packet));
+    // Clamp at zero: packets sent as raw bytes are acknowledged but were not counted.
+    if (FINAL_ACKS.has(packet.cmd) || ends) this.#pendingAcks = Math.max(0, this.#pendingAcks - 1);
+    if (!silent) this.#acknowledge(packet);
+    if (packet.cmd === 'publish') this.#onPublish(packet);
+    else this.#record(packet.cmd, this.#normalize(packet));
   }
 
-  #answer(packet: Packet): void {
+  #acknowledge(packet: Packet): void {
     const { messageId = 0 } = packet;
     if (packet.cmd === 'publish' && packet.qos === 1) this.send({ cmd: 'puback', messageId });
     if (packet.cmd === 'publish' && packet.qos === 2) this.send({ cmd: 'pubrec', messageId });
@@ -142,13 +139,15 @@ export class PlayedClient {
     if (packet.cmd === 'pubrel') this.send({ cmd: 'pubcomp', messageId });
   }
 
-  #takePublish(packet: IPublishPacket): void {
+  #onPublish(packet: IPublishPacket): void {
     const { payload, qos, dup, retain, properties = {}, messageId } = packet;
-    const { topicAlias, ...given } = properties;
-    // What is left of it, which depends on how long all took.
-    if (given.messageExpiryInterval !== undefined)
-      given.messageExpiryInterval = Math.ceil(given.messageExpiryInterval / 10) * 10;
-    const rest = Object.fromEntries(Object.entries(given).sort(([one], [other]) => (one < other ? -1 : 1)));
+    const { topicAlias, ...received } = properties;
+    // Round up, because the remaining interval depends on timing.
+    if (received.messageExpiryInterval !== undefined)
+      received.messageExpiryInterval = Math.ceil(received.messageExpiryInterval / 10) * 10;
+    const rest = Object.fromEntries(
+      Object.entries(received).sort(([left], [right]) => (left < right ? -1 : 1)),
+    );
     if (topicAlias !== undefined && packet.topic !== '') this.#aliases.set(topicAlias, packet.topic);
     const fullTopic = packet.topic || (this.#aliases.get(topicAlias ?? 0) ?? '');
     if (fullTopic === this.#options.witnessTopic) {
@@ -156,10 +155,10 @@ export class PlayedClient {
       this.#options.onEvent();
       return;
     }
-    const topic = this.#named(fullTopic);
+    const topic = this.#stripPrefix(fullTopic);
     const identifier = qos === 0 ? undefined : this.#numbered(topic, messageId);
     const body = payload.length > 100 ? `${payload.length} bytes` : payload.toString();
-    const told = {
+    const normalized = {
       payload: body,
       qos,
       dup,
@@ -168,12 +167,12 @@ export class PlayedClient {
       ...(hasAny(rest) ? { properties: rest } : {}),
     };
     this.#deliveries[topic] ??= [];
-    this.#deliveries[topic].push(this.#named(JSON.stringify(told)));
+    this.#deliveries[topic].push(this.#stripPrefix(JSON.stringify(normalized)));
     this.#count();
   }
 
-  /** Without the words of a server, and without what it says of itself in CONNACK. */
-  #told(packet: Packet): string {
+  /** Omits reason strings and the server capabilities in CONNACK. */
+  #normalize(packet: Packet): string {
     if (packet.cmd === 'connack') {
       const { reasonCode, returnCode, sessionPresent } = packet;
       const assigned = packet.properties?.assignedClientIdentifier !== undefined;
@@ -184,7 +183,7 @@ export class PlayedClient {
       });
     }
     const { messageId } = packet;
-    const identifier = packet.cmd === 'pubrel' ? 'its own' : messageId;
+    const identifier = packet.cmd === 'pubrel' ? 'server-assigned' : messageId;
     const granted = 'granted' in packet ? packet.granted : undefined;
     const reasonCode = 'reasonCode' in packet ? (packet.reasonCode ?? 0) : undefined;
     return JSON.stringify({ identifier, granted, reasonCode });
@@ -197,13 +196,13 @@ export class PlayedClient {
     return known.indexOf(identifier) + 1;
   }
 
-  #named(text: string): string {
+  #stripPrefix(text: string): string {
     return text.replaceAll(this.#options.prefix, '~');
   }
 
-  #note(kind: string, told: string): void {
-    this.#answers[kind] ??= [];
-    this.#answers[kind].push(told);
+  #record(kind: string, normalized: string): void {
+    this.#responses[kind] ??= [];
+    this.#responses[kind].push(normalized);
     this.#count();
   }
 
@@ -213,7 +212,7 @@ export class PlayedClient {
   }
 }
 
-const ANSWERS: ReadonlySet<string> = new Set([
+const FINAL_ACKS: ReadonlySet<string> = new Set([
   'connack',
   'suback',
   'unsuback',
@@ -222,7 +221,7 @@ const ANSWERS: ReadonlySet<string> = new Set([
   'pubcomp',
 ]);
 
-function isAnswered(packet: Packet): boolean {
+function expectsAck(packet: Packet): boolean {
   if (packet.cmd === 'publish') return packet.qos > 0;
   return ['connect', 'subscribe', 'unsubscribe', 'pingreq'].includes(packet.cmd);
 }

@@ -1,5 +1,5 @@
-// What a scenario is: steps of named clients, the same for every server, as data. `~` at the beginning of a topic,
-// a filter or a client identifier stands for a name of the scenario's own, so that scenarios do not meet.
+// A scenario is a declarative list of client steps. A leading `~` in a topic, filter or client identifier is replaced
+// by a unique prefix that isolates the scenario.
 import type { IConnectPacket, IPublishPacket, ISubscription, Packet } from 'mqtt-packet';
 
 export type Version = 3 | 4 | 5;
@@ -8,7 +8,9 @@ export interface Scenario {
   readonly name: string;
   readonly version: Version;
   readonly steps: readonly Step[];
-  /** Clients of one shared subscription: who of them is given what is the server's to say, so they compare as one. */
+  /**
+   * Members of one shared subscription. The broker chooses the recipient, so their deliveries are compared together.
+   */
   readonly members?: readonly string[];
 }
 
@@ -17,16 +19,16 @@ export type Step =
   | { readonly do: 'open'; readonly client: string }
   | { readonly do: 'send'; readonly client: string; readonly packet: Packet }
   | { readonly do: 'bytes'; readonly client: string; readonly hex: string }
-  /** The connection goes without DISCONNECT. */
-  | { readonly do: 'cut'; readonly client: string }
-  /** Until so many messages have come to the client's topic: what a server does in time of its own. */
+  /** Closes the connection without DISCONNECT. */
+  | { readonly do: 'drop'; readonly client: string }
+  /** Waits until the client has received `count` messages on `topic`. */
   | { readonly do: 'await'; readonly client: string; readonly topic: string; readonly count: number }
-  /** The time that a delay or an expiry needs. */
-  | { readonly do: 'pass'; readonly seconds: number };
+  /** Lets a delay or expiry interval elapse. */
+  | { readonly do: 'sleep'; readonly seconds: number };
 
-/** What is not said of CONNECT: clean, no keep alive, the client's name as its identifier, the scenario's version. */
+/** CONNECT overrides. Defaults: clean start, no keep alive, the client's name as identifier, the scenario's version. */
 export interface Connect extends Partial<IConnectPacket> {
-  /** Answers no PUBLISH and no PUBREC, so that they stay in flight. */
+  /** Sends no acknowledgements, so that messages stay in flight. */
   readonly keepsSilent?: boolean;
 }
 
@@ -88,7 +90,7 @@ export const disconnect = (client: string, reasonCode = 0): Step => ({
   packet: { cmd: 'disconnect', reasonCode },
 });
 
-export const cut = (client: string): Step => ({ do: 'cut', client });
+export const cut = (client: string): Step => ({ do: 'drop', client });
 export const bytes = (client: string, hex: string): Step => ({ do: 'bytes', client, hex });
 export const open = (client: string): Step => ({ do: 'open', client });
 export const until = (client: string, topic: string, count = 1): Step => ({
@@ -97,7 +99,7 @@ export const until = (client: string, topic: string, count = 1): Step => ({
   topic,
   count,
 });
-export const pass = (seconds: number): Step => ({ do: 'pass', seconds });
+export const pass = (seconds: number): Step => ({ do: 'sleep', seconds });
 export const ping = (client: string): Step => ({ do: 'send', client, packet: { cmd: 'pingreq' } });
 
 export const QOS = [0, 1, 2] as const;
@@ -111,7 +113,7 @@ export const of = (version: 4 | 5, name: string, steps: readonly Step[]): Scenar
 export const only5 = (name: string, ...steps: Step[]): Scenario[] => [of(5, name, steps)];
 export const both = (name: string, ...steps: Step[]): Scenario[] => [of(4, name, steps), of(5, name, steps)];
 
-/** A session that lives on: of 5 by its expiry, of 3.1.1 by not being clean. */
+/** Builds a scenario for both versions, passing the CONNECT options of a persistent session. */
 export const keeping = (name: string, steps: (session: object) => readonly Step[]): Scenario[] => [
   of(4, name, steps(KEEPS)),
   of(5, name, steps({ ...KEEPS, properties: { sessionExpiryInterval: 600 } })),

@@ -1,5 +1,4 @@
-// Scenarios of three to five clients. Those of `both` are played in 3.1.1 and in 5; of a shared subscription the members
-// compare as one, for who of them is given what is the server's to say.
+// Scenarios with three to five clients.
 import type { Connect, Scenario, Step } from './scenario.ts';
 import {
   both,
@@ -18,20 +17,20 @@ import {
   until,
 } from './scenario.ts';
 
-const all = (...clients: string[]): Step[] => clients.map((client) => connect(client));
+const connectAll = (...clients: string[]): Step[] => clients.map((client) => connect(client));
 
-/** To each of three, subscribed at QoS 0, 1 and 2. */
+/** Subscribes clients a, b and c at QoS 0, 1 and 2. */
 const atEachQos = (filter: string): Step[] =>
   ['a', 'b', 'c'].map((client, index) => subscribe(client, filter, QOS[index] ?? 0));
 
-const several = (client: string, topic: string, count: number, qos: 0 | 1 | 2): Step[] =>
+const publishMany = (client: string, topic: string, count: number, qos: 0 | 1 | 2): Step[] =>
   Array.from({ length: count }, (_none, index) => publish(client, topic, `${client}${index}`, { qos }));
 
 const fanOut: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
     both(
-      `many: published at ${qos} to three, mixed`,
-      ...all('a', 'b', 'c', 'd'),
+      `fan-out: QoS ${qos} to three subscribers with mixed QoS`,
+      ...connectAll('a', 'b', 'c', 'd'),
       ...atEachQos('~/t/+'),
       publish('d', '~/t/1', 'one', { qos }),
       publish('d', '~/t/2', 'two', { qos }),
@@ -41,8 +40,8 @@ const fanOut: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
     ['~/a/b', '~/a/c', '~/x/b', '~/a'].flatMap((topic) =>
       both(
-        `many: ${topic} at ${qos} to four filters`,
-        ...all('a', 'b', 'c', 'd', 'e'),
+        `fan-out: ${topic} at ${qos} to four filters`,
+        ...connectAll('a', 'b', 'c', 'd', 'e'),
         subscribe('a', '~/a/b', qos),
         subscribe('b', '~/+/b', qos),
         subscribe('c', '~/a/+', qos),
@@ -53,8 +52,8 @@ const fanOut: readonly Scenario[] = [
   ),
   ...QOS.flatMap((qos) =>
     both(
-      `many: two publishers take turns at ${qos}, two subscribers have them in order`,
-      ...all('a', 'b', 'c', 'd'),
+      `fan-out: interleaved QoS ${qos} publishes arrive in order`,
+      ...connectAll('a', 'b', 'c', 'd'),
       subscribe('a', '~/t', qos),
       subscribe('b', '~/+', qos),
       ...[0, 1, 2].flatMap((index) => [
@@ -64,29 +63,29 @@ const fanOut: readonly Scenario[] = [
     ),
   ),
   ...both(
-    'many: each publishes and has what all publish',
-    ...all('a', 'b', 'c'),
+    'fan-out: every client receives every publish',
+    ...connectAll('a', 'b', 'c'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/chat', 1)),
     ...['a', 'b', 'c'].map((client) => publish(client, '~/chat', `of ${client}`, { qos: 1 })),
   ),
   ...both(
-    'many: one of three unsubscribes',
-    ...all('a', 'b', 'c', 'd'),
+    'fan-out: one of three unsubscribes',
+    ...connectAll('a', 'b', 'c', 'd'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/t', 1)),
     publish('d', '~/t', 'to three', { qos: 1 }),
     unsubscribe('b', '~/t'),
     publish('d', '~/t', 'to two', { qos: 1 }),
   ),
   ...both(
-    'many: one of three subscribes again at another QoS',
-    ...all('a', 'b', 'c', 'd'),
+    'fan-out: one of three subscribes again at another QoS',
+    ...connectAll('a', 'b', 'c', 'd'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/t', 1)),
     subscribe('b', '~/t', 0),
     publish('d', '~/t', 'x', { qos: 1 }),
   ),
   ...both(
-    'many: one of three is cut off, the others are served',
-    ...all('a', 'b', 'c', 'd'),
+    'fan-out: a dropped connection does not affect other subscribers',
+    ...connectAll('a', 'b', 'c', 'd'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/t', 1)),
     cut('b'),
     publish('d', '~/t', 'x', { qos: 1 }),
@@ -94,37 +93,37 @@ const fanOut: readonly Scenario[] = [
     publish('d', '~/t', 'y', { qos: 1 }),
   ),
   ...both(
-    'many: one of three says goodbye, the others are served',
-    ...all('a', 'b', 'c'),
+    'fan-out: DISCONNECT does not affect other subscribers',
+    ...connectAll('a', 'b', 'c'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/t', 2)),
     disconnect('a'),
     publish('b', '~/t', 'x', { qos: 2 }),
   ),
   ...both(
-    'many: a large payload and an empty one to three',
-    ...all('a', 'b', 'c', 'd'),
+    'fan-out: large and empty payloads',
+    ...connectAll('a', 'b', 'c', 'd'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/#', 1)),
     publish('d', '~/large', 'x'.repeat(90_000), { qos: 1 }),
     publish('d', '~/empty', '', { qos: 1 }),
   ),
   ...both(
-    'many: one that keeps silent holds up nobody',
+    'fan-out: a subscriber that does not acknowledge does not block others',
     connect('a', { keepsSilent: true }),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('a', '~/t', 2),
     subscribe('b', '~/t', 2),
-    ...several('c', '~/t', 4, 2),
+    ...publishMany('c', '~/t', 4, 2),
   ),
   ...both(
-    'filter that is none: ~/a#, of one of three',
-    ...all('a', 'b', 'c'),
+    'invalid filter: ~/a# does not affect other clients',
+    ...connectAll('a', 'b', 'c'),
     subscribe('b', '~/t', 1),
     subscribe('a', '~/a#', 1),
     publish('c', '~/t', 'x', { qos: 1 }),
   ),
   ...both(
-    'many: a packet of no type ends one of three',
-    ...all('a', 'b', 'c'),
+    'fan-out: packet type 0 disconnects only its sender',
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
     bytes('a', '00 00'),
@@ -135,11 +134,11 @@ const fanOut: readonly Scenario[] = [
 const retained: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
     both(
-      `retained: at QoS ${qos}, to three who come later`,
+      `retained: at QoS ${qos}, to three later subscribers`,
       connect('d'),
       publish('d', '~/s/1', 'one', { qos, retain: true }),
       publish('d', '~/s/2', 'two', { qos, retain: true }),
-      ...all('a', 'b', 'c'),
+      ...connectAll('a', 'b', 'c'),
       subscribe('a', '~/s/1', 0),
       subscribe('b', '~/s/+', 1),
       subscribe('c', '~/#', 2),
@@ -147,8 +146,8 @@ const retained: readonly Scenario[] = [
     ),
   ),
   ...both(
-    'retained: what is there when each of three comes',
-    ...all('a', 'b', 'c', 'd'),
+    'retained: each new subscriber receives the current message',
+    ...connectAll('a', 'b', 'c', 'd'),
     publish('d', '~/t', 'one', { qos: 1, retain: true }),
     subscribe('a', '~/t', 1),
     publish('d', '~/t', 'two', { qos: 1, retain: true }),
@@ -157,31 +156,31 @@ const retained: readonly Scenario[] = [
     subscribe('c', '~/t', 1),
   ),
   ...both(
-    'retained: the last of two publishers',
-    ...all('a', 'b', 'c'),
+    'retained: the last publisher wins',
+    ...connectAll('a', 'b', 'c'),
     publish('a', '~/t', 'of a', { qos: 1, retain: true }),
     publish('b', '~/t', 'of b', { qos: 1, retain: true }),
     subscribe('c', '~/t', 1),
   ),
   ...both(
-    'retained: of two publishers, by a wildcard of two levels',
-    ...all('a', 'b', 'c', 'd'),
+    'retained: wildcards match messages from two publishers',
+    ...connectAll('a', 'b', 'c', 'd'),
     publish('a', '~/a/x', 'of a', { qos: 1, retain: true }),
     publish('b', '~/b/x', 'of b', { qos: 1, retain: true }),
     subscribe('c', '~/+/x', 1),
     subscribe('d', '~/+/+', 1),
   ),
   ...both(
-    'retained: one clears what another has published',
-    ...all('a', 'b', 'c', 'd'),
+    'retained: cleared by another client',
+    ...connectAll('a', 'b', 'c', 'd'),
     subscribe('c', '~/t', 1),
     publish('a', '~/t', 'kept', { qos: 1, retain: true }),
     publish('b', '~/t', '', { qos: 0, retain: true }),
     subscribe('d', '~/t', 1),
   ),
   ...both(
-    'retained: stays when its publisher is cut off',
-    ...all('a', 'b'),
+    "retained: survives the publisher's connection",
+    ...connectAll('a', 'b'),
     publish('a', '~/t', 'kept', { qos: 1, retain: true }),
     cut('a'),
     subscribe('b', '~/t', 1),
@@ -190,44 +189,44 @@ const retained: readonly Scenario[] = [
   ),
   ...both(
     'retained: not for a shared subscription, but for the others',
-    ...all('b', 'a', 'c'),
+    ...connectAll('b', 'a', 'c'),
     publish('b', '~/t', 'kept', { qos: 1, retain: true }),
     subscribe('a', '$share/g/~/t', 1),
     subscribe('c', '~/t', 1),
     publish('b', '~/t', 'live', { qos: 1 }),
   ),
-  ...keeping('retained: to a session that comes back and subscribes again', (session) => [
+  ...keeping('retained: sent for a new subscription of a resumed session', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     disconnect('a'),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('c', '~/t', 1),
     publish('b', '~/u', 'kept', { qos: 1, retain: true }),
     connect('a', session),
     subscribe('a', '~/u', 1),
   ]),
   ...only5(
-    'retained: as published to one, not to another',
-    ...all('a', 'b', 'c'),
+    'retained: Retain As Published is per subscription',
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '~/t', 1, { rap: true }),
     subscribe('b', '~/t', 1, { rap: false }),
     publish('c', '~/t', 'kept', { qos: 1, retain: true }),
     publish('c', '~/t', 'passing', { qos: 1 }),
   ),
   ...only5(
-    'retained: by each Retain Handling, a new subscription and a renewed one',
-    ...all('a', 'b', 'c', 'd'),
+    'retained: each Retain Handling value, on new and repeated subscriptions',
+    ...connectAll('a', 'b', 'c', 'd'),
     publish('d', '~/t', 'kept', { qos: 1, retain: true }),
-    ...['a', 'b', 'c', 'a', 'b', 'c'].map(
-      (client, index) => subscribe(client, '~/t', 1, { rh: (index % 3) as 0 | 1 | 2 }), // 0 to 2
+    ...['a', 'b', 'c', 'a', 'b', 'c'].map((client, index) =>
+      subscribe(client, '~/t', 1, { rh: (index % 3) as 0 | 1 | 2 }),
     ),
   ),
 ];
 
 const takeovers: readonly Scenario[] = [
   ...both(
-    'takeover: one of three is taken over, the others are served',
-    ...all('a', 'b', 'c'),
+    'takeover: does not affect other clients',
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
     connect('a'),
@@ -238,7 +237,7 @@ const takeovers: readonly Scenario[] = [
   ...keeping('takeover: a session is taken over twice, and misses nothing', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('c', '~/t', 1),
     publish('b', '~/t', 'one', { qos: 1 }),
     connect('a', session),
@@ -249,16 +248,16 @@ const takeovers: readonly Scenario[] = [
   ...keeping('takeover: a clean start ends the session that is taken over', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('c', '~/t', 1),
     connect('a'),
     publish('b', '~/t', 'x', { qos: 1 }),
   ]),
   ...([1, 2] as const).flatMap((qos) =>
-    keeping(`session: what was not acknowledged at QoS ${qos} is for who has taken over`, (session) => [
+    keeping(`session: unacknowledged QoS ${qos} messages are resent when it is taken over`, (session) => [
       connect('a', { ...session, keepsSilent: true }),
       subscribe('a', '~/t', qos),
-      ...all('b', 'c'),
+      ...connectAll('b', 'c'),
       subscribe('c', '~/t', qos),
       publish('b', '~/t', 'one', { qos }),
       publish('b', '~/t', 'two', { qos }),
@@ -267,8 +266,8 @@ const takeovers: readonly Scenario[] = [
     ]),
   ),
   ...both(
-    'takeover: of two at the same time',
-    ...all('a', 'b', 'c'),
+    'takeover: two clients',
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
     connect('b'),
@@ -278,7 +277,7 @@ const takeovers: readonly Scenario[] = [
   ),
   ...both(
     'takeover: by a client of the other version',
-    ...all('a', 'b', 'c'),
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '~/t', 1),
     connect('a', { protocolVersion: 4 }),
     subscribe('a', '~/t', 1),
@@ -295,16 +294,16 @@ const will = (more: object = {}, connection: Connect = {}): Connect => ({
 const wills: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
     both(
-      `will: at QoS ${qos} to three, mixed`,
-      ...all('a', 'b', 'c'),
+      `will: QoS ${qos} to three subscribers with mixed QoS`,
+      ...connectAll('a', 'b', 'c'),
       ...atEachQos('~/will'),
       connect('d', will({ qos })),
       cut('d'),
     ),
   ),
   ...both(
-    'will: two break off, two are told of both',
-    ...all('a', 'b'),
+    'will: two wills reach two subscribers',
+    ...connectAll('a', 'b'),
     subscribe('a', '~/will/+', 1),
     subscribe('b', '~/will/#', 1),
     connect('c', will({ topic: '~/will/c' })),
@@ -313,7 +312,7 @@ const wills: readonly Scenario[] = [
     cut('d'),
   ),
   ...both(
-    'will: retained, for one who is there and one who comes',
+    'will: retained, reaches current and later subscribers',
     connect('a'),
     subscribe('a', '~/will', 1),
     connect('b', will({ retain: true })),
@@ -323,7 +322,7 @@ const wills: readonly Scenario[] = [
     subscribe('c', '~/will', 1),
   ),
   ...both(
-    'will: of one that breaks off, not of one that says goodbye',
+    'will: sent on a dropped connection but not after DISCONNECT',
     connect('a'),
     subscribe('a', '~/will/+', 1),
     connect('b', will({ topic: '~/will/b' })),
@@ -332,8 +331,8 @@ const wills: readonly Scenario[] = [
     cut('c'),
   ),
   ...both(
-    'will: of one that is taken over, to two',
-    ...all('a', 'b'),
+    'will: reaches two subscribers when the session is taken over',
+    ...connectAll('a', 'b'),
     subscribe('a', '~/will', 1),
     subscribe('b', '~/will', 0),
     connect('c', will()),
@@ -342,13 +341,13 @@ const wills: readonly Scenario[] = [
   ),
   ...both(
     'will: to the members of a group, once',
-    ...all('a', 'b'),
+    ...connectAll('a', 'b'),
     subscribe('a', '$share/g/~/will', 1),
     subscribe('b', '$share/g/~/will', 1),
     connect('c', will()),
     cut('c'),
   ).map((scenario) => ({ ...scenario, members: ['a', 'b'] })),
-  ...keeping('will: to a session that is away', (session) => [
+  ...keeping('will: queued for an offline session', (session) => [
     connect('a', session),
     subscribe('a', '~/will', 1),
     disconnect('a'),
@@ -360,7 +359,7 @@ const wills: readonly Scenario[] = [
     connect('a', session),
   ]),
   ...both(
-    'will: the will of the second connection is',
+    'will: replaced on reconnect',
     connect('a'),
     subscribe('a', '~/will', 1),
     connect('b', will({ payload: Buffer.from('first') })),
@@ -371,8 +370,8 @@ const wills: readonly Scenario[] = [
     subscribe('c', '~/will', 1),
   ),
   ...only5(
-    'will: delayed, to two',
-    ...all('a', 'b'),
+    'will: delayed, to two subscribers',
+    ...connectAll('a', 'b'),
     subscribe('a', '~/will', 1),
     subscribe('b', '~/+', 0),
     connect(
@@ -393,7 +392,7 @@ const wills: readonly Scenario[] = [
     cut('c'),
   ),
   ...only5(
-    'will: with DISCONNECT 0x04 of one, not with 0x00 of another',
+    'will: sent after DISCONNECT 0x04 but not 0x00',
     connect('a'),
     subscribe('a', '~/will/+', 1),
     connect('b', will({ topic: '~/will/b' })),
@@ -403,98 +402,97 @@ const wills: readonly Scenario[] = [
   ),
 ];
 
-/** Of clients that share a subscription, a and b if not told otherwise. */
 const shared = (name: string, steps: readonly Step[], members: readonly string[] = ['a', 'b']): Scenario[] =>
   both(`shared: ${name}`, ...steps).map((scenario) => ({ ...scenario, members }));
 
 const sharing: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
     shared(`six messages at QoS ${qos} for two members`, [
-      ...all('a', 'b', 'c'),
+      ...connectAll('a', 'b', 'c'),
       subscribe('a', '$share/g/~/t', qos),
       subscribe('b', '$share/g/~/t', qos),
-      ...several('c', '~/t', 6, qos),
+      ...publishMany('c', '~/t', 6, qos),
     ]),
   ),
   ...QOS.flatMap((qos) =>
     shared(
       `nine messages at QoS ${qos} for three members, by a wildcard`,
       [
-        ...all('a', 'b', 'c', 'd'),
+        ...connectAll('a', 'b', 'c', 'd'),
         ...['a', 'b', 'c'].map((client) => subscribe(client, '$share/g/~/+', qos)),
-        ...['~/1', '~/2', '~/3'].flatMap((topic) => several('d', topic, 3, qos)),
+        ...['~/1', '~/2', '~/3'].flatMap((topic) => publishMany('d', topic, 3, qos)),
       ],
       ['a', 'b', 'c'],
     ),
   ),
   ...shared(
-    'one of three members leaves, one is cut off',
+    'one member disconnects and another loses its connection',
     [
-      ...all('a', 'b', 'c', 'd'),
+      ...connectAll('a', 'b', 'c', 'd'),
       ...['a', 'b', 'c'].map((client) => subscribe(client, '$share/g/~/t', 1)),
-      ...several('d', '~/t', 3, 1),
+      ...publishMany('d', '~/t', 3, 1),
       disconnect('a'),
-      ...several('d', '~/t', 2, 1),
+      ...publishMany('d', '~/t', 2, 1),
       cut('b'),
-      ...several('d', '~/t', 2, 1),
+      ...publishMany('d', '~/t', 2, 1),
     ],
     ['a', 'b', 'c'],
   ),
-  ...shared('a member unsubscribes, the other has the rest', [
-    ...all('a', 'b', 'c'),
+  ...shared('the remaining member receives everything after an unsubscribe', [
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '$share/g/~/t', 1),
     subscribe('b', '$share/g/~/t', 1),
     unsubscribe('a', '$share/g/~/t'),
-    ...several('c', '~/t', 3, 1),
+    ...publishMany('c', '~/t', 3, 1),
   ]),
-  ...shared('a member joins in between', [
-    ...all('a', 'b', 'c'),
+  ...shared('a member joins between messages', [
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '$share/g/~/t', 1),
-    ...several('c', '~/t', 2, 1),
+    ...publishMany('c', '~/t', 2, 1),
     subscribe('b', '$share/g/~/t', 1),
-    ...several('c', '~/t', 4, 1),
+    ...publishMany('c', '~/t', 4, 1),
   ]),
-  ...shared('two groups and one beside them', [
-    ...all('a', 'b', 'c', 'd', 'e'),
+  ...shared('two groups and a non-shared subscriber', [
+    ...connectAll('a', 'b', 'c', 'd', 'e'),
     subscribe('a', '$share/g/~/t', 1),
     subscribe('b', '$share/g/~/t', 1),
     subscribe('c', '$share/h/~/t', 1),
     subscribe('d', '~/t', 1),
-    ...several('e', '~/t', 4, 1),
+    ...publishMany('e', '~/t', 4, 1),
   ]),
-  ...shared('a group by two filters is two', [
-    ...all('a', 'b', 'c'),
+  ...shared('one share name with two filters forms two groups', [
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '$share/g/~/+', 1),
     subscribe('b', '$share/g/~/t', 1),
-    ...several('c', '~/t', 3, 1),
+    ...publishMany('c', '~/t', 3, 1),
   ]),
   ...shared('a member publishes', [
-    ...all('a', 'b', 'c'),
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '$share/g/~/t', 1),
     subscribe('b', '$share/g/~/t', 1),
     subscribe('c', '~/t', 1),
-    ...several('a', '~/t', 3, 1),
-    ...several('b', '~/t', 3, 1),
+    ...publishMany('a', '~/t', 3, 1),
+    ...publishMany('b', '~/t', 3, 1),
   ]),
-  ...shared('when all have gone nothing comes, and what comes later is for who joins', [
-    ...all('a', 'b', 'c', 'd'),
+  ...shared('messages are not queued for a group without members', [
+    ...connectAll('a', 'b', 'c', 'd'),
     subscribe('d', '~/t', 1),
     subscribe('a', '$share/g/~/t', 1),
     subscribe('b', '$share/g/~/t', 1),
     disconnect('a'),
     disconnect('b'),
-    ...several('c', '~/t', 2, 1),
+    ...publishMany('c', '~/t', 2, 1),
     connect('a'),
     subscribe('a', '$share/g/~/t', 1),
     publish('c', '~/t', 'later', { qos: 1 }),
   ]),
   ...only5(
-    'shared: with an identifier, beside one with another',
-    ...all('a', 'b', 'c', 'd'),
+    'shared: Subscription Identifiers of shared and non-shared subscriptions',
+    ...connectAll('a', 'b', 'c', 'd'),
     subscribe('a', '$share/g/~/t', 1, { identifier: 7 }),
     subscribe('b', '$share/g/~/t', 1, { identifier: 7 }),
     subscribe('c', '~/t', 1, { identifier: 8 }),
-    ...several('d', '~/t', 3, 1),
+    ...publishMany('d', '~/t', 3, 1),
   ).map((scenario) => ({ ...scenario, members: ['a', 'b'] })),
   ...only5(
     'shared: members of both versions',
@@ -503,13 +501,13 @@ const sharing: readonly Scenario[] = [
     connect('c'),
     subscribe('a', '$share/g/~/t', 1),
     subscribe('b', '$share/g/~/t', 1),
-    ...several('c', '~/t', 4, 1),
+    ...publishMany('c', '~/t', 4, 1),
   ).map((scenario) => ({ ...scenario, members: ['a', 'b'] })),
 ];
 
 const sessions: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
-    keeping(`session: what came at QoS ${qos} while three were away, mixed`, (session) => [
+    keeping(`session: QoS ${qos} messages for three offline sessions with mixed QoS`, (session) => [
       ...['a', 'b', 'c'].map((client) => connect(client, session)),
       ...atEachQos('~/t'),
       ...['a', 'b', 'c'].map((client) => disconnect(client)),
@@ -520,10 +518,10 @@ const sessions: readonly Scenario[] = [
       publish('d', '~/t', 'three', { qos }),
     ]),
   ),
-  ...keeping('session: one is away, one is there, one has no session', (session) => [
+  ...keeping('session: offline, online and clean sessions', (session) => [
     connect('a', session),
     connect('b', session),
-    ...all('c', 'd'),
+    ...connectAll('c', 'd'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/t', 1)),
     disconnect('a'),
     disconnect('c'),
@@ -532,18 +530,18 @@ const sessions: readonly Scenario[] = [
     connect('c', session),
     publish('d', '~/t', 'two', { qos: 1 }),
   ]),
-  ...keeping('session: two publishers take turns while it is away', (session) => [
+  ...keeping('session: interleaved publishes while offline', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 2),
     disconnect('a'),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     publish('b', '~/t', 'b0', { qos: 1 }),
     publish('c', '~/t', 'c0', { qos: 2 }),
     publish('b', '~/t', 'b1', { qos: 2 }),
     connect('a', session),
     publish('c', '~/t', 'c1', { qos: 1 }),
   ]),
-  ...keeping('session: comes back, unsubscribes, and another has it still', (session) => [
+  ...keeping('session: unsubscribing after a resume does not affect other sessions', (session) => [
     connect('a', session),
     connect('b', session),
     subscribe('a', '~/t', 1),
@@ -555,10 +553,10 @@ const sessions: readonly Scenario[] = [
     unsubscribe('a', '~/t'),
     publish('c', '~/t', 'two', { qos: 1 }),
   ]),
-  ...keeping('session: away, and away again', (session) => [
+  ...keeping('session: resumed twice', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('c', '~/t', 1),
     disconnect('a'),
     publish('b', '~/t', 'one', { qos: 1 }),
@@ -571,23 +569,23 @@ const sessions: readonly Scenario[] = [
 
 const properties: readonly Scenario[] = [
   ...only5(
-    'no local: of one of three',
-    ...all('a', 'b', 'c'),
+    'no local: applies per subscription',
+    ...connectAll('a', 'b', 'c'),
     subscribe('a', '~/t', 1, { nl: true }),
     subscribe('b', '~/t', 1),
     ...['a', 'b', 'c'].map((client) => publish(client, '~/t', `of ${client}`, { qos: 1 })),
   ),
   ...only5(
-    'identifiers: each of three has its own',
-    ...all('a', 'b', 'c', 'd'),
+    'identifiers: apply per subscriber',
+    ...connectAll('a', 'b', 'c', 'd'),
     subscribe('a', '~/t', 0, { identifier: 1 }),
     subscribe('b', '~/t', 1, { identifier: 268_435_455 }),
     subscribe('c', '~/+', 1),
     publish('d', '~/t', 'x', { qos: 1 }),
   ),
   ...only5(
-    'properties: to two of 5 and two of 3.1.1',
-    ...all('a', 'b', 'e'),
+    'properties: to MQTT 5 and 3.1.1 subscribers',
+    ...connectAll('a', 'b', 'e'),
     connect('c', { protocolVersion: 4 }),
     connect('d', { protocolVersion: 4 }),
     ...['a', 'b', 'c', 'd'].map((client) => subscribe(client, '~/t', 1)),
@@ -597,15 +595,15 @@ const properties: readonly Scenario[] = [
     }),
   ),
   ...only5(
-    'properties: an alias of the publisher, to three',
-    ...all('a', 'b', 'c', 'd'),
+    "properties: a publisher's topic alias resolves for all subscribers",
+    ...connectAll('a', 'b', 'c', 'd'),
     ...atEachQos('~/+'),
     publish('d', '~/1', 'one', { qos: 1, properties: { topicAlias: 1 } }),
     publish('d', '', 'two', { qos: 1, properties: { topicAlias: 1 } }),
   ),
   ...only5(
-    'properties: an alias is of one connection',
-    ...all('a', 'b', 'c'),
+    'properties: topic aliases are per connection',
+    ...connectAll('a', 'b', 'c'),
     subscribe('c', '~/+', 1),
     publish('a', '~/1', 'one', { qos: 1, properties: { topicAlias: 1 } }),
     publish('b', '~/2', 'two', { qos: 1, properties: { topicAlias: 1 } }),
@@ -613,26 +611,26 @@ const properties: readonly Scenario[] = [
     publish('b', '', 'four', { qos: 1, properties: { topicAlias: 1 } }),
   ),
   ...only5(
-    'limits: Maximum Packet Size of one of three',
+    'limits: Maximum Packet Size is per client',
     connect('a', { properties: { maximumPacketSize: 60 } }),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
     publish('c', '~/t', 'x'.repeat(90), { qos: 1 }),
     publish('c', '~/t', 'small', { qos: 1 }),
   ),
   ...only5(
-    'limits: Receive Maximum of one of three',
+    'limits: Receive Maximum is per client',
     connect('a', { properties: { receiveMaximum: 1 } }),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
-    ...several('c', '~/t', 4, 1),
+    ...publishMany('c', '~/t', 4, 1),
   ),
   ...only5(
-    'session: a message that expires is for who was there',
+    'session: an unexpired message reaches online and resumed sessions',
     connect('a', { ...KEEPS, properties: { sessionExpiryInterval: 600 } }),
-    ...all('b', 'c'),
+    ...connectAll('b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
     disconnect('a'),

@@ -1,4 +1,4 @@
-// The scenarios, by what they are about; those of three and more clients are in scenarios-of-many.ts.
+// Scenarios grouped by feature. See also multi-client-scenarios.ts.
 import type { Scenario } from './scenario.ts';
 import {
   both,
@@ -37,7 +37,7 @@ const qos: readonly Scenario[] = QOS.flatMap((published) =>
 
 const flows: readonly Scenario[] = [
   ...both(
-    'flow: a QoS 2 publish that comes twice before PUBREL is one message',
+    'flow: a QoS 2 publish sent twice before PUBREL is delivered once',
     connect('a'),
     connect('b', { keepsSilent: true }),
     subscribe('a', '~/t', 2),
@@ -47,12 +47,17 @@ const flows: readonly Scenario[] = [
     publish('b', '~/t', 'another', { qos: 2, messageId: 7 }),
     bytes('b', '62020007'),
   ),
-  ...both('flow: PUBREL of nothing', connect('a'), bytes('a', '62020009'), ping('a')),
-  ...both('flow: PUBACK of nothing', connect('a'), bytes('a', '40020009'), ping('a')),
-  ...both('flow: PUBCOMP of nothing', connect('a'), bytes('a', '70020009'), ping('a')),
-  ...both('flow: PUBREC of nothing', connect('a', { keepsSilent: true }), bytes('a', '50020009'), ping('a')),
+  ...both('flow: PUBREL with an unknown identifier', connect('a'), bytes('a', '62020009'), ping('a')),
+  ...both('flow: PUBACK with an unknown identifier', connect('a'), bytes('a', '40020009'), ping('a')),
+  ...both('flow: PUBCOMP with an unknown identifier', connect('a'), bytes('a', '70020009'), ping('a')),
   ...both(
-    'flow: a client gets what it publishes itself',
+    'flow: PUBREC with an unknown identifier',
+    connect('a', { keepsSilent: true }),
+    bytes('a', '50020009'),
+    ping('a'),
+  ),
+  ...both(
+    'flow: a client receives its own publish',
     connect('a'),
     subscribe('a', '~/t', 1),
     publish('a', '~/t', 'own', { qos: 1 }),
@@ -94,7 +99,7 @@ const flows: readonly Scenario[] = [
 const retained: readonly Scenario[] = [
   ...QOS.flatMap((level) =>
     both(
-      `retained: at QoS ${level}, to those who come later`,
+      `retained: at QoS ${level}, to later subscribers`,
       connect('a'),
       publish('a', '~/t', 'kept', { qos: level, retain: true }),
       connect('b'),
@@ -105,7 +110,7 @@ const retained: readonly Scenario[] = [
     ),
   ),
   ...both(
-    'retained: the last one is',
+    'retained: the latest message wins',
     connect('a'),
     publish('a', '~/t', 'one', { qos: 1, retain: true }),
     publish('a', '~/t', 'two', { qos: 1, retain: true }),
@@ -122,14 +127,14 @@ const retained: readonly Scenario[] = [
     subscribe('a', '~/t', 1),
   ),
   ...both(
-    'retained: subscribing again brings it again',
+    'retained: resent on resubscribe',
     connect('a'),
     publish('a', '~/t', 'kept', { qos: 1, retain: true }),
     subscribe('a', '~/t', 1),
     subscribe('a', '~/t', 0),
   ),
   ...both(
-    'retained: several by a wildcard',
+    'retained: a wildcard matches several messages',
     connect('a'),
     publish('a', '~/s/1', 'one', { qos: 1, retain: true }),
     publish('a', '~/s/2', 'two', { qos: 1, retain: true }),
@@ -141,7 +146,7 @@ const retained: readonly Scenario[] = [
     subscribe('c', '~/s/#', 1),
   ),
   ...both(
-    'retained: by each filter of one SUBSCRIBE',
+    'retained: sent for each filter of a SUBSCRIBE',
     connect('a'),
     publish('a', '~/1', 'one', { qos: 1, retain: true }),
     publish('a', '~/2', 'two', { qos: 1, retain: true }),
@@ -239,13 +244,11 @@ const badFilters: readonly Scenario[] = [
   '#/~',
   '$share/~',
   '$share//~',
-].flatMap((filter) =>
-  both(`filter that is none: ${filter}`, connect('a'), subscribe('a', filter, 1), ping('a')),
-);
+].flatMap((filter) => both(`invalid filter: ${filter}`, connect('a'), subscribe('a', filter, 1), ping('a')));
 
 const unsubscribing: readonly Scenario[] = [
   ...both(
-    'unsubscribe: ends what came by it, and that alone',
+    'unsubscribe: removes only the given filter',
     connect('a'),
     subscribe('a', '~/t', 1),
     subscribe('a', '~/u', 1),
@@ -253,15 +256,15 @@ const unsubscribing: readonly Scenario[] = [
     publish('a', '~/t', 'no', { qos: 1 }),
     publish('a', '~/u', 'yes', { qos: 1 }),
   ),
-  ...both('unsubscribe: from what never was', connect('a'), unsubscribe('a', '~/t')),
+  ...both('unsubscribe: an unknown filter', connect('a'), unsubscribe('a', '~/t')),
   ...both(
-    'unsubscribe: several, one of which never was',
+    'unsubscribe: known and unknown filters',
     connect('a'),
     subscribe('a', '~/t', 1),
     unsubscribe('a', '~/t', '~/u'),
   ),
   ...both(
-    'unsubscribe: a wildcard is a name there',
+    'unsubscribe: wildcards are compared literally',
     connect('a'),
     subscribe('a', '~/t', 1),
     unsubscribe('a', '~/+'),
@@ -279,7 +282,7 @@ const unsubscribing: readonly Scenario[] = [
 
 const overlapping: readonly Scenario[] = [
   ...both(
-    'subscribe: the same filter again replaces',
+    'subscribe: an identical filter replaces the subscription',
     connect('a'),
     subscribe('a', '~/t', 0),
     subscribe('a', '~/t', 2),
@@ -301,7 +304,7 @@ const overlapping: readonly Scenario[] = [
     publish('a', '~/t', 'x', { qos: 2 }),
   ),
   ...only5(
-    'identifiers: of one subscription, replaced and taken away',
+    'identifiers: replaced and removed on resubscribe',
     connect('a'),
     subscribe('a', '~/t', 1, { identifier: 268_435_455 }),
     publish('a', '~/t', 'one', { qos: 1 }),
@@ -311,7 +314,7 @@ const overlapping: readonly Scenario[] = [
     publish('a', '~/t', 'three', { qos: 1 }),
   ),
   ...only5(
-    'no local: its own are kept back, others are not',
+    "no local: suppresses only the client's own messages",
     connect('a'),
     connect('b'),
     subscribe('a', '~/t', 1, { nl: true }),
@@ -326,7 +329,7 @@ const overlapping: readonly Scenario[] = [
 ];
 
 const sessions: readonly Scenario[] = [
-  ...keeping('session: there is none at first, one at the second time', (session) => [
+  ...keeping('session: Session Present is set only on reconnect', (session) => [
     connect('a', session),
     disconnect('a'),
     connect('a', session),
@@ -341,7 +344,7 @@ const sessions: readonly Scenario[] = [
     connect('a', session),
   ]),
   ...QOS.flatMap((level) =>
-    keeping(`session: what came at QoS ${level} while its client was away`, (session) => [
+    keeping(`session: QoS ${level} messages published while offline`, (session) => [
       connect('a', session),
       subscribe('a', '~/t', 2),
       disconnect('a'),
@@ -353,7 +356,7 @@ const sessions: readonly Scenario[] = [
     ]),
   ),
   ...([1, 2] as const).flatMap((level) =>
-    keeping(`session: what was not acknowledged at QoS ${level} comes again as a duplicate`, (session) => [
+    keeping(`session: unacknowledged QoS ${level} messages are resent with DUP`, (session) => [
       connect('a', { ...session, keepsSilent: true }),
       subscribe('a', '~/t', level),
       connect('b'),
@@ -364,7 +367,7 @@ const sessions: readonly Scenario[] = [
       connect('a', session),
     ]),
   ),
-  ...keeping('session: PUBREL comes again where PUBCOMP did not', (session) => [
+  ...keeping('session: PUBREL is resent if PUBCOMP is missing', (session) => [
     connect('a', { ...session, keepsSilent: true }),
     subscribe('a', '~/t', 2),
     connect('b'),
@@ -373,7 +376,7 @@ const sessions: readonly Scenario[] = [
     cut('a'),
     connect('a', session),
   ]),
-  ...keeping('session: a QoS 2 publish goes on behind a new connection', (session) => [
+  ...keeping('session: a QoS 2 publish completes after a reconnect', (session) => [
     connect('b'),
     subscribe('b', '~/t', 2),
     connect('a', { ...session, keepsSilent: true }),
@@ -383,7 +386,7 @@ const sessions: readonly Scenario[] = [
     publish('a', '~/t', 'once', { qos: 2, messageId: 7, dup: true }),
     bytes('a', '62020007'),
   ]),
-  ...keeping('session: unsubscribed is unsubscribed', (session) => [
+  ...keeping('session: an unsubscribe persists', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     subscribe('a', '~/u', 1),
@@ -400,7 +403,13 @@ const sessions: readonly Scenario[] = [
     connect('a', session),
     publish('a', '~/t', 'x', { qos: 1 }),
   ]),
-  ...both('session: a clean one taken over', connect('a'), subscribe('a', '~/t', 1), connect('a'), ping('a')),
+  ...both(
+    'session: a clean session is taken over',
+    connect('a'),
+    subscribe('a', '~/t', 1),
+    connect('a'),
+    ping('a'),
+  ),
   ...only5(
     'session: expires',
     connect('a', { clean: true, properties: { sessionExpiryInterval: 1 } }),
@@ -416,7 +425,7 @@ const sessions: readonly Scenario[] = [
     connect('a', KEEPS),
   ),
   ...only5(
-    'session: DISCONNECT makes it end at once',
+    'session: DISCONNECT with expiry 0 deletes it',
     connect('a', { clean: false, properties: { sessionExpiryInterval: 600 } }),
     {
       do: 'send',
@@ -425,12 +434,12 @@ const sessions: readonly Scenario[] = [
     },
     connect('a', KEEPS),
   ),
-  ...only5('session: DISCONNECT may not ask for one that CONNECT did not', connect('a'), {
+  ...only5('session: DISCONNECT cannot set an expiry if CONNECT had none', connect('a'), {
     do: 'send',
     client: 'a',
     packet: { cmd: 'disconnect', reasonCode: 0, properties: { sessionExpiryInterval: 9 } },
   }),
-  ...keeping('session: retained messages come while it was away as live ones', (session) => [
+  ...keeping('session: retained messages queued while offline have RETAIN cleared', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     disconnect('a'),
@@ -477,7 +486,7 @@ const wills: readonly Scenario[] = [
     connect('b'),
   ),
   ...both(
-    'will: of no bytes',
+    'will: empty payload',
     connect('a'),
     subscribe('a', '~/will', 1),
     connect('b', will({ payload: Buffer.alloc(0) })),
@@ -502,7 +511,7 @@ const wills: readonly Scenario[] = [
     until('a', '~/will'),
   ),
   ...only5(
-    'will: delayed, and its client comes back in time',
+    'will: cancelled by a reconnect within the delay',
     connect('a'),
     subscribe('a', '~/will', 1),
     connect('b', {
@@ -535,7 +544,7 @@ const wills: readonly Scenario[] = [
 
 const shared: readonly Scenario[] = [
   ...both(
-    'shared: one member has all',
+    'shared: a single member receives everything',
     connect('a'),
     connect('b'),
     subscribe('a', '$share/g/~/t/+', 1),
@@ -543,7 +552,7 @@ const shared: readonly Scenario[] = [
     publish('b', '~/t/2', 'two', { qos: 1 }),
   ),
   ...both(
-    'shared: beside a subscription that is not',
+    'shared: alongside a non-shared subscription',
     connect('a'),
     connect('b'),
     subscribe('a', '$share/g/~/t', 1),
@@ -566,7 +575,7 @@ const shared: readonly Scenario[] = [
     publish('a', '~/t', 'no', { qos: 1 }),
   ),
   ...both(
-    'shared: when a member goes, another has what comes',
+    'shared: the remaining member receives messages after a disconnect',
     connect('a'),
     connect('b'),
     subscribe('a', '$share/g/~/t', 1),
@@ -587,18 +596,18 @@ const PROPERTIES: Readonly<Record<string, object>> = {
 };
 
 const properties: readonly Scenario[] = [
-  ...Object.entries(PROPERTIES).flatMap(([what, given]) =>
+  ...Object.entries(PROPERTIES).flatMap(([what, values]) =>
     only5(
       `properties: ${what}`,
       connect('a'),
       connect('old', { protocolVersion: 4 }),
       subscribe('a', '~/t', 1),
       subscribe('old', '~/t', 1),
-      publish('a', '~/t', 'x', { qos: 1, properties: given }),
+      publish('a', '~/t', 'x', { qos: 1, properties: values }),
     ),
   ),
   ...only5(
-    'properties: an alias stands for its topic, and is given anew',
+    'properties: a topic alias is resolved and reassigned',
     connect('a'),
     subscribe('a', '~/+', 1),
     publish('a', '~/1', 'one', { qos: 1, properties: { topicAlias: 3 } }),
@@ -607,19 +616,19 @@ const properties: readonly Scenario[] = [
     publish('a', '', 'four', { qos: 1, properties: { topicAlias: 3 } }),
   ),
   ...only5(
-    'properties: an alias that stands for nothing',
+    'properties: an unknown topic alias',
     connect('a'),
     publish('a', '', 'x', { qos: 1, properties: { topicAlias: 3 } }),
   ),
   ...only5('properties: no topic and no alias', connect('a'), publish('a', '', 'x', { qos: 1 })),
   ...only5(
-    'properties: an alias above every maximum',
+    'properties: a topic alias above the maximum',
     connect('a'),
     publish('a', '~/t', 'x', { qos: 1, properties: { topicAlias: 65_535 } }),
   ),
-  ...only5('properties: no client identifier is assigned one', connect('a', { clientId: '' })),
+  ...only5('properties: the server assigns a missing client identifier', connect('a', { clientId: '' })),
   ...only5(
-    'properties: a message that expires while its client is away',
+    'properties: a message that expires while its client is offline',
     connect('a', { clean: false, properties: { sessionExpiryInterval: 60 } }),
     subscribe('a', '~/t', 1),
     disconnect('a'),
@@ -630,14 +639,14 @@ const properties: readonly Scenario[] = [
     connect('a', { clean: false, properties: { sessionExpiryInterval: 60 } }),
   ),
   ...only5(
-    'limits: Receive Maximum of 1 brings one after another',
+    'limits: Receive Maximum of 1 delivers one message at a time',
     connect('a', { properties: { receiveMaximum: 1 } }),
     subscribe('a', '~/t', 2),
     connect('b'),
     ...Array.from({ length: 5 }, (_none, index) => publish('b', '~/t', `${index}`, { qos: 2 })),
   ),
   ...only5(
-    'limits: Receive Maximum of 2 without an acknowledgement brings two, and QoS 0 beside them',
+    'limits: Receive Maximum of 2 with an exhausted quota, then a QoS 0 message',
     connect('a', { properties: { receiveMaximum: 2 }, keepsSilent: true }),
     subscribe('a', '~/t', 1),
     connect('b'),
@@ -645,7 +654,7 @@ const properties: readonly Scenario[] = [
     publish('b', '~/t', 'zero'),
   ),
   ...only5(
-    'limits: a message larger than Maximum Packet Size is passed over',
+    'limits: a message larger than Maximum Packet Size is skipped',
     connect('a', { properties: { maximumPacketSize: 60 } }),
     subscribe('a', '~/t', 1),
     connect('b'),
@@ -657,14 +666,14 @@ const properties: readonly Scenario[] = [
     open('a'),
     bytes('a', '10 14 0004 4d515454 05 02 003c 03 21 0000 0004 61626364'),
   ),
-  of(4, 'limits: no client identifier and a session to keep', [
+  of(4, 'limits: no client identifier and a persistent session', [
     open('a'),
     bytes('a', '10 0c 0004 4d515454 04 00 003c 0000'),
   ]),
   of(4, 'limits: no client identifier', [open('a'), bytes('a', '10 0c 0004 4d515454 04 02 003c 0000')]),
 ];
 
-/** What a client may not send, behind CONNECT. */
+/** Invalid packets, sent after CONNECT. */
 const BAD_PACKETS: Readonly<Record<string, string>> = {
   'packet type 0': '00 00',
   'CONNECT again': '10 0d 0004 4d515454 04 02 003c 0001 61',
@@ -678,31 +687,31 @@ const BAD_PACKETS: Readonly<Record<string, string>> = {
   'PUBLISH at QoS 3': '36 06 0001 61 0001 78',
   'PUBLISH with identifier 0': '32 06 0001 61 0000 78',
   'PUBLISH to a wildcard': '30 05 0003 612f23',
-  'PUBLISH to a topic that is no UTF-8': '30 04 0002 c328',
+  'PUBLISH to a topic that is invalid UTF-8': '30 04 0002 c328',
   'PUBLISH to a topic with U+0000': '30 04 0002 6100',
-  'PUBLISH with a topic beyond its end': '30 03 0009 61',
+  'PUBLISH with a truncated topic': '30 03 0009 61',
   'PUBREL with flags 0': '60 02 0001',
   'PUBACK with flags': '42 02 0001',
   'PUBACK without an identifier': '40 00',
   'SUBSCRIBE with flags 0': '80 06 0001 0001 61 00',
-  'SUBSCRIBE of nothing': '82 02 0001',
+  'SUBSCRIBE without filters': '82 02 0001',
   'SUBSCRIBE with identifier 0': '82 06 0000 0001 61 00',
   'SUBSCRIBE at QoS 3': '82 06 0001 0001 61 03',
   'UNSUBSCRIBE with flags 0': 'a0 05 0001 0001 61',
-  'UNSUBSCRIBE of nothing': 'a2 02 0001',
-  'a length of five bytes': '30 ff ff ff ff 7f',
+  'UNSUBSCRIBE without filters': 'a2 02 0001',
+  'a five-byte Remaining Length': '30 ff ff ff ff 7f',
 };
 
-/** First packets that are refused, or are none. */
+/** Invalid first packets. */
 const BAD_CONNECTS: Readonly<Record<string, string>> = {
   'PINGREQ first': 'c0 00',
   'PUBLISH first': '30 04 0001 61 78',
-  'a version to come': '10 0d 0004 4d515454 07 02 003c 0001 61',
+  'an unsupported version': '10 0d 0004 4d515454 07 02 003c 0001 61',
   'the reserved flag': '10 0d 0004 4d515454 04 03 003c 0001 61',
   'a will at QoS 3': '10 13 0004 4d515454 04 1e 003c 0001 61 0001 62 0001 63',
   'will flags without a will': '10 0d 0004 4d515454 04 0a 003c 0001 61',
   'a password without a user name': '10 10 0004 4d515454 04 42 003c 0001 61 0001 62',
-  'an identifier beyond its end': '10 0d 0004 4d515454 04 02 003c 0009 61',
+  'a truncated client identifier': '10 0d 0004 4d515454 04 02 003c 0009 61',
   'flags in the first byte': '11 0d 0004 4d515454 04 02 003c 0001 61',
 };
 

@@ -1,5 +1,5 @@
-// Plays one sequence against a server. `strict`: byte for byte. `lenient`: CONNACK by its code, and where the
-// connection must end, by any DISCONNECT, a CONNACK that refuses, or a plain close.
+// Runs one sequence against a broker. A `strict` match is byte for byte. A `lenient` match ignores CONNACK properties,
+// and treats any DISCONNECT, failing CONNACK or close as the same rejection.
 import { RawConnection, variableByteInteger } from '../../helpers/raw-connection.ts';
 import type { Sequence, Step } from './sequences.ts';
 
@@ -24,7 +24,7 @@ export async function play(sequence: Sequence, port: number): Promise<Outcome> {
       if (outcome.kind === 'other') return outcome;
       lenient ||= outcome.kind === 'lenient';
     }
-    const end = await (sequence.mustEnd ? mustEnd(connection) : mustLive(connection));
+    const end = await (sequence.mustEnd ? expectClose(connection) : expectOpen(connection));
     return lenient && end.kind === 'strict' ? { kind: 'lenient' } : end;
   } finally {
     connection.destroy();
@@ -45,7 +45,8 @@ async function receive(connection: RawConnection, bytes: Buffer): Promise<Outcom
     const wanted = bytes.subarray(start, end);
     const got = await connection.next();
     if (typeof got === 'string' || !got.equals(wanted)) {
-      if (!isAsGood(wanted, got)) return { kind: 'other', wanted: wanted.toString('hex'), got: told(got) };
+      if (!matchesLeniently(wanted, got))
+        return { kind: 'other', wanted: wanted.toString('hex'), got: format(got) };
       lenient = true;
     }
     start = end;
@@ -53,46 +54,46 @@ async function receive(connection: RawConnection, bytes: Buffer): Promise<Outcom
   return { kind: lenient ? 'lenient' : 'strict' };
 }
 
-function isAsGood(wanted: Buffer, got: Buffer | string): boolean {
-  const refused = got === 'end' || (typeof got !== 'string' && refuses(got));
-  if (wanted[0] === DISCONNECT) return refused;
+function matchesLeniently(wanted: Buffer, got: Buffer | string): boolean {
+  const rejected = got === 'end' || (typeof got !== 'string' && isRejection(got));
+  if (wanted[0] === DISCONNECT) return rejected;
   if (wanted[0] !== CONNACK) return false;
-  if (wanted[3] !== 0) return refused;
+  if (wanted[3] !== 0) return rejected;
   return typeof got !== 'string' && got[0] === CONNACK && got[2] === wanted[2] && got[3] === wanted[3];
 }
 
 /** Byte 3 of CONNACK is its code in every version. */
-const refuses = (packet: Buffer): boolean =>
+const isRejection = (packet: Buffer): boolean =>
   packet[0] === DISCONNECT || (packet[0] === CONNACK && packet[3] !== 0);
 
-async function mustEnd(connection: RawConnection): Promise<Outcome> {
+async function expectClose(connection: RawConnection): Promise<Outcome> {
   for (let lenient = false; ; lenient = true) {
     const got = await connection.next();
     if (got === 'end') return { kind: lenient ? 'lenient' : 'strict' };
-    if (got === 'nothing' || !refuses(got)) return { kind: 'other', wanted: 'end', got: told(got) };
+    if (got === 'nothing' || !isRejection(got)) return { kind: 'other', wanted: 'end', got: format(got) };
   }
 }
 
-async function mustLive(connection: RawConnection): Promise<Outcome> {
+async function expectOpen(connection: RawConnection): Promise<Outcome> {
   connection.send(PINGREQ);
   const got = await connection.next();
   if (typeof got !== 'string' && got.equals(PINGRESP)) return { kind: 'strict' };
-  return { kind: 'other', wanted: 'PINGRESP', got: told(got) };
+  return { kind: 'other', wanted: 'PINGRESP', got: format(got) };
 }
 
-const told = (got: Buffer | string): string => (typeof got === 'string' ? got : got.toString('hex'));
+const format = (got: Buffer | string): string => (typeof got === 'string' ? got : got.toString('hex'));
 
 async function openSession(connection: RawConnection, version: 3 | 4 | 5): Promise<void> {
   clients += 1;
   connection.send(connectBytes(`sequence-${clients}`, version));
   const connack = await connection.next();
   if (typeof connack === 'string' || connack[0] !== CONNACK || connack[3] !== 0)
-    throw new Error(`no session: ${told(connack)}`);
+    throw new Error(`CONNECT failed: ${format(connack)}`);
 }
 
 function connectBytes(clientId: string, version: 3 | 4 | 5): Buffer {
   const name = version === 3 ? 'MQIsdp' : 'MQTT';
-  // Clean, 60 s of keep alive, and no properties where there may be any.
+  // Clean start, 60 s keep alive and, in MQTT 5, no properties.
   const levels = Buffer.from([version, 2, 0, 60, ...(version === 5 ? [0] : [])]);
   const body = Buffer.concat([prefixed(name), levels, prefixed(clientId)]);
   return Buffer.concat([Buffer.from([0x10]), variableByteInteger(body.length), body]);
@@ -103,7 +104,7 @@ function prefixed(text: string): Buffer {
   return Buffer.concat([Buffer.from([bytes.length >> 8, bytes.length & 255]), bytes]);
 }
 
-/** By a client of its own, which waits for what its QoS brings. */
+/** Publishes from a separate client and completes the QoS flow. */
 async function publishOnce(port: number, step: Extract<Step, { kind: 'publish' }>): Promise<void> {
   const connection = await RawConnection.open(port);
   await openSession(connection, 4);
@@ -117,7 +118,7 @@ async function publishOnce(port: number, step: Extract<Step, { kind: 'publish' }
     connection.send(Buffer.from('62020001', 'hex'));
     await connection.next();
   }
-  // At QoS 0 what is behind it on the connection says that it was taken.
+  // At QoS 0, the PINGRESP confirms that the PUBLISH was processed.
   connection.send(PINGREQ);
   await connection.next();
   connection.destroy();

@@ -1,5 +1,4 @@
-// Sequences of packets as Eclipse Mosquitto's broker tests write them: JSON files of groups of tests, each what to
-// send, what must come back, and whether the connection must end.
+// Parses Mosquitto's JSON broker tests: packets to send, packets to expect, and whether the connection must close.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
@@ -7,7 +6,7 @@ export interface Sequence {
   /** File, group and name. */
   readonly name: string;
   readonly version: 3 | 4 | 5;
-  /** Whether CONNECT comes before the steps, not as one of them. */
+  /** Whether to send CONNECT before the steps. */
   readonly connects: boolean;
   readonly mustEnd: boolean;
   readonly steps: readonly Step[];
@@ -15,7 +14,7 @@ export interface Sequence {
 
 export type Step =
   | { readonly kind: 'send'; readonly bytes: Buffer }
-  /** Packets that must come, one behind the other. */
+  /** The expected packets, concatenated. */
   | { readonly kind: 'receive'; readonly bytes: Buffer }
   /** Another client publishes. */
   | { readonly kind: 'publish'; readonly topic: string; readonly payload: string; readonly qos: 0 | 1 | 2 };
@@ -40,13 +39,12 @@ interface MessageInFile {
   readonly qos?: 0 | 1 | 2;
 }
 
-/** Where the files lie: they are not ours, and not in this repository. */
+/** The sequence files belong to Mosquitto and are not part of this repository. */
 export const sequencesDirectory = process.env['POLYLOG_MQTT_SEQUENCES'] ?? '';
 
 export function readSequences(directory: string): Sequence[] {
   const files = readdirSync(directory).filter((name) => name.endsWith('.json'));
   return files.sort().flatMap((file) => {
-    // A file of another shape fails at once, where its steps are played.
     const groups = JSON.parse(readFileSync(join(directory, file), 'utf8')) as readonly GroupInFile[];
     return groups.flatMap(({ group, tests }) =>
       tests.map((test) => ({
