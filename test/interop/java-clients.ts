@@ -22,7 +22,7 @@ const clientCases = ['classic', 'consumer'].map(
 
 const ADMIN_STEPS = [
   'described the cluster',
-  'made topics and partitions',
+  'created topics and partitions',
   'described and altered configs',
   'deleted records and described producers',
   'altered and deleted groups',

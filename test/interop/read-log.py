@@ -1,5 +1,5 @@
-# Reads a log by storage/FORMAT.md alone: `python3 read-log.py PARTITION_DIRECTORY` prints its records, a JSON object a
-# line, every checksum verified. It knows nothing of the program that wrote them; MessagePack is PyPI's msgpack.
+# An independent log reader based only on docs/storage-format.md: `python3 read-log.py PARTITION_DIRECTORY`.
+# Verifies every checksum and prints one JSON object per record. Requires the msgpack package.
 import functools, glob, json, os, struct, sys
 import msgpack
 
@@ -9,7 +9,7 @@ for _ in range(8):
 def crc32c(data):
     return functools.reduce(lambda crc, byte: crc >> 8 ^ TABLE[(crc ^ byte) & 0xFF], data, 0xFFFFFFFF) ^ 0xFFFFFFFF
 
-def batches(data, end_offset):  # the whole, right ones below end_offset
+def batches(data, end_offset):  # yields the complete, valid batches below end_offset
     at = 0
     while at + 78 <= len(data) and data[at + 16] == 0xC1:
         base, version, checksum, attributes, count, size = struct.unpack_from(">Q9xBIHII", data, at)
@@ -20,13 +20,13 @@ def batches(data, end_offset):  # the whole, right ones below end_offset
         yield batch, count, [attributes, *struct.unpack_from(">qhi", batch, 56)]
         at += size
 
-shown = lambda data: None if data is None else {"hex": data.hex()}
-pairs = lambda flat: [[name, shown(value)] for name, value in zip(flat[::2], flat[1::2])]
+as_hex = lambda data: None if data is None else {"hex": data.hex()}
+pairs = lambda flat: [[name, as_hex(value)] for name, value in zip(flat[::2], flat[1::2])]
 files = sorted(glob.glob(os.path.join(sys.argv[1], "????????-" + "?" * 20 + ".log")), key=lambda path: path[-24:])
 manifest = os.path.join(sys.argv[1], "manifest.json")
 start = json.load(open(manifest))["logStartOffset"] if os.path.exists(manifest) else 0
 for path, end_offset in zip(files, [int(path[-24:-4]) for path in files[1:]] + [2**63]):
-    for batch, count, about in batches(open(path, "rb").read(), end_offset):
+    for batch, count, batch_info in batches(open(path, "rb").read(), end_offset):
         at = 78
         for _ in range(count):
             offset, parts, at = int.from_bytes(batch[at : at + 8], "big"), [], at + 12
@@ -35,6 +35,6 @@ for path, end_offset in zip(files, [int(path[-24:-4]) for path in files[1:]] + [
                 at += 4 + len(parts[-1])
             (flags, timestamp, key, headers), protocol_data, value = msgpack.unpackb(parts[0]), *parts[1:]
             if offset >= start:
-                print(json.dumps({"offset": offset, "timestampMs": timestamp, "key": shown(key), "headers": pairs(headers),
+                print(json.dumps({"offset": offset, "timestampMs": timestamp, "key": as_hex(key), "headers": pairs(headers),
                     "sourceAttributes": pairs(msgpack.unpackb(protocol_data)) if protocol_data else [],
-                    "value": None if flags & 1 else shown(value), "batch": about}))
+                    "value": None if flags & 1 else as_hex(value), "batch": batch_info}))

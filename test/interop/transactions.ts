@@ -19,7 +19,7 @@ const JAVA_STEPS = [
   'kept an open transaction from readers',
   'committed and aborted offsets',
   'saw ProducerFencedException',
-  'aborted what took too long',
+  'aborted a timed-out transaction',
   'listed, described and fenced transactions',
   'all',
 ] as const;

@@ -1,20 +1,20 @@
-// Kafka load: Produce v7, Fetch v11 and single-record latency, one line of JSON as the result.
+// Kafka load generator (Produce v7, Fetch v11). Prints the result as one line of JSON.
 //
 //   kafka-load --port N --topic T --mode produce|fetch|latency|once|paced|arrivals [--records N] [--seconds N]
 //              [--size BYTES] [--batch RECORDS] [--connections N] [--in-flight N] [--acks -1|0|1]
 //              [--rate RECORDS_PER_SECOND] [--laps N] [--max-bytes N] [--pid BROKER]
 //
-// produce   closed loop: each connection keeps --in-flight requests of --batch records of --size bytes going
+// produce   closed loop: each connection keeps --in-flight requests of --batch records outstanding
 // fetch     each connection reads partition 0 from offset 0 until it has seen --records, --laps times over
-// once      one record at a time: the time from request to answer
-// latency   single records at --rate by --connections producers in turn, and a long-polling consumer: the time from
-//           produce to arrival, record by record
-// paced     the producing half of latency; arrivals: the consuming half, of --records that anybody stamps so (the first
-//           eight bytes of the value are the sender's CLOCK_MONOTONIC in seconds, a double; others are only counted). It
-//           says `ready` first, and its clock starts with the first arrival.
+// once      one record at a time; measures request latency
+// latency   --connections producers send single records at --rate to a long-polling consumer; measures the
+//           end-to-end latency of each record
+// paced     the producer half of latency
+// arrivals  the consumer half of latency. Prints `ready`, then times --records from the first arrival. Latency is
+//           sampled for values that start with the sender's CLOCK_MONOTONIC time (a double, in seconds).
 //
-// --seconds ends produce and once early, so that a slow broker is measured for as long as a fast one.
-// Partition 0 of the topic is used; a topic that is missing is created by asking for its metadata.
+// --seconds limits the duration of produce and once.
+// Uses partition 0. A missing topic is auto-created by a Metadata request.
 // Build: cc -O2 -o kafka-load kafka-load.c
 #define _GNU_SOURCE
 #include "kafka-wire.h"
@@ -41,7 +41,7 @@ typedef struct {
 static Writer produce_request;
 static size_t batch_start, first_value_start;
 
-// One Produce request, encoded once and sent again and again; only the latency mode changes its first value.
+// Encodes the Produce request once. The latency modes overwrite its first value with a timestamp.
 static void encode_produce(void) {
   produce_request.bytes = reserve(NULL, (size_t)batch * ((size_t)size + 32) + 1024);
   Writer *writer = &produce_request;
@@ -130,20 +130,20 @@ static void send_fetch(Client *client) {
   client->outstanding++;
 }
 
-// --------------------------------------------------------------------------------------------- answers
+// --------------------------------------------------------------------------------------------- responses
 
 static long acknowledged, fetched, fetched_bytes;
 static bool is_stamped;
 static Costs first_arrival;
 
-static void read_produce_answer(const uint8_t *answer) {
-  const uint8_t *at = answer + 4 + 4;  // correlation id, one topic
+static void read_produce_response(const uint8_t *response) {
+  const uint8_t *at = response + 4 + 4;  // correlation id, one topic
   at += 2 + load_u16(at) + 4 + 4;      // name, one partition, its index
-  if (load_u16(at) != 0) fail("produce was refused with error %d", (int16_t)load_u16(at));
+  if (load_u16(at) != 0) fail("produce failed with error %d", (int16_t)load_u16(at));
   acknowledged += batch;
 }
 
-// Each record of a batch by itself: a broker may put many that came one by one into one.
+// Samples latency per record, because a broker may merge single records into one batch.
 static void read_stamps(Client *client, const uint8_t *bytes) {
   const uint8_t *record = bytes + 61;
   double time = now_seconds(), sent_at;
@@ -163,7 +163,7 @@ static void read_stamps(Client *client, const uint8_t *bytes) {
 
 static void read_batch(Client *client, const uint8_t *bytes) {
   uint64_t next_offset = load_u64(bytes) + load_u32(bytes + 23) + 1;
-  // A batch may start below the offset asked for: what lies below was counted before.
+  // A batch may start below the fetch offset; those records were already counted.
   if (next_offset <= client->offset) return;
   if (fetched == 0 && is_stamped) first_arrival = costs_now((int)broker_pid);
   client->seen += (long)(next_offset - client->offset);
@@ -172,9 +172,9 @@ static void read_batch(Client *client, const uint8_t *bytes) {
   client->offset = next_offset;
 }
 
-static void read_fetch_answer(Client *client, const uint8_t *answer, size_t length) {
-  const uint8_t *at = answer + 4 + 4;  // correlation id, throttle time
-  if (load_u16(at) != 0) fail("fetch was refused with error %d", (int16_t)load_u16(at));
+static void read_fetch_response(Client *client, const uint8_t *response, size_t length) {
+  const uint8_t *at = response + 4 + 4;  // correlation id, throttle time
+  if (load_u16(at) != 0) fail("fetch failed with error %d", (int16_t)load_u16(at));
   at += 2 + 4;
   if (load_u32(at) == 0) return;
   at += 4;
@@ -186,23 +186,23 @@ static void read_fetch_answer(Client *client, const uint8_t *answer, size_t leng
   int32_t bytes = (int32_t)load_u32(at);
   at += 4;
   const uint8_t *end = at + (bytes > 0 ? bytes : 0);
-  if (end > answer + length) fail("a fetch answer ends before its records do");
+  if (end > response + length) fail("truncated Fetch response");
   fetched_bytes += end - at;
-  // The last batch may be cut by the size limit.
+  // The size limit may truncate the last batch.
   while (end - at >= 61 && (size_t)(end - at) >= 12 + (size_t)load_u32(at + 8)) {
     read_batch(client, at);
     at += 12 + load_u32(at + 8);
   }
 }
 
-static void read_answers(Client *client) {
+static void read_responses(Client *client) {
   Connection *connection = &client->connection;
   size_t from = 0, length;
-  const uint8_t *answer;
-  while ((answer = next_answer(connection, from, &length)) != NULL) {
+  const uint8_t *response;
+  while ((response = next_response(connection, from, &length)) != NULL) {
     client->outstanding--;
-    if (client->consumes) read_fetch_answer(client, answer, length);
-    else read_produce_answer(answer);
+    if (client->consumes) read_fetch_response(client, response, length);
+    else read_produce_response(response);
     from += 4 + length;
   }
   connection_consume(connection, from);
@@ -214,8 +214,8 @@ static bool topic_has_leader(Client *client) {
   write_header(&request, API_METADATA, 5);
   write_u32(&request, 1);
   write_string(&request, topic);
-  write_u8(&request, 1);  // may create it
-  const uint8_t *at = ask(&client->connection, client, &request) + 4 + 4;
+  write_u8(&request, 1);  // allow auto-creation
+  const uint8_t *at = round_trip(&client->connection, client, &request) + 4 + 4;
   uint32_t brokers = load_u32(at);
   at += 4;
   for (; brokers > 0; brokers--) {
@@ -232,10 +232,10 @@ static bool topic_has_leader(Client *client) {
 }
 
 static void await_topic(Client *client) {
-  double give_up_at = now_seconds() + STALL_SECONDS;
-  // A leader that is known may not lead yet: it does when it answers.
+  double deadline = now_seconds() + STALL_SECONDS;
+  // Metadata can name a leader before that leader serves requests.
   while (!topic_has_leader(client) || log_end(&client->connection, client, topic, 0) < 0) {
-    if (now_seconds() > give_up_at) fail("topic %s does not become ready", topic);
+    if (now_seconds() > deadline) fail("topic %s did not become ready", topic);
     usleep(50000);
   }
 }
@@ -268,18 +268,18 @@ static void send_more(void) {
   }
 }
 
-// Waits for events and reads what came; `timeout_ms` is how long an idle loop waits.
+// Waits up to `timeout_ms` for socket events and handles them.
 static void poll_clients(int timeout_ms) {
-  static double heard_at;
+  static double last_event_at;
   struct epoll_event events[64];
   int count = epoll_wait(poller, events, 64, timeout_ms);
   double time = now_seconds();
-  if (heard_at == 0 || count > 0) heard_at = time;
-  if (time - heard_at > STALL_SECONDS) fail("nothing was heard for %.0f s", STALL_SECONDS);
+  if (last_event_at == 0 || count > 0) last_event_at = time;
+  if (time - last_event_at > STALL_SECONDS) fail("no data received for %.0f s", STALL_SECONDS);
   for (int i = 0; i < count; i++) {
     Client *client = events[i].data.ptr;
     if (events[i].events & EPOLLOUT) connection_flush(&client->connection, client);
-    if (events[i].events & ~(uint32_t)EPOLLOUT && connection_fill(&client->connection)) read_answers(client);
+    if (events[i].events & ~(uint32_t)EPOLLOUT && connection_fill(&client->connection)) read_responses(client);
   }
 }
 
@@ -320,7 +320,7 @@ static long run_once(void) {
   return done;
 }
 
-// Either half may be elsewhere: then there are no producers, or the consumer is NULL.
+// If one half runs in another process, `producers` is 0 or `consumer` is NULL.
 static long run_paced(long producers, Client *consumer) {
   double next_at = now_seconds();
   while (consumer != NULL ? fetched < records : acknowledged < records) {

@@ -1,4 +1,4 @@
-// What the Kafka load generators share: requests written by hand, the checksum of batches, answers as they come.
+// Request encoding, CRC-32C and response framing for the Kafka load generators.
 #ifndef KAFKA_WIRE_H
 #define KAFKA_WIRE_H
 
@@ -85,10 +85,10 @@ static void write_header(Writer *writer, uint32_t api, uint32_t version) {
 
 static void finish_request(Writer *writer) { store_u32(writer->bytes, (uint32_t)writer->length - 4); }
 
-// --------------------------------------------------------------------------------------------- answers
+// --------------------------------------------------------------------------------------------- responses
 
-// The whole answer at the start of the input, or NULL: not there yet.
-static const uint8_t *next_answer(Connection *connection, size_t from, size_t *length) {
+// Returns the response at position `from` of the input, or NULL if it is incomplete.
+static const uint8_t *next_response(Connection *connection, size_t from, size_t *length) {
   if (connection->input_length - from < 4) return NULL;
   *length = load_u32(connection->input + from);
   return connection->input_length - from - 4 < *length ? NULL : connection->input + from + 4;
@@ -104,26 +104,26 @@ static inline int64_t read_varint(const uint8_t **at) {
   return (int64_t)(value >> 1) ^ -(int64_t)(value & 1);
 }
 
-// One request and its answer, waited for: what happens before the clock runs.
-static const uint8_t *ask(Connection *connection, void *owner, Writer *request) {
+// Sends a request and blocks until its response. Used only during setup.
+static const uint8_t *round_trip(Connection *connection, void *owner, Writer *request) {
   size_t length;
-  const uint8_t *answer;
-  double give_up_at = now_seconds() + STALL_SECONDS;
+  const uint8_t *response;
+  double deadline = now_seconds() + STALL_SECONDS;
   finish_request(request);
   connection_put(connection, request->bytes, request->length);
-  while ((answer = next_answer(connection, 0, &length)) == NULL) {
+  while ((response = next_response(connection, 0, &length)) == NULL) {
     connection_flush(connection, owner);
     struct epoll_event event;
     epoll_wait(poller, &event, 1, 100);
     connection_fill(connection);
-    if (now_seconds() > give_up_at) fail("no answer");
+    if (now_seconds() > deadline) fail("request timed out");
   }
-  // The bytes stay where they are until the next read.
+  // The response remains valid until the next read.
   connection->input_length = 0;
-  return answer;
+  return response;
 }
 
-// Offset behind the last record of a partition; -1 = it is not served yet.
+// Returns the log end offset, or -1 if the partition is not ready.
 static int64_t log_end(Connection *connection, void *owner, const char *topic, long partition) {
   uint8_t bytes[512];
   Writer request = {.bytes = bytes};
@@ -134,7 +134,7 @@ static int64_t log_end(Connection *connection, void *owner, const char *topic, l
   write_u32(&request, 1);
   write_u32(&request, (uint32_t)partition);
   write_u64(&request, UINT64_MAX);  // latest
-  const uint8_t *at = ask(connection, owner, &request) + 4 + 4;
+  const uint8_t *at = round_trip(connection, owner, &request) + 4 + 4;
   at += 2 + load_u16(at) + 4 + 4;
   return load_u16(at) == 0 ? (int64_t)load_u64(at + 2 + 8) : -1;
 }

@@ -1,6 +1,6 @@
-// What both load generators share: time, connections on one epoll, the CPU time of a process, options.
-// One thread and requests encoded beforehand, so that the broker is what is measured; the generator's own CPU
-// time is reported all the same, because on a small machine it takes the broker's.
+// Shared code of the load generators: clock, epoll connections, CPU accounting and options.
+// Generators are single-threaded and pre-encode requests to minimise their overhead. They also report their own
+// CPU time, because on a small machine they compete with the broker.
 #ifndef LOAD_H
 #define LOAD_H
 
@@ -96,7 +96,7 @@ static void connection_open(Connection *connection, void *owner, int port) {
   epoll_ctl(poller, EPOLL_CTL_ADD, connection->socket, &event);
 }
 
-// As many sockets as the system allows.
+// Raises the file descriptor limit to the hard limit.
 static inline void allow_many_files(void) {
   struct rlimit limit;
   if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
@@ -104,8 +104,8 @@ static inline void allow_many_files(void) {
   setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-// Room for `bytes` more of output; the caller writes there and then adds to output_end.
-static uint8_t *connection_room(Connection *connection, size_t bytes) {
+// Reserves `bytes` of output. The caller writes them and advances output_end.
+static uint8_t *connection_reserve(Connection *connection, size_t bytes) {
   if (connection->output_start == connection->output_end) connection->output_start = connection->output_end = 0;
   if (connection->output_end + bytes > connection->output_capacity) {
     connection->output_capacity = (connection->output_end + bytes) * 2;
@@ -115,7 +115,7 @@ static uint8_t *connection_room(Connection *connection, size_t bytes) {
 }
 
 static void connection_put(Connection *connection, const uint8_t *bytes, size_t length) {
-  memcpy(connection_room(connection, length), bytes, length);
+  memcpy(connection_reserve(connection, length), bytes, length);
   connection->output_end += length;
 }
 
@@ -138,7 +138,7 @@ static void connection_flush(Connection *connection, void *owner) {
   epoll_ctl(poller, EPOLL_CTL_MOD, connection->socket, &event);
 }
 
-// Reads once. False when there was nothing.
+// Reads once. Returns false if no data was available.
 static bool connection_fill(Connection *connection) {
   if (connection->input_capacity - connection->input_length < 256 * 1024) {
     connection->input_capacity = connection->input_capacity * 2 + 512 * 1024;
@@ -164,7 +164,7 @@ typedef struct {
   double wall, own_cpu, broker_cpu;
 } Costs;
 
-// User and system seconds of a process; 0 without one.
+// User plus system time of a process, or 0 if unavailable.
 static double process_cpu_seconds(int pid) {
   char path[64], text[1024];
   unsigned long user = 0, system = 0;
@@ -175,7 +175,7 @@ static double process_cpu_seconds(int pid) {
   size_t length = fread(text, 1, sizeof text - 1, file);
   fclose(file);
   text[length] = 0;
-  // The name in parentheses may hold anything; the fields after it are counted from its end.
+  // The command name in parentheses may contain any character, so count fields from its end.
   char *field = strrchr(text, ')');
   if (field == NULL) return 0;
   sscanf(field + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lu %lu", &user, &system);
@@ -221,7 +221,7 @@ static void latency_add(double seconds) {
   latencies[latency_count++] = seconds;
 }
 
-// What others send need not begin with a time: whatever is not of the last hour is none.
+// Not every payload starts with a timestamp. Accept only values within the last hour.
 static inline bool is_stamp(double sent_at, double time) { return sent_at <= time && sent_at > time - 3600; }
 
 static int latency_order(const void *left, const void *right) {

@@ -1,17 +1,18 @@
-// MQTT load: publishers and subscribers over QoS 0, 1 and 2 in 3.1.1 or 5, one line of JSON as the result.
+// MQTT 3.1.1 and 5 load generator. Prints the result as one line of JSON.
 //
 //   mqtt-load --port N [--publishers N] [--subscribers N] [--qos 0|1|2] [--version 4|5] [--size BYTES]
 //             [--messages N (of all publishers)] [--seconds N] [--window N] [--topic T] [--rate PER_SECOND]
 //             [--idle CONNECTIONS] [--filters N] [--pid BROKER]
 //
-// --idle connections are opened first and do nothing: what the broker has grown by for each is idleConnectionKiB.
-// --filters are subscribed to by one more client, and match nothing that is published. Without publishers it says
-// `ready` and waits for as many messages as others send (where the first eight bytes of one are the sender's
-// CLOCK_MONOTONIC in seconds, a double, its latency is told); its clock starts with the first. residentGrowthMiB is what the broker grew by in the last two thirds of the load.
+// --idle opens idle connections first; idleConnectionKiB is the broker's memory growth per connection.
+// --filters adds a client with that many non-matching subscriptions.
+// With --publishers 0, prints `ready` and times --messages from the first arrival. Latency is sampled for payloads
+// that start with the sender's CLOCK_MONOTONIC time (a double, in seconds).
+// residentGrowthMiB is the broker's memory growth over the last two thirds of the run.
 //
 // The loop is closed: no publisher is more than --window messages ahead of the slowest subscriber (or, without
-// subscribers, of its own acknowledgements), so that no queue grows and what is measured is steady. With --rate
-// the publishers keep that pace instead, and the latencies mean something.
+// subscribers, of its own acknowledgements), so queues stay bounded. Use --rate to measure latency at a
+// fixed message rate.
 // Build: cc -O2 -o mqtt-load mqtt-load.c
 #define _GNU_SOURCE
 #include "load.h"
@@ -92,16 +93,16 @@ static void send_subscribe(Client *client) {
   send_packet(client, SUBSCRIBE << 4 | 2, body, length);
 }
 
-#define FILTERS_IN_ONE 100
+#define FILTERS_PER_SUBSCRIBE 100
 
-// A part of the many filters, from `first` on.
+// Subscribes to the next batch of --filters, starting at index `first`.
 static void send_filters(Client *client, long first) {
-  static uint8_t body[FILTERS_IN_ONE * 64];
+  static uint8_t body[FILTERS_PER_SUBSCRIBE * 64];
   char filter[48];
   size_t length = 2;
-  store_u16(body, (uint32_t)(first / FILTERS_IN_ONE % 65535) + 1);
+  store_u16(body, (uint32_t)(first / FILTERS_PER_SUBSCRIBE % 65535) + 1);
   if (version == 5) body[length++] = 0;
-  for (long i = first; i < filters && i < first + FILTERS_IN_ONE; i++) {
+  for (long i = first; i < filters && i < first + FILTERS_PER_SUBSCRIBE; i++) {
     snprintf(filter, sizeof filter, "filters/%ld/+/of/%ld", i % 1000, i);
     length += write_text(body + length, filter);
     body[length++] = (uint8_t)qos;
@@ -109,7 +110,7 @@ static void send_filters(Client *client, long first) {
   send_packet(client, SUBSCRIBE << 4 | 2, body, length);
 }
 
-// The one PUBLISH that is sent again and again; its packet id and the time in its payload change.
+// Encodes the PUBLISH once. Each send overwrites its packet identifier and timestamp.
 static void encode_publish(void) {
   size_t body = 2 + strlen(topic) + (qos > 0 ? 2 : 0) + (version == 5 ? 1 : 0) + (size_t)size;
   publish_packet = reserve(NULL, body + 16);
@@ -138,7 +139,7 @@ static void send_publish(Client *client) {
   sent_total++;
 }
 
-// ------------------------------------------------------------------------------------------- answers
+// ------------------------------------------------------------------------------------------- responses
 
 static void on_publish(Client *client, const uint8_t *packet, const uint8_t *body) {
   int delivered_qos = packet[0] >> 1 & 3;
@@ -148,7 +149,7 @@ static void on_publish(Client *client, const uint8_t *packet, const uint8_t *bod
     connection_put(&client->connection, acknowledgement, sizeof acknowledgement);
     at += 2;
   }
-  if (version == 5) {  // properties: a length of at most 4 bytes, and what it counts
+  if (version == 5) {  // skip the properties
     size_t properties = 0;
     for (int shift = 0; shift < 28; shift += 7) {
       uint8_t byte = body[at++];
@@ -160,7 +161,7 @@ static void on_publish(Client *client, const uint8_t *packet, const uint8_t *bod
   if (received_total == 0) first_arrival = costs_now((int)broker_pid);
   client->received++;
   received_total++;
-  // Asking for the time costs: one message in sixteen is enough, all of them when they are few.
+  // Reading the clock is costly, so sample one message in 16 unless the rate is fixed.
   if (size < 8 || (rate == 0 && received_total % 16 != 0)) return;
   double sent_at;
   memcpy(&sent_at, body + at, sizeof sent_at);
@@ -171,7 +172,7 @@ static void on_publish(Client *client, const uint8_t *packet, const uint8_t *bod
 static void on_packet(Client *client, const uint8_t *packet, const uint8_t *body) {
   switch (packet[0] >> 4) {
     case CONNACK:
-      if (body[1] != 0) fail("CONNECT was refused with code %d", body[1]);
+      if (body[1] != 0) fail("CONNECT failed with code %d", body[1]);
       if (client->filters) {
         send_filters(client, 0);
         break;
@@ -184,7 +185,7 @@ static void on_packet(Client *client, const uint8_t *packet, const uint8_t *body
       ready_count++;
       break;
     case SUBACK:
-      client->acknowledged_filters += FILTERS_IN_ONE;
+      client->acknowledged_filters += FILTERS_PER_SUBSCRIBE;
       if (client->filters && client->acknowledged_filters < filters) {
         send_filters(client, client->acknowledged_filters);
         break;
@@ -194,8 +195,8 @@ static void on_packet(Client *client, const uint8_t *packet, const uint8_t *body
       break;
     case PUBREC:
     case PUBREL: {
-      uint8_t answer[4] = {packet[0] >> 4 == PUBREC ? PUBREL << 4 | 2 : PUBCOMP << 4, 2, body[0], body[1]};
-      connection_put(&client->connection, answer, sizeof answer);
+      uint8_t response[4] = {packet[0] >> 4 == PUBREC ? PUBREL << 4 | 2 : PUBCOMP << 4, 2, body[0], body[1]};
+      connection_put(&client->connection, response, sizeof response);
       break;
     }
     case PUBACK:
@@ -241,10 +242,10 @@ static long slowest_received(void) {
 
 static void publish_more(double started_at) {
   long per_publisher = publishers > 0 ? messages / publishers : 0;
-  // A window for all: what was sent and has not yet reached the slowest subscriber.
+  // All publishers share one window: messages sent but not yet received by the slowest subscriber.
   long ahead = sent_total - slowest_received();
   long due = rate > 0 ? (long)((now_seconds() - started_at) * (double)rate) - sent_total : messages;
-  // With a pace each publisher has its share, and another one is first each time.
+  // At a fixed rate, divide the due messages among the publishers and rotate the starting publisher.
   static long first;
   long burst_max = rate > 0 && publishers > 0 ? due / publishers + 1 : window;
   first++;
@@ -265,13 +266,13 @@ static void publish_more(double started_at) {
 }
 
 static void poll_clients(int timeout_ms) {
-  static double heard_at;
+  static double last_event_at;
   struct epoll_event events[64];
   int count = epoll_wait(poller, events, 64, timeout_ms);
   double time = now_seconds();
-  if (heard_at == 0 || count > 0) heard_at = time;
-  if (time - heard_at > STALL_SECONDS)
-    fail("nothing was heard for %.0f s: %ld sent, %ld acknowledged, %ld received", STALL_SECONDS, sent_total,
+  if (last_event_at == 0 || count > 0) last_event_at = time;
+  if (time - last_event_at > STALL_SECONDS)
+    fail("no data received for %.0f s: %ld sent, %ld acknowledged, %ld received", STALL_SECONDS, sent_total,
          acknowledged_total, received_total);
   for (int i = 0; i < count; i++) {
     Client *client = events[i].data.ptr;
@@ -289,7 +290,7 @@ static void await_ready(long count) {
   while (ready_count < count) poll_clients(1000);
 }
 
-// Opened a hundred at a time, so that no backlog of the broker overflows. Returns what each costs it.
+// Connects 100 at a time so that the listen backlog does not overflow. Returns KiB per connection.
 static double open_idle(Client *idlers) {
   double before = process_resident_mib((int)broker_pid);
   for (long i = 0; i < idle; i++) {
@@ -336,7 +337,7 @@ int main(int count, char **arguments) {
   double expected_seconds = rate > 0 ? (double)messages / (double)rate : (double)seconds_max, resident_early = 0;
   Costs start = costs_now((int)broker_pid);
   while (sent_total < to_send || received_total < to_receive || (qos > 0 && acknowledged_total < to_send)) {
-    // A slow broker is measured for as long as a fast one.
+    // Stop publishing at the time limit.
     if (sent_total < to_send && now_seconds() - start.wall >= (double)seconds_max)
       to_send = sent_total, to_receive = to_send * subscribers;
     if (sent_total < to_send) publish_more(start.wall);

@@ -1,14 +1,14 @@
-// Transaction load: one transaction after the other, each with a record in every partition of a topic that it makes, and a
-// consumer of committed records beside it. One line of JSON as the result: how long the ends took.
+// Transaction load generator. Creates a topic and runs sequential transactions, each with one record per partition,
+// alongside a read_committed consumer. Prints the commit latencies as one line of JSON.
 //
 //   transaction-load --port N --topic T [--until visible|answered] [--partitions N] [--records TRANSACTIONS]
 //                    [--seconds N] [--size BYTES] [--pid BROKER]
 //
-// visible   from the request to end the transaction until the consumer has the record of every partition
-// answered  until the request is answered: the decision stands
+// visible   from EndTxn until the consumer has received the record of every partition
+// answered  from EndTxn until its response
 //
-// Of either the next transaction begins when all of the last is visible. Requests are those of a client of KIP-890 (Produce
-// 12 adds its partitions, EndTxn 5 raises the epoch). --seconds ends it early.
+// In both modes, a transaction starts once the previous one is fully visible. Follows KIP-890: Produce v12 adds
+// partitions and EndTxn v5 bumps the epoch. --seconds limits the duration.
 // Build: cc -O2 -o transaction-load transaction-load.c
 #define _GNU_SOURCE
 #include "kafka-wire.h"
@@ -40,9 +40,9 @@ typedef struct {
 static Client producer, consumer;
 static uint64_t producer_id;
 static uint32_t producer_epoch;
-// Where the consumer is in each partition.
+// The consumer's next offset in each partition.
 static uint64_t *positions;
-// Records of the transaction under way that it has.
+// Records of the current transaction that the consumer has received.
 static long seen;
 
 static void pause_seconds(double seconds) { usleep((useconds_t)(seconds * 1e6)); }
@@ -77,9 +77,9 @@ static void skip_tags(const uint8_t **at) {
   }
 }
 
-// ------------------------------------------------------------------------------------------------ before
+// ------------------------------------------------------------------------------------------------ setup
 
-static const uint8_t *ask_producer(Writer *request) { return ask(&producer.connection, &producer, request); }
+static const uint8_t *producer_round_trip(Writer *request) { return round_trip(&producer.connection, &producer, request); }
 
 static void create_topic(void) {
   uint8_t bytes[512];
@@ -88,33 +88,33 @@ static void create_topic(void) {
   write_u32(&request, 1);
   write_string(&request, topic);
   write_u32(&request, (uint32_t)partitions);
-  write_u16(&request, 1);  // copies
+  write_u16(&request, 1);  // replication factor
   write_u32(&request, 0);  // assignments
   write_u32(&request, 0);  // configs
   write_u32(&request, 30000);
   write_u8(&request, 0);
-  const uint8_t *at = ask_producer(&request) + 4 + 4 + 4;
+  const uint8_t *at = producer_round_trip(&request) + 4 + 4 + 4;
   at += 2 + load_u16(at);
-  if (load_u16(at) != 0) fail("topic %s is not created: error %d", topic, (int16_t)load_u16(at));
+  if (load_u16(at) != 0) fail("failed to create topic %s: error %d", topic, (int16_t)load_u16(at));
 }
 
-// Apache's broker makes the coordinator's topic when it is asked for one.
+// Apache Kafka creates its transaction state topic on the first FindCoordinator.
 static bool coordinator_found(void) {
   uint8_t bytes[512];
   Writer request = {.bytes = bytes};
   write_header(&request, API_FIND_COORDINATOR, 1);
   write_string(&request, topic);
-  write_u8(&request, 1);  // of transactions
-  return load_u16(ask_producer(&request) + 4 + 4) == 0;
+  write_u8(&request, 1);  // key type: transaction
+  return load_u16(producer_round_trip(&request) + 4 + 4) == 0;
 }
 
-static bool producer_begun(void) {
+static bool init_producer(void) {
   uint8_t bytes[512];
   Writer request = {.bytes = bytes};
   write_header(&request, API_INIT_PRODUCER_ID, 1);
   write_string(&request, topic);
   write_u32(&request, 60000);
-  const uint8_t *at = ask_producer(&request) + 4 + 4;
+  const uint8_t *at = producer_round_trip(&request) + 4 + 4;
   uint32_t error = load_u16(at);
   if (error == COORDINATOR_LOAD_IN_PROGRESS || error == COORDINATOR_NOT_AVAILABLE || error == NOT_COORDINATOR)
     return false;
@@ -124,15 +124,15 @@ static bool producer_begun(void) {
   return true;
 }
 
-static void await(bool (*holds)(void), const char *what) {
-  double give_up_at = now_seconds() + STALL_SECONDS;
-  while (!holds()) {
-    if (now_seconds() > give_up_at) fail("%s", what);
+static void await(bool (*condition)(void), const char *message) {
+  double deadline = now_seconds() + STALL_SECONDS;
+  while (!condition()) {
+    if (now_seconds() > deadline) fail("%s", message);
     pause_seconds(0.05);
   }
 }
 
-static bool all_lead(void) {
+static bool all_partitions_ready(void) {
   for (long partition = 0; partition < partitions; partition++)
     if (log_end(&producer.connection, &producer, topic, partition) < 0) return false;
   return true;
@@ -155,7 +155,7 @@ static void write_batch(Writer *writer) {
   write_u64(writer, timestamp);
   write_u64(writer, producer_id);
   write_u16(writer, producer_epoch);
-  write_u32(writer, 0);  // sequence: each transaction has an epoch of its own
+  write_u32(writer, 0);  // sequence: restarts with each transaction's epoch
   write_u32(writer, 1);
   write_varint(writer, (int64_t)body);
   write_u8(writer, 0);
@@ -197,9 +197,9 @@ static void encode_produce(void) {
   write_uvarint(writer, 0);
 }
 
-// The first error of the answer, 0 = none.
-static uint32_t produce_error(const uint8_t *answer) {
-  const uint8_t *at = answer + 4;
+// Returns the first error code in the response, or 0.
+static uint32_t produce_error(const uint8_t *response) {
+  const uint8_t *at = response + 4;
   uint32_t error = 0;
   skip_tags(&at);
   read_uvarint(&at);  // one topic
@@ -207,7 +207,7 @@ static uint32_t produce_error(const uint8_t *answer) {
   for (uint64_t count = read_uvarint(&at) - 1; count > 0; count--) {
     if (error == 0) error = load_u16(at + 4);
     at += 4 + 2 + 8 + 8 + 8;
-    for (uint64_t faults = read_uvarint(&at); faults > 1; faults--) {
+    for (uint64_t record_errors = read_uvarint(&at); record_errors > 1; record_errors--) {
       at += 4;
       uint64_t length = read_uvarint(&at);
       at += length > 0 ? length - 1 : 0;
@@ -222,16 +222,16 @@ static uint32_t produce_error(const uint8_t *answer) {
 
 static void read_fetched(void);
 
-// One request of the producer and its answer; what the consumer gets meanwhile is taken.
+// Sends a producer request and waits for its response, handling the consumer's responses meanwhile.
 static const uint8_t *exchange(Writer *request) {
   size_t length;
-  const uint8_t *answer;
+  const uint8_t *response;
   Connection *connection = &producer.connection;
   finish_request(request);
   connection_put(connection, request->bytes, request->length);
   connection_flush(connection, &producer);
-  double give_up_at = now_seconds() + STALL_SECONDS;
-  while ((answer = next_answer(connection, 0, &length)) == NULL) {
+  double deadline = now_seconds() + STALL_SECONDS;
+  while ((response = next_response(connection, 0, &length)) == NULL) {
     struct epoll_event events[2];
     int count = epoll_wait(poller, events, 2, 1000);
     for (int i = 0; i < count; i++) {
@@ -239,10 +239,10 @@ static const uint8_t *exchange(Writer *request) {
       if (events[i].events & EPOLLOUT) connection_flush(&client->connection, client);
       if (connection_fill(&client->connection) && client == &consumer) read_fetched();
     }
-    if (now_seconds() > give_up_at) fail("no answer");
+    if (now_seconds() > deadline) fail("request timed out");
   }
   connection->input_length = 0;
-  return answer;
+  return response;
 }
 
 static void produce(void) {
@@ -250,8 +250,8 @@ static void produce(void) {
   for (;;) {
     uint32_t error = produce_error(exchange(&produce_request));
     if (error == 0) return;
-    // Markers of the transaction before are on their way.
-    if (error != CONCURRENT_TRANSACTIONS) fail("produce was refused with error %d", (int16_t)error);
+    // Retry while the previous transaction's markers are being written.
+    if (error != CONCURRENT_TRANSACTIONS) fail("produce failed with error %d", (int16_t)error);
     pause_seconds(0.001);
   }
 }
@@ -269,7 +269,7 @@ static void end_transaction(void) {
   const uint8_t *at = exchange(&request) + 4;
   skip_tags(&at);
   at += 4;
-  if (load_u16(at) != 0) fail("the transaction is not ended: error %d", (int16_t)load_u16(at));
+  if (load_u16(at) != 0) fail("EndTxn failed: error %d", (int16_t)load_u16(at));
   producer_id = load_u64(at + 2);
   producer_epoch = load_u16(at + 2 + 8);
 }
@@ -308,7 +308,7 @@ static void send_fetch(void) {
 
 static const uint8_t *read_partition(const uint8_t *at) {
   long partition = (long)load_u32(at);
-  if (partition >= partitions) fail("an answer has partition %ld", partition);
+  if (partition >= partitions) fail("response has unknown partition %ld", partition);
   at += 4;
   if (load_u16(at) != 0) fail("fetch of partition %ld: error %d", partition, (int16_t)load_u16(at));
   at += 2 + 8 + 8 + 8;  // high watermark, last stable offset, log start
@@ -331,10 +331,10 @@ static const uint8_t *read_partition(const uint8_t *at) {
 
 static void read_fetched(void) {
   size_t length;
-  const uint8_t *answer = next_answer(&consumer.connection, 0, &length);
-  if (answer == NULL) return;
-  const uint8_t *at = answer + 4 + 4;
-  if (load_u16(at) != 0) fail("fetch was refused with error %d", (int16_t)load_u16(at));
+  const uint8_t *response = next_response(&consumer.connection, 0, &length);
+  if (response == NULL) return;
+  const uint8_t *at = response + 4 + 4;
+  if (load_u16(at) != 0) fail("fetch failed with error %d", (int16_t)load_u16(at));
   at += 2 + 4 + 4;  // session, one topic
   at += 2 + load_u16(at);
   uint32_t count = load_u32(at);
@@ -345,14 +345,14 @@ static void read_fetched(void) {
 }
 
 static void await_visible(void) {
-  double give_up_at = now_seconds() + STALL_SECONDS;
+  double deadline = now_seconds() + STALL_SECONDS;
   while (seen < partitions) {
     struct epoll_event event;
     int count = epoll_wait(poller, &event, 1, 1000);
     if (count > 0 && (event.events & EPOLLOUT) != 0)
       connection_flush(&((Client *)event.data.ptr)->connection, event.data.ptr);
     if (count > 0 && event.data.ptr == &consumer && connection_fill(&consumer.connection)) read_fetched();
-    if (now_seconds() > give_up_at) fail("%ld of %ld records are not visible", partitions - seen, partitions);
+    if (now_seconds() > deadline) fail("%ld of %ld records are not visible", partitions - seen, partitions);
   }
 }
 
@@ -363,8 +363,8 @@ int main(int count, char **arguments) {
       {"--seconds", &seconds_max, NULL}, {"--pid", &broker_pid, NULL},  {NULL, NULL, NULL},
   };
   read_options(count, arguments, options);
-  bool answered = strcmp(until, "answered") == 0;
-  if (!answered && strcmp(until, "visible") != 0) fail("until %s?", until);
+  bool until_response = strcmp(until, "answered") == 0;
+  if (!until_response && strcmp(until, "visible") != 0) fail("invalid --until %s: use visible or answered", until);
   if (partitions < 1 || partitions > 10000 || transactions < 1 || size < 0 || size > 1 << 20) fail("an option is out of range");
 
   alarm((unsigned)DEADLINE_SECONDS);
@@ -374,9 +374,9 @@ int main(int count, char **arguments) {
   positions = calloc((size_t)partitions, sizeof *positions);
   connection_open(&producer.connection, &producer, (int)port);
   create_topic();
-  await(all_lead, "the topic does not become ready");
+  await(all_partitions_ready, "the topic did not become ready");
   await(coordinator_found, "there is no coordinator");
-  await(producer_begun, "the coordinator does not become ready");
+  await(init_producer, "the coordinator did not become ready");
   connection_open(&consumer.connection, &consumer, (int)port);
   send_fetch();
 
@@ -385,11 +385,11 @@ int main(int count, char **arguments) {
   for (; done < transactions && now_seconds() < start.wall + (double)seconds_max; done++) {
     seen = 0;
     produce();
-    double asked_at = now_seconds();
+    double sent_at = now_seconds();
     end_transaction();
-    double answered_at = now_seconds();
+    double responded_at = now_seconds();
     await_visible();
-    latency_add((answered ? answered_at : now_seconds()) - asked_at);
+    latency_add((until_response ? responded_at : now_seconds()) - sent_at);
   }
   Costs end = costs_now((int)broker_pid);
   printf("{\"partitions\":%ld,\"size\":%ld,\"records\":%ld,\"recordsPerSecond\":%.1f,", partitions, size, done,

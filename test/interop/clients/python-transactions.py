@@ -1,7 +1,7 @@
 """Transactions of kafka-python, confluent-kafka and aiokafka: `python-transactions.py CLIENT PORT TOPIC`.
 
 Ten transactions of five records and an offset each, the second of every three aborted; a producer that is fenced by
-another of its transactional id. Says what it did as `did: WORDS` and each value that a reader of committed records
+another with the same transactional id. Prints `did: STEP` per step, and each value that a read_committed consumer
 sees as `value: TEXT`; transactions.ts checks both.
 """
 
@@ -14,13 +14,13 @@ RECORDS = 5
 TIMEOUT_SECONDS = 25
 
 
-def did(words):
-    print(f"did: {words}", flush=True)
+def report_step(step):
+    print(f"did: {step}", flush=True)
 
 
-def expect(found, wanted, what):
+def expect(found, wanted, description):
     if found != wanted:
-        raise AssertionError(f"{what}: {found!r}, not {wanted!r}")
+        raise AssertionError(f"{description}: {found!r}, not {wanted!r}")
 
 
 def is_aborted(number):
@@ -35,7 +35,7 @@ def values(number):
 TOTAL = sum(not is_aborted(number) for number in range(TRANSACTIONS)) * RECORDS
 
 
-def say(found):
+def print_values(found):
     for value in found:
         print(f"value: {value.decode()}", flush=True)
 
@@ -43,34 +43,34 @@ def say(found):
 def confluent_kafka(server, topic):
     import confluent_kafka as kafka
 
-    place = {"bootstrap.servers": server}
-    part = kafka.TopicPartition(f"{topic}-in", 0)
+    base_config = {"bootstrap.servers": server}
+    input_partition = kafka.TopicPartition(f"{topic}-in", 0)
     problems = []
-    plain = kafka.Producer(place)
+    plain = kafka.Producer(base_config)
     for name in (topic, f"{topic}-in"):
         plain.produce(name, b"committed before", partition=0)
     expect(plain.flush(TIMEOUT_SECONDS), 0, "records left")
 
-    consumer = kafka.Consumer({**place, "group.id": f"group-of-{topic}", "enable.auto.commit": False})
-    consumer.assign([part])
+    consumer = kafka.Consumer({**base_config, "group.id": f"group-of-{topic}", "enable.auto.commit": False})
+    consumer.assign([input_partition])
 
-    def made():
-        return kafka.Producer({**place, "transactional.id": f"id-of-{topic}"})
+    def create_producer():
+        return kafka.Producer({**base_config, "transactional.id": f"id-of-{topic}"})
 
     def committed():
-        return consumer.committed([part], TIMEOUT_SECONDS)[0].offset
+        return consumer.committed([input_partition], TIMEOUT_SECONDS)[0].offset
 
-    producer = made()
+    producer = create_producer()
     producer.init_transactions(TIMEOUT_SECONDS)
     for number in range(TRANSACTIONS):
         before = committed()
         producer.begin_transaction()
         for value in values(number):
             producer.produce(topic, value, partition=0, on_delivery=lambda error, _: error and problems.append(error))
-        offset = kafka.TopicPartition(part.topic, 0, number + 1)
+        offset = kafka.TopicPartition(input_partition.topic, 0, number + 1)
         producer.send_offsets_to_transaction([offset], consumer.consumer_group_metadata(), TIMEOUT_SECONDS)
         if is_aborted(number):
-            # What is still in its queue is never sent.
+            # Flush first, because an abort discards queued records.
             producer.flush(TIMEOUT_SECONDS)
             producer.abort_transaction(TIMEOUT_SECONDS)
             expect(committed(), before, "the offset after an abort")
@@ -78,23 +78,23 @@ def confluent_kafka(server, topic):
             producer.commit_transaction(TIMEOUT_SECONDS)
             expect(committed(), number + 1, "the offset after a commit")
     expect(problems, [], "delivery errors")
-    did("committed and aborted with offsets")
+    report_step("committed and aborted with offsets")
 
     producer.begin_transaction()
     producer.produce(topic, b"aborted for it was fenced", partition=0)
     producer.flush(TIMEOUT_SECONDS)
-    other = made()
+    other = create_producer()
     other.init_transactions(TIMEOUT_SECONDS)
     try:
         producer.commit_transaction(TIMEOUT_SECONDS)
-        raise AssertionError("it was not fenced")
+        raise AssertionError("the producer was not fenced")
     except kafka.KafkaException as problem:
         error = problem.args[0]
-        expect((error.code(), error.fatal()), (kafka.KafkaError._FENCED, True), f"the fault {error}")
-    did("was fenced")
+        expect((error.code(), error.fatal()), (kafka.KafkaError._FENCED, True), f"fencing error {error}")
+    report_step("was fenced")
 
     reader = kafka.Consumer({
-        **place, "group.id": f"readers-of-{topic}", "auto.offset.reset": "earliest", "isolation.level": "read_committed",
+        **base_config, "group.id": f"readers-of-{topic}", "auto.offset.reset": "earliest", "isolation.level": "read_committed",
         "enable.partition.eof": True,
     })
     reader.assign([kafka.TopicPartition(topic, 0, 0)])
@@ -109,7 +109,7 @@ def confluent_kafka(server, topic):
             break
         else:
             raise kafka.KafkaException(message.error())
-    say(found)
+    print_values(found)
     consumer.close()
     reader.close()
 
@@ -119,65 +119,65 @@ def kafka_python(server, topic):
     from kafka.errors import KafkaError, ProducerFencedError
     from kafka.structs import ConsumerGroupMetadata
 
-    part = kafka.TopicPartition(f"{topic}-in", 0)
+    input_partition = kafka.TopicPartition(f"{topic}-in", 0)
     plain = kafka.KafkaProducer(bootstrap_servers=server)
     for name in (topic, f"{topic}-in"):
         plain.send(name, b"committed before", partition=0).get(TIMEOUT_SECONDS)
     plain.close()
     group = f"group-of-{topic}"
     consumer = kafka.KafkaConsumer(bootstrap_servers=server, group_id=group, enable_auto_commit=False)
-    consumer.assign([part])
+    consumer.assign([input_partition])
 
-    def made():
+    def create_producer():
         return kafka.KafkaProducer(bootstrap_servers=server, transactional_id=f"id-of-{topic}")
 
-    producer = made()
+    producer = create_producer()
     producer.init_transactions()
     for number in range(TRANSACTIONS):
-        before = consumer.committed(part)
+        before = consumer.committed(input_partition)
         producer.begin_transaction()
         for value in values(number):
             producer.send(topic, value, partition=0).get(TIMEOUT_SECONDS)
-        producer.send_offsets_to_transaction({part: kafka.structs.OffsetAndMetadata(number + 1, "", -1)}, ConsumerGroupMetadata(group, -1, "", None))
+        producer.send_offsets_to_transaction({input_partition: kafka.structs.OffsetAndMetadata(number + 1, "", -1)}, ConsumerGroupMetadata(group, -1, "", None))
         if is_aborted(number):
             producer.abort_transaction()
-            expect(consumer.committed(part), before, "the offset after an abort")
+            expect(consumer.committed(input_partition), before, "the offset after an abort")
         else:
             producer.commit_transaction()
-            # It does not ask for stable offsets only: what it is told may be of before the marker.
+            # This client does not set require_stable, so it may see the old offset until the marker is written.
             deadline = time.monotonic() + TIMEOUT_SECONDS
-            while consumer.committed(part) != number + 1:
-                expect(time.monotonic() < deadline, True, "within its time: the offset after a commit")
-    did("committed and aborted with offsets")
+            while consumer.committed(input_partition) != number + 1:
+                expect(time.monotonic() < deadline, True, "committed offset is visible before the deadline")
+    report_step("committed and aborted with offsets")
 
     producer.begin_transaction()
     producer.send(topic, b"aborted for it was fenced", partition=0).get(TIMEOUT_SECONDS)
-    other = made()
+    other = create_producer()
     other.init_transactions()
     try:
         producer.commit_transaction()
-        raise AssertionError("it was not fenced")
+        raise AssertionError("the producer was not fenced")
     except KafkaError as problem:
-        expect(isinstance(problem, ProducerFencedError), True, f"the fault {problem!r} is one of fencing")
-    did("was fenced")
+        expect(isinstance(problem, ProducerFencedError), True, f"{problem!r} is a fencing error")
+    report_step("was fenced")
 
     reader = kafka.KafkaConsumer(bootstrap_servers=server, isolation_level="read_committed", auto_offset_reset="earliest")
-    whole = kafka.TopicPartition(topic, 0)
-    reader.assign([whole])
-    reader.seek_to_beginning(whole)
-    end = reader.end_offsets([whole])[whole]
+    output_partition = kafka.TopicPartition(topic, 0)
+    reader.assign([output_partition])
+    reader.seek_to_beginning(output_partition)
+    end = reader.end_offsets([output_partition])[output_partition]
     found = []
-    while reader.position(whole) < end:
+    while reader.position(output_partition) < end:
         for batch in reader.poll(timeout_ms=200).values():
-            found.extend(each.value for each in batch)
-    say(found)
+            found.extend(item.value for item in batch)
+    print_values(found)
 
 
 async def aiokafka_client(server, topic):
     import aiokafka
     from aiokafka.errors import KafkaError, ProducerFenced
 
-    part = aiokafka.TopicPartition(f"{topic}-in", 0)
+    input_partition = aiokafka.TopicPartition(f"{topic}-in", 0)
     plain = aiokafka.AIOKafkaProducer(bootstrap_servers=server)
     await plain.start()
     for name in (topic, f"{topic}-in"):
@@ -186,55 +186,55 @@ async def aiokafka_client(server, topic):
     group = f"group-of-{topic}"
     consumer = aiokafka.AIOKafkaConsumer(bootstrap_servers=server, group_id=group, enable_auto_commit=False)
     await consumer.start()
-    consumer.assign([part])
+    consumer.assign([input_partition])
 
-    async def made():
+    async def create_producer():
         producer = aiokafka.AIOKafkaProducer(bootstrap_servers=server, transactional_id=f"id-of-{topic}")
         await producer.start()
         return producer
 
-    producer = await made()
+    producer = await create_producer()
     for number in range(TRANSACTIONS):
-        before = await consumer.committed(part)
+        before = await consumer.committed(input_partition)
         await producer.begin_transaction()
         for value in values(number):
             await producer.send_and_wait(topic, value, partition=0)
-        await producer.send_offsets_to_transaction({part: number + 1}, group)
+        await producer.send_offsets_to_transaction({input_partition: number + 1}, group)
         if is_aborted(number):
             await producer.abort_transaction()
-            expect(await consumer.committed(part), before, "the offset after an abort")
+            expect(await consumer.committed(input_partition), before, "the offset after an abort")
         else:
             await producer.commit_transaction()
-            # As above.
+            # aiokafka does not set require_stable either.
             deadline = time.monotonic() + TIMEOUT_SECONDS
-            while await consumer.committed(part) != number + 1:
-                expect(time.monotonic() < deadline, True, "within its time: the offset after a commit")
-    did("committed and aborted with offsets")
+            while await consumer.committed(input_partition) != number + 1:
+                expect(time.monotonic() < deadline, True, "committed offset is visible before the deadline")
+    report_step("committed and aborted with offsets")
 
     await producer.begin_transaction()
     await producer.send_and_wait(topic, b"aborted for it was fenced", partition=0)
-    other = await made()
+    other = await create_producer()
     try:
         await producer.commit_transaction()
-        raise AssertionError("it was not fenced")
+        raise AssertionError("the producer was not fenced")
     except KafkaError as problem:
-        expect(isinstance(problem, ProducerFenced), True, f"the fault {problem!r} is one of fencing")
-    did("was fenced")
+        expect(isinstance(problem, ProducerFenced), True, f"{problem!r} is a fencing error")
+    report_step("was fenced")
     await other.stop()
     await consumer.stop()
 
     reader = aiokafka.AIOKafkaConsumer(bootstrap_servers=server, isolation_level="read_committed")
     await reader.start()
-    whole = aiokafka.TopicPartition(topic, 0)
-    reader.assign([whole])
-    await reader.seek_to_beginning(whole)
-    end = (await reader.end_offsets([whole]))[whole]
+    output_partition = aiokafka.TopicPartition(topic, 0)
+    reader.assign([output_partition])
+    await reader.seek_to_beginning(output_partition)
+    end = (await reader.end_offsets([output_partition]))[output_partition]
     found = []
-    # A marker at the end has no record of its own: the last value is what is waited for.
-    while await reader.position(whole) < end and len(found) < TOTAL + 1:
+    # A trailing marker yields no record, so also stop at the expected count.
+    while await reader.position(output_partition) < end and len(found) < TOTAL + 1:
         for batch in (await reader.getmany(timeout_ms=200)).values():
-            found.extend(each.value for each in batch)
-    say(found)
+            found.extend(item.value for item in batch)
+    print_values(found)
     await reader.stop()
 
 
@@ -247,4 +247,4 @@ CLIENTS = {
 if __name__ == "__main__":
     _, client, port, name = sys.argv
     CLIENTS[client](f"127.0.0.1:{port}", name)
-    did("all")
+    report_step("all")

@@ -1,4 +1,4 @@
-<!-- Apache Kafka's own command-line tools, as jars: what Maven copies here is the class path of kafka-tools.ts. -->
+<!-- Apache Kafka's command-line tools, used by kafka-tools.ts. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>polylog.interop</groupId>

@@ -1,4 +1,4 @@
-// HiveMQ's client, of MQTT 3.1.1 and of 5. Run as `HiveMqProgram PORT 4|5 TOPIC`.
+// The HiveMQ client program. Usage: HiveMqProgram PORT 4|5 TOPIC
 import com.hivemq.client.mqtt.MqttClient;
 import com.hivemq.client.mqtt.MqttGlobalPublishFilter;
 import com.hivemq.client.mqtt.datatypes.MqttQos;
@@ -22,26 +22,26 @@ final class HiveMqProgram {
     return MqttQos.fromCode(qos);
   }
 
-  private static final class Client3 extends Play.Client {
+  private static final class Client3 extends Scenario.Client {
     private final String port;
     private final String clientId;
     private final Mqtt3BlockingClient client;
 
-    Client3(String port, String clientId, boolean keeps, String will) {
+    Client3(String port, String clientId, boolean persistent, String will) {
       this.port = port;
       this.clientId = clientId;
       client = MqttClient.builder().useMqttVersion3().identifier(clientId)
           .serverHost("127.0.0.1").serverPort(Integer.parseInt(port)).buildBlocking();
       client.toAsync().publishes(MqttGlobalPublishFilter.ALL, this::add);
-      var connect = Mqtt3Connect.builder().cleanSession(!keeps);
+      var connect = Mqtt3Connect.builder().cleanSession(!persistent);
       if (will != null)
         connect = connect.willPublish(
-            Mqtt3Publish.builder().topic(will).payload(Play.bytes("gone")).qos(MqttQos.AT_LEAST_ONCE).build());
+            Mqtt3Publish.builder().topic(will).payload(Scenario.bytes("gone")).qos(MqttQos.AT_LEAST_ONCE).build());
       sessionPresent = client.connect(connect.build()).isSessionPresent();
     }
 
     private void add(Mqtt3Publish message) {
-      messages.add(new Play.Message(
+      messages.add(new Scenario.Message(
           message.getTopic().toString(), message.getPayloadAsBytes(), message.getQos().getCode(), message.isRetain(),
           null, null, null, List.of()));
     }
@@ -57,7 +57,7 @@ final class HiveMqProgram {
     }
 
     @Override
-    void publish(String topic, byte[] payload, int qos, boolean retain, String answer) {
+    void publish(String topic, byte[] payload, int qos, boolean retain, String responseTopic) {
       client.publishWith().topic(topic).qos(level(qos)).retain(retain).payload(payload).send();
     }
 
@@ -66,31 +66,31 @@ final class HiveMqProgram {
       client.disconnect();
     }
 
-    /** It has no way to go without DISCONNECT: another connection of its name takes its place. */
+    /** This client cannot close without DISCONNECT, so force a session takeover. */
     @Override
-    void breakOff() {
+    void triggerWill() {
       new Client3(port, clientId, false, null).close();
     }
   }
 
-  private static final class Client5 extends Play.Client {
+  private static final class Client5 extends Scenario.Client {
     private final Mqtt5BlockingClient client;
 
-    Client5(String port, String clientId, boolean keeps, String will) {
+    Client5(String port, String clientId, boolean persistent, String will) {
       client = MqttClient.builder().useMqttVersion5().identifier(clientId)
           .serverHost("127.0.0.1").serverPort(Integer.parseInt(port)).buildBlocking();
       client.toAsync().publishes(MqttGlobalPublishFilter.ALL, this::add);
-      var connect = Mqtt5Connect.builder().cleanStart(!keeps).sessionExpiryInterval(keeps ? 600 : 0);
+      var connect = Mqtt5Connect.builder().cleanStart(!persistent).sessionExpiryInterval(persistent ? 600 : 0);
       if (will != null)
         connect = connect.willPublish(Mqtt5Publish.builder()
-            .topic(will).payload(Play.bytes("gone")).qos(MqttQos.AT_LEAST_ONCE).build().asWill());
+            .topic(will).payload(Scenario.bytes("gone")).qos(MqttQos.AT_LEAST_ONCE).build().asWill());
       sessionPresent = client.connect(connect.build()).isSessionPresent();
     }
 
     private void add(Mqtt5Publish message) {
       List<List<String>> properties = message.getUserProperties().asList().stream()
-          .map(each -> List.of(each.getName().toString(), each.getValue().toString())).toList();
-      messages.add(new Play.Message(
+          .map(property -> List.of(property.getName().toString(), property.getValue().toString())).toList();
+      messages.add(new Scenario.Message(
           message.getTopic().toString(), message.getPayloadAsBytes(), message.getQos().getCode(), message.isRetain(),
           message.getContentType().map(Object::toString).orElse(null),
           message.getResponseTopic().map(Object::toString).orElse(null),
@@ -114,14 +114,14 @@ final class HiveMqProgram {
     }
 
     @Override
-    void publish(String topic, byte[] payload, int qos, boolean retain, String answer) {
+    void publish(String topic, byte[] payload, int qos, boolean retain, String responseTopic) {
       var publish = Mqtt5Publish.builder().topic(topic).payload(payload).qos(level(qos)).retain(retain);
-      if (answer != null)
-        publish = publish.contentType("text/plain").responseTopic(answer)
-            .correlationData(Play.CORRELATION_DATA).payloadFormatIndicator(Mqtt5PayloadFormatIndicator.UTF_8)
+      if (responseTopic != null)
+        publish = publish.contentType("text/plain").responseTopic(responseTopic)
+            .correlationData(Scenario.CORRELATION_DATA).payloadFormatIndicator(Mqtt5PayloadFormatIndicator.UTF_8)
             .messageExpiryInterval(3600)
-            .userProperties(Mqtt5UserProperties.of(Play.USER_PROPERTIES.stream()
-                .map(each -> Mqtt5UserProperty.of(each.get(0), each.get(1))).toList()));
+            .userProperties(Mqtt5UserProperties.of(Scenario.USER_PROPERTIES.stream()
+                .map(property -> Mqtt5UserProperty.of(property.get(0), property.get(1))).toList()));
       client.publish(publish.build());
     }
 
@@ -131,15 +131,15 @@ final class HiveMqProgram {
     }
 
     @Override
-    void breakOff() {
+    void triggerWill() {
       client.disconnectWith().reasonCode(Mqtt5DisconnectReasonCode.DISCONNECT_WITH_WILL_MESSAGE).send();
     }
   }
 
   public static void main(String[] args) throws Exception {
     boolean is5 = args[1].equals("5");
-    Play.run(args[2], is5, (clientId, keeps, will) ->
-        is5 ? new Client5(args[0], clientId, keeps, will) : new Client3(args[0], clientId, keeps, will));
+    Scenario.run(args[2], is5, (clientId, persistent, will) ->
+        is5 ? new Client5(args[0], clientId, persistent, will) : new Client3(args[0], clientId, persistent, will));
     System.exit(0);
   }
 }

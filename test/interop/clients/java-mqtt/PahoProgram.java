@@ -1,4 +1,4 @@
-// Eclipse Paho's client of MQTT 5. Run as `PahoProgram PORT 5 TOPIC`.
+// The Eclipse Paho client program. Usage: PahoProgram PORT 5 TOPIC
 import java.util.List;
 import org.eclipse.paho.mqttv5.client.IMqttToken;
 import org.eclipse.paho.mqttv5.client.MqttCallback;
@@ -15,17 +15,17 @@ import org.eclipse.paho.mqttv5.common.packet.UserProperty;
 final class PahoProgram {
   private PahoProgram() {}
 
-  private static final class PahoClient extends Play.Client implements MqttCallback {
+  private static final class PahoClient extends Scenario.Client implements MqttCallback {
     private final MqttClient client;
 
-    PahoClient(String port, String clientId, boolean keeps, String will) throws MqttException {
+    PahoClient(String port, String clientId, boolean persistent, String will) throws MqttException {
       client = new MqttClient("tcp://127.0.0.1:" + port, clientId, new MemoryPersistence());
       client.setCallback(this);
       MqttConnectionOptions options = new MqttConnectionOptions();
-      options.setCleanStart(!keeps);
-      options.setSessionExpiryInterval(keeps ? 600L : 0L);
+      options.setCleanStart(!persistent);
+      options.setSessionExpiryInterval(persistent ? 600L : 0L);
       if (will != null) {
-        MqttMessage message = new MqttMessage(Play.bytes("gone"));
+        MqttMessage message = new MqttMessage(Scenario.bytes("gone"));
         message.setQos(1);
         options.setWill(will, message);
       }
@@ -43,17 +43,17 @@ final class PahoProgram {
     }
 
     @Override
-    void publish(String topic, byte[] payload, int qos, boolean retain, String answer) throws MqttException {
+    void publish(String topic, byte[] payload, int qos, boolean retain, String responseTopic) throws MqttException {
       MqttMessage message = new MqttMessage(payload, qos, retain, null);
-      if (answer != null) {
+      if (responseTopic != null) {
         MqttProperties properties = new MqttProperties();
         properties.setContentType("text/plain");
-        properties.setResponseTopic(answer);
-        properties.setCorrelationData(Play.CORRELATION_DATA);
+        properties.setResponseTopic(responseTopic);
+        properties.setCorrelationData(Scenario.CORRELATION_DATA);
         properties.setPayloadFormat(true);
         properties.setMessageExpiryInterval(3600L);
         properties.setUserProperties(
-            Play.USER_PROPERTIES.stream().map(each -> new UserProperty(each.get(0), each.get(1))).toList());
+            Scenario.USER_PROPERTIES.stream().map(property -> new UserProperty(property.get(0), property.get(1))).toList());
         message.setProperties(properties);
       }
       client.publish(topic, message);
@@ -66,18 +66,18 @@ final class PahoProgram {
     }
 
     @Override
-    void breakOff() throws MqttException {
+    void triggerWill() throws MqttException {
       client.disconnectForcibly(0, 0, false);
     }
 
     @Override
     public void messageArrived(String topic, MqttMessage message) {
-      MqttProperties given = message.getProperties();
+      MqttProperties received = message.getProperties();
       List<List<String>> properties =
-          given.getUserProperties().stream().map(each -> List.of(each.getKey(), each.getValue())).toList();
-      messages.add(new Play.Message(
+          received.getUserProperties().stream().map(property -> List.of(property.getKey(), property.getValue())).toList();
+      messages.add(new Scenario.Message(
           topic, message.getPayload(), message.getQos(), message.isRetained(),
-          given.getContentType(), given.getResponseTopic(), given.getCorrelationData(), properties));
+          received.getContentType(), received.getResponseTopic(), received.getCorrelationData(), properties));
     }
 
     @Override
@@ -99,8 +99,8 @@ final class PahoProgram {
   }
 
   public static void main(String[] args) throws Exception {
-    Play.run(args[2], true, (clientId, keeps, will) -> new PahoClient(args[0], clientId, keeps, will));
-    // Threads of the client that broke off are still there.
+    Scenario.run(args[2], true, (clientId, persistent, will) -> new PahoClient(args[0], clientId, persistent, will));
+    // The forcibly disconnected client leaves threads running.
     System.exit(0);
   }
 }

@@ -1,4 +1,4 @@
-<!-- What the programs of this folder are compiled and run with, as jars: MQTT clients of Eclipse Paho and of HiveMQ. -->
+<!-- Dependencies of the programs in this folder: MQTT clients of Eclipse Paho and of HiveMQ. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>polylog.interop</groupId>

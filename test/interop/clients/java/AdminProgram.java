@@ -1,5 +1,5 @@
-// The administration of Apache's Java client: `AdminProgram PORT TOPIC`. Each step checks what it changed by reading it
-// back, and says so; what must be refused is asked for too.
+// Tests the Java admin client: `AdminProgram PORT TOPIC`. Each step reads back its changes and checks that
+// invalid requests are rejected.
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -64,18 +64,18 @@ public final class AdminProgram {
       program.replicas();
       program.deletion();
     }
-    Report.did("all");
+    Report.reportStep("all");
   }
 
-  /** Waits for a refusal of this class. */
-  private static void refused(Class<?> expected, KafkaFuture<?> future) throws Exception {
+  /** Asserts that the future fails with the expected exception. */
+  private static void expectFailure(Class<?> expected, KafkaFuture<?> future) throws Exception {
     try {
       future.get();
     } catch (ExecutionException error) {
       Report.expect(expected.isInstance(error.getCause()), expected.getSimpleName() + ", not " + error.getCause());
       return;
     }
-    throw new AssertionError("not refused with " + expected.getSimpleName());
+    throw new AssertionError("expected " + expected.getSimpleName());
   }
 
   private void cluster() throws Exception {
@@ -84,7 +84,7 @@ public final class AdminProgram {
     Report.expect(cluster.controller().get().idString().equals(nodeId()), "it is the controller");
     Report.expect(!cluster.clusterId().get().isEmpty(), "a cluster id");
     Report.expect(!admin.describeFeatures().featureMetadata().get().finalizedFeatures().isEmpty(), "features");
-    Report.did("described the cluster");
+    Report.reportStep("described the cluster");
   }
 
   private String nodeId() throws Exception {
@@ -92,31 +92,31 @@ public final class AdminProgram {
   }
 
   private void topics() throws Exception {
-    NewTopic made = new NewTopic(topic, 2, (short) 1).configs(Map.of("retention.ms", "7200000"));
-    var tried = admin.createTopics(List.of(made), new CreateTopicsOptions().validateOnly(true));
+    NewTopic newTopic = new NewTopic(topic, 2, (short) 1).configs(Map.of("retention.ms", "7200000"));
+    var tried = admin.createTopics(List.of(newTopic), new CreateTopicsOptions().validateOnly(true));
     tried.all().get();
-    refused(UnknownTopicOrPartitionException.class, admin.describeTopics(List.of(topic)).allTopicNames());
-    var created = admin.createTopics(List.of(made));
+    expectFailure(UnknownTopicOrPartitionException.class, admin.describeTopics(List.of(topic)).allTopicNames());
+    var created = admin.createTopics(List.of(newTopic));
     Report.expect(created.numPartitions(topic).get() == 2, "two partitions");
-    Report.expect(created.config(topic).get().get("retention.ms").value().equals("7200000"), "its config");
-    refused(TopicExistsException.class, admin.createTopics(List.of(made)).all());
-    refused(InvalidTopicException.class, create(new NewTopic("not/legal", 1, (short) 1)));
-    refused(InvalidPartitionsException.class, create(new NewTopic(topic + "-none", 0, (short) 1)));
-    refused(InvalidReplicationFactorException.class, create(new NewTopic(topic + "-many", 1, (short) 3)));
+    Report.expect(created.config(topic).get().get("retention.ms").value().equals("7200000"), "retention.ms is set");
+    expectFailure(TopicExistsException.class, admin.createTopics(List.of(newTopic)).all());
+    expectFailure(InvalidTopicException.class, create(new NewTopic("not/legal", 1, (short) 1)));
+    expectFailure(InvalidPartitionsException.class, create(new NewTopic(topic + "-none", 0, (short) 1)));
+    expectFailure(InvalidReplicationFactorException.class, create(new NewTopic(topic + "-many", 1, (short) 3)));
     var unknown = new NewTopic(topic + "-odd", 1, (short) 1).configs(Map.of("no.such.config", "1"));
-    refused(InvalidConfigurationException.class, create(unknown));
+    expectFailure(InvalidConfigurationException.class, create(unknown));
     admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(3))).all().get();
     var fewer = admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(1)));
-    refused(InvalidPartitionsException.class, fewer.all());
+    expectFailure(InvalidPartitionsException.class, fewer.all());
     var byName = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic);
     var ids = TopicCollection.ofTopicIds(Set.of(byName.topicId()));
     var byId = admin.describeTopics(ids).allTopicIds().get().get(byName.topicId());
     Report.expect(byId.name().equals(topic) && byId.partitions().size() == 3, "three partitions by its id too");
-    Report.did("made topics and partitions");
+    Report.reportStep("created topics and partitions");
   }
 
-  private KafkaFuture<Void> create(NewTopic made) {
-    return admin.createTopics(List.of(made)).all();
+  private KafkaFuture<Void> create(NewTopic newTopic) {
+    return admin.createTopics(List.of(newTopic)).all();
   }
 
   private void configs() throws Exception {
@@ -128,20 +128,20 @@ public final class AdminProgram {
     admin.incrementalAlterConfigs(Map.of(resource, changes)).all().get();
     var options = new DescribeConfigsOptions().includeSynonyms(true).includeDocumentation(true);
     var config = admin.describeConfigs(List.of(resource), options).all().get().get(resource);
-    Report.expect(Set.of(config.get("cleanup.policy").value().split(",")).equals(Set.of("compact", "delete")), "both");
+    Report.expect(Set.of(config.get("cleanup.policy").value().split(",")).equals(Set.of("compact", "delete")), "both policies");
     var largest = config.get("max.message.bytes");
-    Report.expect(largest.value().equals("50000"), "the largest batch");
+    Report.expect(largest.value().equals("50000"), "max.message.bytes is set");
     Report.expect(largest.source() == ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG, "set for the topic");
     Report.expect(largest.synonyms().size() > 1 && largest.documentation() != null, "synonyms and documentation");
     Report.expect(config.get("retention.ms").isDefault(), "the default again");
     var wrong = new AlterConfigOp(new ConfigEntry("max.message.bytes", "much"), AlterConfigOp.OpType.SET);
-    refused(InvalidConfigurationException.class,
+    expectFailure(InvalidConfigurationException.class,
         admin.incrementalAlterConfigs(Map.of(resource, List.of(wrong))).all());
     var broker = new ConfigResource(ConfigResource.Type.BROKER, nodeId());
-    Report.expect(admin.describeConfigs(List.of(broker)).all().get().get(broker).entries().size() > 10, "a broker's");
+    Report.expect(admin.describeConfigs(List.of(broker)).all().get().get(broker).entries().size() > 10, "broker configs");
     var plain = new AlterConfigOp(new ConfigEntry("cleanup.policy", "delete"), AlterConfigOp.OpType.SET);
     admin.incrementalAlterConfigs(Map.of(resource, List.of(plain))).all().get();
-    Report.did("described and altered configs");
+    Report.reportStep("described and altered configs");
   }
 
   private void records() throws Exception {
@@ -149,17 +149,17 @@ public final class AdminProgram {
     try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
       for (int i = 0; i < RECORDS; i++) producer.send(new ProducerRecord<>(topic, 0, 1_000L * i, "key", "value " + i));
     }
-    Report.expect(offset(OffsetSpec.latest()) == RECORDS, "the end");
-    Report.expect(offset(OffsetSpec.maxTimestamp()) == RECORDS - 1, "the largest time");
-    Report.expect(offset(OffsetSpec.forTimestamp(40_001)) == 41, "the first after a time");
+    Report.expect(offset(OffsetSpec.latest()) == RECORDS, "latest offset");
+    Report.expect(offset(OffsetSpec.maxTimestamp()) == RECORDS - 1, "offset of the max timestamp");
+    Report.expect(offset(OffsetSpec.forTimestamp(40_001)) == 41, "offset for a timestamp");
     var deleted = admin.deleteRecords(Map.of(first, RecordsToDelete.beforeOffset(60))).lowWatermarks().get(first);
     Report.expect(deleted.get().lowWatermark() == 60, "the low watermark");
-    Report.expect(offset(OffsetSpec.earliest()) == 60, "the start");
-    refused(OffsetOutOfRangeException.class,
+    Report.expect(offset(OffsetSpec.earliest()) == 60, "earliest offset");
+    expectFailure(OffsetOutOfRangeException.class,
         admin.deleteRecords(Map.of(first, RecordsToDelete.beforeOffset(RECORDS + 1))).all());
     var producers = admin.describeProducers(List.of(first)).partitionResult(first).get().activeProducers();
-    Report.expect(producers.size() == 1 && producers.get(0).lastSequence() == RECORDS - 1, "its producer");
-    Report.did("deleted records and described producers");
+    Report.expect(producers.size() == 1 && producers.get(0).lastSequence() == RECORDS - 1, "one active producer");
+    Report.reportStep("deleted records and described producers");
   }
 
   private long offset(OffsetSpec at) throws Exception {
@@ -171,16 +171,16 @@ public final class AdminProgram {
     var offset = new OffsetAndMetadata(77, Optional.empty(), "by hand");
     admin.alterConsumerGroupOffsets(group, Map.of(first, offset)).all().get();
     var committed = admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get();
-    Report.expect(committed.get(first).equals(offset), "the offset and what is said of it");
-    Report.expect(admin.listGroups().all().get().stream().anyMatch(each -> each.groupId().equals(group)), "listed");
+    Report.expect(committed.get(first).equals(offset), "committed offset and metadata");
+    Report.expect(admin.listGroups().all().get().stream().anyMatch(item -> item.groupId().equals(group)), "listed");
     var described = admin.describeConsumerGroups(List.of(group)).all().get().get(group);
     Report.expect(described.groupState() == GroupState.EMPTY && described.members().isEmpty(), "an empty group");
     admin.deleteConsumerGroupOffsets(group, Set.of(first)).all().get();
-    Report.expect(admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().isEmpty(), "none");
+    Report.expect(admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().isEmpty(), "no offsets");
     admin.alterConsumerGroupOffsets(group, Map.of(first, offset)).all().get();
     admin.deleteConsumerGroups(List.of(group)).all().get();
-    refused(GroupIdNotFoundException.class, admin.deleteConsumerGroups(List.of(group)).all());
-    Report.did("altered and deleted groups");
+    expectFailure(GroupIdNotFoundException.class, admin.deleteConsumerGroups(List.of(group)).all());
+    Report.reportStep("altered and deleted groups");
   }
 
   private void replicas() throws Exception {
@@ -191,15 +191,15 @@ public final class AdminProgram {
     Report.expect(elected.orElse(null) instanceof ElectionNotNeededException, "no election needed");
     Report.expect(admin.listPartitionReassignments().reassignments().get().isEmpty(), "no reassignment");
     Optional<NewPartitionReassignment> none = Optional.empty();
-    refused(NoReassignmentInProgressException.class, admin.alterPartitionReassignments(Map.of(first, none)).all());
-    Report.did("described replicas");
+    expectFailure(NoReassignmentInProgressException.class, admin.alterPartitionReassignments(Map.of(first, none)).all());
+    Report.reportStep("described replicas");
   }
 
   private void deletion() throws Exception {
     var id = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).topicId();
     admin.deleteTopics(TopicCollection.ofTopicIds(Set.of(id))).all().get();
-    Report.expect(!admin.listTopics().names().get().contains(topic), "gone");
-    refused(UnknownTopicOrPartitionException.class, admin.deleteTopics(List.of(topic)).all());
-    Report.did("deleted a topic by its id");
+    Report.expect(!admin.listTopics().names().get().contains(topic), "topic is deleted");
+    expectFailure(UnknownTopicOrPartitionException.class, admin.deleteTopics(List.of(topic)).all());
+    Report.reportStep("deleted a topic by its id");
   }
 }

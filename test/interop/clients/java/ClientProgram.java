@@ -1,5 +1,5 @@
 // Apache's Java client: `ClientProgram PORT TOPIC PROTOCOL BASE_MS`, PROTOCOL being the consumer's group.protocol and
-// BASE_MS the time of each codec's first record. Says what it did and read as client-program.ts expects it.
+// BASE_MS the timestamp of each codec's first record. client-program.ts parses the output.
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -22,8 +22,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 public final class ClientProgram {
   private static final int PARTITIONS = 4;
-  private static final int RECORDS_A_CODEC = 10;
-  private static final int TOTAL = RECORDS_A_CODEC * 5;
+  private static final int RECORDS_PER_CODEC = 10;
+  private static final int TOTAL = RECORDS_PER_CODEC * 5;
 
   private final String server;
   private final String topic;
@@ -44,43 +44,43 @@ public final class ClientProgram {
     try (Admin admin = Admin.create(Map.of("bootstrap.servers", program.server))) {
       program.makeTopics(admin);
       for (String codec : Report.CODECS) program.produce(codec);
-      Report.did("produced idempotently");
+      Report.reportStep("produced idempotently");
       program.rebalance();
       program.checkOffsets(admin);
       program.deleteTopic(admin);
     }
-    Report.did("all");
+    Report.reportStep("all");
   }
 
   private void makeTopics(Admin admin) throws Exception {
     admin.createTopics(List.of(new NewTopic(topic, PARTITIONS, (short) 1), new NewTopic(other(), 1, (short) 1)))
         .all().get();
-    Report.did("created topics");
+    Report.reportStep("created topics");
     var described = admin.describeTopics(List.of(topic, other())).allTopicNames().get();
     Report.expect(described.get(topic).partitions().size() == PARTITIONS, "four partitions");
     Report.expect(described.get(other()).partitions().size() == 1, "one partition");
-    Report.did("described topics");
+    Report.reportStep("described topics");
   }
 
   private String other() {
     return topic + "-other";
   }
 
-  /** The last but one has no key, the last no value. */
+  /** The ninth record has a null key and the tenth a null value. */
   private void produce(String codec) throws Exception {
     try (var producer = producer(codec)) {
       List<Future<RecordMetadata>> sent = new ArrayList<>();
-      for (int i = 0; i < RECORDS_A_CODEC; i++) {
-        byte[] key = i == RECORDS_A_CODEC - 2 ? null : (codec + "-" + i).getBytes();
-        byte[] value = i == RECORDS_A_CODEC - 1 ? null : (codec + " " + i + " ").repeat(20).getBytes();
+      for (int i = 0; i < RECORDS_PER_CODEC; i++) {
+        byte[] key = i == RECORDS_PER_CODEC - 2 ? null : (codec + "-" + i).getBytes();
+        byte[] value = i == RECORDS_PER_CODEC - 1 ? null : (codec + " " + i + " ").repeat(20).getBytes();
         var record = new ProducerRecord<>(topic, null, baseMs + i, key, value);
         record.headers().add("codec", codec.getBytes()).add("empty", new byte[0]);
         sent.add(producer.send(record));
       }
-      for (int i = 0; i < RECORDS_A_CODEC; i++)
-        Report.expect(sent.get(i).get().timestamp() == baseMs + i, "the time of what was sent");
+      for (int i = 0; i < RECORDS_PER_CODEC; i++)
+        Report.expect(sent.get(i).get().timestamp() == baseMs + i, "timestamp is preserved");
     }
-    Report.did("produced " + codec);
+    Report.reportStep("produced " + codec);
   }
 
   private KafkaProducer<byte[], byte[]> producer(String codec) {
@@ -94,27 +94,27 @@ public final class ClientProgram {
     first.start();
     Report.waitFor("one member reads all", () -> first.has(4) && first.records.size() == TOTAL);
     second.start();
-    Report.waitFor("two have two each", () -> first.has(2) && second.has(2));
-    Report.did("a second member joined: 2 and 2 partitions");
+    Report.waitFor("two members have two partitions each", () -> first.has(2) && second.has(2));
+    Report.reportStep("a second member joined: 2 and 2 partitions");
     try (var producer = producer("none")) {
       for (int i = 0; i < PARTITIONS; i++) {
         byte[] key = ("more-" + i).getBytes();
         producer.send(new ProducerRecord<>(topic, i, baseMs + i, key, "more".getBytes())).get();
       }
     }
-    Report.waitFor("two read what came",
+    Report.waitFor("both members read the new records",
         () -> first.records.size() + second.records.size() == TOTAL + PARTITIONS);
     second.leave();
-    Report.waitFor("the first has all again", () -> first.has(4));
-    Report.did("the second member left: 4 partitions");
+    Report.waitFor("the first member owns all partitions again", () -> first.has(4));
+    Report.reportStep("the second member left: 4 partitions");
     first.leave();
     for (Member member : List.of(first, second)) member.records.forEach(Report::record);
   }
 
-  /** Polls and commits until it is told to leave. */
+  /** Polls and commits until leave() is called. */
   private final class Member extends Thread {
     final List<ConsumerRecord<byte[], byte[]>> records = new CopyOnWriteArrayList<>();
-    private volatile int parts;
+    private volatile int assigned;
     private volatile boolean leaving;
     private volatile Throwable problem;
 
@@ -129,7 +129,7 @@ public final class ClientProgram {
           var polled = consumer.poll(Duration.ofMillis(200));
           if (!polled.isEmpty()) consumer.commitSync();
           polled.forEach(records::add);
-          parts = consumer.assignment().size();
+          assigned = consumer.assignment().size();
         }
       } catch (Throwable error) {
         problem = error;
@@ -138,7 +138,7 @@ public final class ClientProgram {
 
     boolean has(int wanted) {
       if (problem != null) throw new AssertionError(problem);
-      return parts == wanted;
+      return assigned == wanted;
     }
 
     void leave() throws Exception {
@@ -152,24 +152,24 @@ public final class ClientProgram {
     long committed = admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().values().stream()
         .mapToLong(OffsetAndMetadata::offset).sum();
     Report.expect(committed == TOTAL + PARTITIONS, "committed " + committed);
-    Report.did("committed offsets");
+    Report.reportStep("committed offsets");
     long end = 0;
     for (int i = 0; i < PARTITIONS; i++) {
       end += offset(admin, i, OffsetSpec.latest());
       Report.expect(offset(admin, i, OffsetSpec.forTimestamp(1)) == 0, "offset 0 at time 1");
     }
     Report.expect(end == TOTAL + PARTITIONS, "end offsets " + end);
-    Report.did("listed offsets by time");
+    Report.reportStep("listed offsets by time");
   }
 
   private long offset(Admin admin, int partition, OffsetSpec at) throws Exception {
-    var place = new TopicPartition(topic, partition);
-    return admin.listOffsets(Map.of(place, at)).partitionResult(place).get().offset();
+    var topicPartition = new TopicPartition(topic, partition);
+    return admin.listOffsets(Map.of(topicPartition, at)).partitionResult(topicPartition).get().offset();
   }
 
   private void deleteTopic(Admin admin) throws Exception {
     admin.deleteTopics(List.of(other())).all().get();
     Report.expect(!admin.listTopics().names().get().contains(other()), other() + " is gone");
-    Report.did("deleted a topic");
+    Report.reportStep("deleted a topic");
   }
 }

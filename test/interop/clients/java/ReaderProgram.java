@@ -1,5 +1,5 @@
 // Reads a topic from its start to its end: `ReaderProgram PORT TOPIC ISOLATION`, ISOLATION being the consumer's
-// isolation.level. Says each record, and the end of each partition as this isolation sees it.
+// isolation.level. Prints each record.
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -14,13 +14,13 @@ public final class ReaderProgram {
     Map<String, Object> config = Map.of("bootstrap.servers", "127.0.0.1:" + args[0], "isolation.level", args[2]);
     try (var consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
       List<TopicPartition> partitions = consumer.partitionsFor(args[1]).stream()
-          .map(each -> new TopicPartition(each.topic(), each.partition())).toList();
+          .map(partition -> new TopicPartition(partition.topic(), partition.partition())).toList();
       consumer.assign(partitions);
       consumer.seekToBeginning(partitions);
       Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
-      while (partitions.stream().anyMatch(each -> consumer.position(each) < ends.get(each)))
+      while (partitions.stream().anyMatch(partition -> consumer.position(partition) < ends.get(partition)))
         consumer.poll(Duration.ofMillis(200)).forEach(Report::record);
     }
-    Report.did("all");
+    Report.reportStep("all");
   }
 }

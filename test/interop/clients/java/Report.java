@@ -1,4 +1,4 @@
-// What the programs here have in common: how they say what they did. client-program.ts reads it.
+// Assertions and output format of the Java client programs. client-program.ts parses the output.
 import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.Callable;
@@ -10,35 +10,35 @@ final class Report {
 
   private Report() {}
 
-  static void did(String words) {
-    say("did: " + words);
+  static void reportStep(String step) {
+    printLine("did: " + step);
   }
 
-  static void say(String line) {
+  static void printLine(String line) {
     System.out.println(line);
     System.out.flush();
   }
 
-  static void expect(boolean held, String what) {
-    if (!held) throw new AssertionError("not so: " + what);
+  static void expect(boolean passed, String description) {
+    if (!passed) throw new AssertionError("assertion failed: " + description);
   }
 
-  /** Waits on what heartbeats and other clients move. */
-  static void waitFor(String what, Callable<Boolean> condition) throws Exception {
+  /** Polls the condition for up to 25 seconds. */
+  static void waitFor(String description, Callable<Boolean> condition) throws Exception {
     for (long end = System.nanoTime() + 25_000_000_000L; !condition.call(); Thread.sleep(50))
-      expect(System.nanoTime() < end, "within 25 s: " + what);
+      expect(System.nanoTime() < end, "within 25 s: " + description);
   }
 
-  /** Says a record that was read. */
+  /** Prints a consumed record. */
   static void record(ConsumerRecord<byte[], byte[]> record) {
     String headers = Arrays.stream(record.headers().toArray())
         .map(header -> "[" + quoted(header.key().getBytes()) + "," + quoted(header.value()) + "]")
         .collect(Collectors.joining(","));
-    say("record: {\"key\":" + quoted(record.key()) + ",\"value\":" + quoted(record.value())
+    printLine("record: {\"key\":" + quoted(record.key()) + ",\"value\":" + quoted(record.value())
         + ",\"headers\":[" + headers + "],\"timestampMs\":" + record.timestamp() + "}");
   }
 
-  /** Text without what JSON escapes. */
+  /** Does not escape; the test data needs no escaping. */
   private static String quoted(byte[] bytes) {
     return bytes == null ? "null" : "\"" + new String(bytes) + "\"";
   }

@@ -1,6 +1,6 @@
 // Transactions of Apache's Java client: `TransactionProgram PORT TOPIC`. Commits, aborts, offsets in a transaction,
-// fencing, timeouts and the administration of transactions. The value of each record says what is to become of it:
-// those that start with `committed` are to be seen by everybody, `aborted` ones by readers of uncommitted records.
+// fencing, timeouts and administration. Each record value starts with its expected outcome,
+// `committed` or `aborted`.
 import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
@@ -51,7 +51,7 @@ public final class TransactionProgram {
       program.timeouts();
       program.administration();
     }
-    Report.did("all");
+    Report.reportStep("all");
   }
 
   private KafkaProducer<String, String> producer(String id, int timeoutMs) {
@@ -77,13 +77,13 @@ public final class TransactionProgram {
       producer.beginTransaction();
       producer.commitTransaction();
     }
-    Report.did("committed and aborted");
+    Report.reportStep("committed and aborted");
   }
 
   private long end(IsolationLevel isolation) throws Exception {
-    var place = new TopicPartition(topic, 0);
-    var ends = admin.listOffsets(Map.of(place, OffsetSpec.latest()), new ListOffsetsOptions(isolation));
-    return ends.partitionResult(place).get().offset();
+    var topicPartition = new TopicPartition(topic, 0);
+    var ends = admin.listOffsets(Map.of(topicPartition, OffsetSpec.latest()), new ListOffsetsOptions(isolation));
+    return ends.partitionResult(topicPartition).get().offset();
   }
 
   private void openTransaction() throws Exception {
@@ -92,19 +92,19 @@ public final class TransactionProgram {
       long before = end(IsolationLevel.READ_COMMITTED);
       producer.beginTransaction();
       send(producer, "committed late");
-      Report.expect(end(IsolationLevel.READ_COMMITTED) == before, "the end of what is committed stays");
-      Report.expect(end(IsolationLevel.READ_UNCOMMITTED) == before + 1, "the end moves");
+      Report.expect(end(IsolationLevel.READ_COMMITTED) == before, "last stable offset is unchanged");
+      Report.expect(end(IsolationLevel.READ_UNCOMMITTED) == before + 1, "high watermark advances");
       Report.expect(describe("open").state() == TransactionState.ONGOING, "ongoing");
-      Report.expect(describe("open").topicPartitions().size() == PARTITIONS, "its partitions");
-      var place = new TopicPartition(topic, 0);
-      var states = admin.describeProducers(List.of(place), new DescribeProducersOptions()).partitionResult(place);
+      Report.expect(describe("open").topicPartitions().size() == PARTITIONS, "partitions in the transaction");
+      var topicPartition = new TopicPartition(topic, 0);
+      var states = admin.describeProducers(List.of(topicPartition), new DescribeProducersOptions()).partitionResult(topicPartition);
       Report.expect(states.get().activeProducers().stream()
-          .anyMatch(each -> each.currentTransactionStartOffset().orElse(-1) == before), "where it began");
+          .anyMatch(item -> item.currentTransactionStartOffset().orElse(-1) == before), "transaction start offset");
       producer.commitTransaction();
-      Report.waitFor("the end of what is committed moves", () -> end(IsolationLevel.READ_COMMITTED) == before + 2);
+      Report.waitFor("last stable offset advances", () -> end(IsolationLevel.READ_COMMITTED) == before + 2);
       Report.waitFor("complete", () -> describe("open").state() == TransactionState.COMPLETE_COMMIT);
     }
-    Report.did("kept an open transaction from readers");
+    Report.reportStep("kept an open transaction from readers");
   }
 
   private org.apache.kafka.clients.admin.TransactionDescription describe(String id) throws Exception {
@@ -121,25 +121,25 @@ public final class TransactionProgram {
       producer.initTransactions();
       consumer.subscribe(List.of(topic));
       while (consumer.assignment().isEmpty()) consumer.poll(Duration.ofMillis(200));
-      var place = new TopicPartition(topic, 0);
-      transactOffset(producer, place, 3, consumer.groupMetadata(), "aborted with its offset");
+      var topicPartition = new TopicPartition(topic, 0);
+      transactOffset(producer, topicPartition, 3, consumer.groupMetadata(), "aborted with its offset");
       producer.abortTransaction();
-      Report.expect(consumer.committed(Set.of(place)).get(place) == null, "no offset");
-      transactOffset(producer, place, 5, consumer.groupMetadata(), "committed with its offset");
+      Report.expect(consumer.committed(Set.of(topicPartition)).get(topicPartition) == null, "no offset");
+      transactOffset(producer, topicPartition, 5, consumer.groupMetadata(), "committed with its offset");
       producer.commitTransaction();
-      Report.expect(consumer.committed(Set.of(place)).get(place).offset() == 5, "offset 5");
-      transactOffset(producer, place, 7, consumer.groupMetadata(), "aborted with another offset");
+      Report.expect(consumer.committed(Set.of(topicPartition)).get(topicPartition).offset() == 5, "offset 5");
+      transactOffset(producer, topicPartition, 7, consumer.groupMetadata(), "aborted with another offset");
       producer.abortTransaction();
-      Report.expect(consumer.committed(Set.of(place)).get(place).offset() == 5, "offset 5 still");
+      Report.expect(consumer.committed(Set.of(topicPartition)).get(topicPartition).offset() == 5, "offset 5 still");
     }
-    Report.did("committed and aborted offsets");
+    Report.reportStep("committed and aborted offsets");
   }
 
-  private void transactOffset(KafkaProducer<String, String> producer, TopicPartition place, long offset,
+  private void transactOffset(KafkaProducer<String, String> producer, TopicPartition topicPartition, long offset,
       ConsumerGroupMetadata group, String value) throws Exception {
     producer.beginTransaction();
     send(producer, value);
-    producer.sendOffsetsToTransaction(Map.of(place, new OffsetAndMetadata(offset)), group);
+    producer.sendOffsetsToTransaction(Map.of(topicPartition, new OffsetAndMetadata(offset)), group);
   }
 
   private interface Attempt {
@@ -154,7 +154,7 @@ public final class TransactionProgram {
     } catch (Exception error) {
       return error;
     }
-    throw new AssertionError("not refused");
+    throw new AssertionError("expected a failure");
   }
 
   private void fencing() throws Exception {
@@ -169,7 +169,7 @@ public final class TransactionProgram {
       send(second, "committed by who fenced");
       second.commitTransaction();
     }
-    Report.did("saw ProducerFencedException");
+    Report.reportStep("saw ProducerFencedException");
   }
 
   private static boolean fenced(Throwable error) {
@@ -178,27 +178,27 @@ public final class TransactionProgram {
 
   private void timeouts() throws Exception {
     try (var longest = producer("long", Integer.MAX_VALUE)) {
-      Throwable refusal = failureOf(longest::initTransactions);
-      Report.expect(refusal.toString().contains("larger than the maximum"), "too long, not " + refusal);
+      Throwable rejection = failureOf(longest::initTransactions);
+      Report.expect(rejection.toString().contains("larger than the maximum"), "too long, not " + rejection);
     }
     try (var slow = producer("slow", 1_000)) {
       slow.initTransactions();
       slow.beginTransaction();
       send(slow, "aborted for it took too long");
       Report.waitFor("aborted by the coordinator", () -> describe("slow").state() == TransactionState.COMPLETE_ABORT);
-      Throwable refusal = failureOf(slow::commitTransaction);
-      Report.expect(refusal instanceof KafkaException, "refused: " + refusal);
-      Report.say("said to who took too long: " + refusal);
+      Throwable rejection = failureOf(slow::commitTransaction);
+      Report.expect(rejection instanceof KafkaException, "failed: " + rejection);
+      Report.printLine("error after the transaction timeout: " + rejection);
     }
-    Report.did("aborted what took too long");
+    Report.reportStep("aborted a timed-out transaction");
   }
 
   private void administration() throws Exception {
     Set<String> listed = new HashSet<>();
-    admin.listTransactions().all().get().forEach(each -> listed.add(each.transactionalId()));
+    admin.listTransactions().all().get().forEach(item -> listed.add(item.transactionalId()));
     Report.expect(listed.containsAll(Set.of(topic + "-plain", topic + "-fenced")), "listed: " + listed);
-    Throwable refusal = failureOf(() -> describe("nobody"));
-    Report.expect(refusal instanceof TransactionalIdNotFoundException, "not found, not " + refusal);
+    Throwable rejection = failureOf(() -> describe("nobody"));
+    Report.expect(rejection instanceof TransactionalIdNotFoundException, "not found, not " + rejection);
     try (var hanging = producer("hanging", 60_000)) {
       hanging.initTransactions();
       hanging.beginTransaction();
@@ -206,10 +206,10 @@ public final class TransactionProgram {
       admin.fenceProducers(List.of(topic + "-hanging")).all().get();
       Report.waitFor("aborted", () -> describe("hanging").state() == TransactionState.COMPLETE_ABORT
           || describe("hanging").state() == TransactionState.EMPTY);
-      Throwable told = failureOf(hanging::commitTransaction);
-      Report.expect(fenced(told), "ProducerFencedException, not " + told);
+      Throwable failure = failureOf(hanging::commitTransaction);
+      Report.expect(fenced(failure), "ProducerFencedException, not " + failure);
     }
     Report.expect(end(IsolationLevel.READ_COMMITTED) == end(IsolationLevel.READ_UNCOMMITTED), "nothing is open");
-    Report.did("listed, described and fenced transactions");
+    Report.reportStep("listed, described and fenced transactions");
   }
 }

@@ -1,5 +1,5 @@
-// Kafka Streams: `WordCount PORT INPUT OUTPUT GUARANTEE STATE_DIRECTORY` counts words until it is ended. Its topology has
-// a topic of its own for repartitioning and one for its store's changes. Says `state: STATE` as that changes.
+// Kafka Streams word count: `WordCount PORT INPUT OUTPUT GUARANTEE STATE_DIRECTORY`. Uses a repartition topic and a
+// changelog topic, and prints `state: STATE` on each state change.
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
@@ -23,10 +23,10 @@ public final class WordCount {
     config.put("state.dir", Path.of(args[4]).toString());
     config.put("commit.interval.ms", 100);
     config.put("auto.offset.reset", "earliest");
-    // It does not leave its group as it closes: whoever comes next waits for so long.
+    // Streams does not leave the group on close, so the next instance waits for this timeout.
     config.put("session.timeout.ms", 6_000);
     config.put("heartbeat.interval.ms", 500);
-    // Each count is seen as it is made.
+    // Disable caching so that every count is emitted.
     config.put("statestore.cache.max.bytes", 0);
     StreamsBuilder builder = new StreamsBuilder();
     builder.stream(args[1], Consumed.with(Serdes.String(), Serdes.String()))
@@ -37,14 +37,14 @@ public final class WordCount {
         .toStream()
         .to(args[2], Produced.with(Serdes.String(), Serdes.String()));
     KafkaStreams streams = new KafkaStreams(builder.build(), config);
-    streams.setStateListener((state, before) -> Report.say("state: " + state));
+    streams.setStateListener((state, before) -> Report.printLine("state: " + state));
     streams.setUncaughtExceptionHandler(problem -> {
-      Report.say("replaced a thread: " + problem);
+      Report.printLine("replaced a thread: " + problem);
       return StreamThreadExceptionResponse.REPLACE_THREAD;
     });
     Runtime.getRuntime().addShutdownHook(new Thread(() -> {
       Report.expect(streams.close(Duration.ofSeconds(20)), "closed within 20 s");
-      Report.did("closed");
+      Report.reportStep("closed");
     }));
     streams.start();
   }

@@ -1,4 +1,4 @@
-<!-- What the programs of this folder are compiled and run with, as jars: Apache's clients, Streams and Connect. -->
+<!-- Dependencies of the programs in this folder: Apache's clients, Streams and Connect. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>polylog.interop</groupId>

@@ -1,10 +1,10 @@
-// Transfers between accounts as transactions, for as long as they are wanted:
+// Transactional bank transfers; see bank.ts.
 //
-//	bank requests PORT NAME SECONDS   asks for transfers, in three partitions of NAME-requests; says how many
+//	bank requests PORT NAME SECONDS   produces transfer requests to NAME-requests and prints their count
 //	bank worker PORT NAME NUMBER      turns each request into two legs in NAME-ledger, in one transaction with its offset
-//	bank reader PORT NAME             says each leg that is committed, until it is ended
+//	bank reader PORT NAME             prints each committed leg until killed
 //
-// A leg is `TRANSFER SIDE ACCOUNT AMOUNT ATTEMPT`: one side gives what the other takes, and both are of one attempt.
+// A leg is `TRANSFER SIDE ACCOUNT AMOUNT ATTEMPT`. The two legs of a transfer sum to zero and share an ATTEMPT.
 package main
 
 import (
@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	accounts   = 100
-	partitions = 3
-	aSecond    = 200
-	polled     = 20
+	accounts          = 100
+	partitions        = 3
+	requestsPerSecond = 200
+	maxPollRecords    = 20
 )
 
 var ctx = context.Background()
@@ -44,18 +44,18 @@ func main() {
 }
 
 func client(address string, options ...kgo.Opt) *kgo.Client {
-	made, err := kgo.NewClient(append(options, kgo.SeedBrokers(address), kgo.RetryBackoffFn(backoff))...)
+	kafkaClient, err := kgo.NewClient(append(options, kgo.SeedBrokers(address), kgo.RetryBackoffFn(backoff))...)
 	report.Check(err, "client")
-	return made
+	return kafkaClient
 }
 
-// The broker is away for a second or two.
+// Retry quickly: the broker is down for only a second or two.
 func backoff(int) time.Duration { return 100 * time.Millisecond }
 
 func request(address, name string, duration time.Duration) {
 	producer := client(address, kgo.DefaultProduceTopic(name+"-requests"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	count := 0
-	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(time.Second / aSecond) {
+	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(time.Second / requestsPerSecond) {
 		from, amount := rand.IntN(accounts), 1+rand.IntN(100)
 		to := (from + 1 + rand.IntN(accounts-1)) % accounts
 		value := fmt.Sprintf("%d %d %d %d", count, from, to, amount)
@@ -76,7 +76,7 @@ func work(address, name, number string) {
 		kgo.TransactionTimeout(10*time.Second))
 	report.Check(err, "session")
 	for {
-		fetches := session.PollRecords(ctx, polled)
+		fetches := session.PollRecords(ctx, maxPollRecords)
 		records := fetches.Records()
 		if len(records) == 0 {
 			continue
@@ -84,15 +84,15 @@ func work(address, name, number string) {
 		report.Check(session.Begin(), "begin")
 		failure := kgo.AbortingFirstErrPromise(session.Client())
 		attempt := fmt.Sprintf("%s-%d", number, rand.Uint64())
-		for _, each := range records {
-			for _, leg := range legsOf(each.Value, attempt) {
+		for _, record := range records {
+			for _, leg := range legsOf(record.Value, attempt) {
 				leg.Topic = name + "-ledger"
 				session.Produce(ctx, leg, failure.Promise())
 			}
 		}
-		// Now and then it changes its mind; what it does not commit it is given again.
+		// Abort one transaction in 20. Its requests are polled again.
 		commit := kgo.TransactionEndTry(failure.Err() == nil && rand.IntN(20) != 0)
-		// It may be fenced, or its transaction have been given up: another is started in its place.
+		// Exit if fenced or timed out; the test starts a replacement.
 		_, err := session.End(ctx, commit)
 		report.Check(err, "end")
 	}
@@ -113,6 +113,6 @@ func read(address, name string) {
 	reader := client(address, kgo.ConsumeTopics(name+"-ledger"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	for {
-		reader.PollFetches(ctx).EachRecord(func(each *kgo.Record) { fmt.Printf("leg: %s\n", each.Value) })
+		reader.PollFetches(ctx).EachRecord(func(record *kgo.Record) { fmt.Printf("leg: %s\n", record.Value) })
 	}
 }

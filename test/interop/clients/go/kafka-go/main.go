@@ -15,18 +15,18 @@ import (
 var ctx, stop = context.WithTimeout(context.Background(), 50*time.Second)
 
 func toMessage(record report.Record) kafka.Message {
-	made := kafka.Message{Key: record.Key, Value: record.Value}
+	result := kafka.Message{Key: record.Key, Value: record.Value}
 	for _, header := range record.Headers {
-		made.Headers = append(made.Headers, kafka.Header{Key: header.Name, Value: header.Value})
+		result.Headers = append(result.Headers, kafka.Header{Key: header.Name, Value: header.Value})
 	}
-	return made
+	return result
 }
 
 var codecs = map[string]kafka.Compression{
 	"none": 0, "gzip": kafka.Gzip, "snappy": kafka.Snappy, "lz4": kafka.Lz4, "zstd": kafka.Zstd,
 }
 
-// member is a reader of the group with what it read, under lock.
+// member is a group consumer. lock guards records.
 type member struct {
 	reader  *kafka.Reader
 	done    chan struct{}
@@ -46,17 +46,17 @@ func join(address, topic, group string) *member {
 func (m *member) read() {
 	defer close(m.done)
 	for {
-		each, err := m.reader.FetchMessage(ctx)
+		item, err := m.reader.FetchMessage(ctx)
 		if errors.Is(err, io.EOF) {
 			return
 		}
 		report.Check(err, "fetch")
-		record := report.Record{Key: each.Key, Value: each.Value}
-		for _, header := range each.Headers {
+		record := report.Record{Key: item.Key, Value: item.Value}
+		for _, header := range item.Headers {
 			record.Headers = append(record.Headers, report.Header{Name: header.Key, Value: header.Value})
 		}
-		// Committed first: what waits for the record may end the reader at once.
-		report.Check(m.reader.CommitMessages(ctx, each), "commit")
+		// Commit first, because the reader may be closed as soon as the record is counted.
+		report.Check(m.reader.CommitMessages(ctx, item), "commit")
 		m.lock.Lock()
 		m.records = append(m.records, record)
 		m.lock.Unlock()
@@ -74,8 +74,8 @@ func (m *member) leave() {
 	<-m.done
 }
 
-// shares are how many partitions each member of a group has: a reader does not say.
-func shares(client *kafka.Client, group string) []int {
+// assignmentSizes returns each member's partition count. A Reader does not expose its assignment.
+func assignmentSizes(client *kafka.Client, group string) []int {
 	described, err := client.DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{group}})
 	report.Check(err, "describe group")
 	if described.Groups[0].GroupState != "Stable" {
@@ -94,7 +94,7 @@ func shares(client *kafka.Client, group string) []int {
 
 const setting, anHour = "retention.ms", "3600000"
 
-// valueOf is the topic's config, and whether it was set for the topic.
+// valueOf returns the config value and whether the topic overrides it.
 func valueOf(client *kafka.Client, topic string) (string, bool) {
 	const setForTopic = 1
 	described, err := client.DescribeConfigs(ctx, &kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{
@@ -110,14 +110,14 @@ func valueOf(client *kafka.Client, topic string) (string, bool) {
 func configs(client *kafka.Client, topic string) {
 	before, set := valueOf(client, topic)
 	report.Expect(before != "" && !set, "%s is the default: %q", setting, before)
-	report.Did("described configs")
+	report.Step("described configs")
 	alter := func(change kafka.IncrementalAlterConfigsRequestConfig) {
-		answer, err := client.IncrementalAlterConfigs(ctx, &kafka.IncrementalAlterConfigsRequest{Resources: []kafka.IncrementalAlterConfigsRequestResource{
+		response, err := client.IncrementalAlterConfigs(ctx, &kafka.IncrementalAlterConfigsRequest{Resources: []kafka.IncrementalAlterConfigsRequestResource{
 			{ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, Configs: []kafka.IncrementalAlterConfigsRequestConfig{change}},
 		}})
 		report.Check(err, "alter configs")
-		report.Expect(len(answer.Resources) == 1, "one resource")
-		report.Check(answer.Resources[0].Error, "alter configs")
+		report.Expect(len(response.Resources) == 1, "one resource")
+		report.Check(response.Resources[0].Error, "alter configs")
 	}
 	alter(kafka.IncrementalAlterConfigsRequestConfig{Name: setting, Value: anHour, ConfigOperation: kafka.ConfigOperationSet})
 	value, set := valueOf(client, topic)
@@ -125,7 +125,7 @@ func configs(client *kafka.Client, topic string) {
 	alter(kafka.IncrementalAlterConfigsRequestConfig{Name: setting, ConfigOperation: kafka.ConfigOperationDelete})
 	value, set = valueOf(client, topic)
 	report.Expect(value == before && !set, "%s is the default again: %q", setting, value)
-	report.Did("altered configs")
+	report.Step("altered configs")
 }
 
 func main() {
@@ -140,11 +140,11 @@ func main() {
 	}})
 	report.Check(err, "create")
 	report.Check(errors.Join(created.Errors[topic], created.Errors[other]), "create")
-	report.Did("created topics")
+	report.Step("created topics")
 	described, err := client.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic, other}})
 	report.Check(err, "describe")
 	report.Expect(len(described.Topics) == 2 && len(described.Topics[0].Partitions)+len(described.Topics[1].Partitions) == 5, "4 and 1 partitions")
-	report.Did("described topics")
+	report.Step("described topics")
 	configs(client, topic)
 
 	for _, codec := range report.Codecs {
@@ -155,48 +155,48 @@ func main() {
 		}
 		report.Check(writer.WriteMessages(ctx, messages...), "produce "+codec)
 		report.Check(writer.Close(), "close")
-		report.Did("produced %s", codec)
+		report.Step("produced %s", codec)
 	}
 
 	first := join(address, topic, group)
 	report.WaitFor("one member reads all", func() bool { return first.count() == report.Total })
 	second := join(address, topic, group)
 	report.WaitFor("two members have two partitions each", func() bool {
-		found := shares(client, group)
+		found := assignmentSizes(client, group)
 		return len(found) == 2 && found[0] == 2 && found[1] == 2
 	})
-	report.Did("a second member joined: 2 and 2 partitions")
+	report.Step("a second member joined: 2 and 2 partitions")
 	for partition := 0; partition < report.Partitions; partition++ {
-		message := toMessage(report.More(partition))
-		answer, err := client.Produce(ctx, &kafka.ProduceRequest{
+		message := toMessage(report.ExtraRecord(partition))
+		response, err := client.Produce(ctx, &kafka.ProduceRequest{
 			Topic: topic, Partition: partition, RequiredAcks: kafka.RequireAll,
 			Records: kafka.NewRecordReader(kafka.Record{Key: kafka.NewBytes(message.Key), Value: kafka.NewBytes(message.Value)}),
 		})
 		report.Check(err, "produce more")
-		report.Check(answer.Error, "produce more")
+		report.Check(response.Error, "produce more")
 	}
-	report.WaitFor("two members read what came", func() bool {
+	report.WaitFor("both members read the new records", func() bool {
 		return first.count()+second.count() == report.Total+report.Partitions
 	})
 	second.leave()
-	report.WaitFor("the first has all again", func() bool {
-		found := shares(client, group)
+	report.WaitFor("the first member owns all partitions again", func() bool {
+		found := assignmentSizes(client, group)
 		return len(found) == 1 && found[0] == 4
 	})
-	report.Did("the second member left: 4 partitions")
+	report.Step("the second member left: 4 partitions")
 	first.leave()
 	for _, record := range append(first.records, second.records...) {
-		report.Say(record)
+		report.PrintRecord(record)
 	}
 
 	committed, err := client.OffsetFetch(ctx, &kafka.OffsetFetchRequest{GroupID: group, Topics: map[string][]int{topic: {0, 1, 2, 3}}})
 	report.Check(err, "fetch offsets")
 	sum, end := int64(0), int64(0)
-	for _, each := range committed.Topics[topic] {
-		sum += each.CommittedOffset
+	for _, item := range committed.Topics[topic] {
+		sum += item.CommittedOffset
 	}
 	report.Expect(sum == report.Total+report.Partitions, "committed %d", sum)
-	report.Did("committed offsets")
+	report.Step("committed offsets")
 
 	for partition := 0; partition < report.Partitions; partition++ {
 		leader, err := kafka.DialLeader(ctx, "tcp", address, topic, partition)
@@ -210,20 +210,20 @@ func main() {
 		report.Check(leader.Close(), "close")
 	}
 	report.Expect(end == report.Total+report.Partitions, "end offsets %d", end)
-	report.Did("listed offsets by time")
+	report.Step("listed offsets by time")
 
 	deleted, err := client.DeleteTopics(ctx, &kafka.DeleteTopicsRequest{Topics: []string{other}})
 	report.Check(err, "delete")
 	report.Check(deleted.Errors[other], "delete")
-	// A connection of its own: the client answers Metadata from what it remembers.
+	// Use a new connection, because the client caches metadata.
 	connection, err := kafka.Dial("tcp", address)
 	report.Check(err, "dial")
 	left, err := connection.ReadPartitions()
 	report.Check(err, "list")
 	report.Check(connection.Close(), "close")
-	for _, each := range left {
-		report.Expect(each.Topic != other, "%s is gone", other)
+	for _, item := range left {
+		report.Expect(item.Topic != other, "%s is gone", other)
 	}
-	report.Did("deleted a topic")
-	report.Did("all")
+	report.Step("deleted a topic")
+	report.Step("all")
 }

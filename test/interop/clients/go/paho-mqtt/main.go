@@ -1,5 +1,5 @@
-// paho.golang, MQTT 5: says what it did as `did: WORDS`, and what came of Kafka's record as `message: JSON`. Run as
-// `paho-mqtt PORT 5 TOPIC`.
+// The paho.golang client program; see mqtt-clients.ts for its steps and output.
+// Usage: paho-mqtt PORT 5 TOPIC
 package main
 
 import (
@@ -25,7 +25,7 @@ type client struct {
 	messages       chan *paho.Publish
 }
 
-func open(name string, keeps bool, will *paho.WillMessage) *client {
+func open(name string, persistent bool, will *paho.WillMessage) *client {
 	conn, err := net.Dial("tcp", "127.0.0.1:"+port)
 	report.Check(err, "dial")
 	opened := &client{conn: conn, messages: make(chan *paho.Publish, 100)}
@@ -37,11 +37,11 @@ func open(name string, keeps bool, will *paho.WillMessage) *client {
 		}},
 	})
 	expiry := uint32(0)
-	if keeps {
+	if persistent {
 		expiry = 600
 	}
 	connack, err := opened.Connect(ctx, &paho.Connect{
-		ClientID: topic + "-" + name, CleanStart: !keeps, KeepAlive: 60, WillMessage: will,
+		ClientID: topic + "-" + name, CleanStart: !persistent, KeepAlive: 60, WillMessage: will,
 		Properties: &paho.ConnectProperties{SessionExpiryInterval: &expiry},
 	})
 	report.Check(err, "CONNECT")
@@ -75,8 +75,8 @@ func (c *client) next() *paho.Publish {
 
 func (c *client) expectNext(name, payload string, qos byte, retain bool) {
 	got := c.next()
-	held := got.Topic == topic+"/"+name && string(got.Payload) == payload && got.QoS == qos && got.Retain == retain
-	report.Expect(held, "%s %s %d %v, but %v", name, payload, qos, retain, got)
+	passed := got.Topic == topic+"/"+name && string(got.Payload) == payload && got.QoS == qos && got.Retain == retain
+	report.Expect(passed, "%s %s %d %v, but %v", name, payload, qos, retain, got)
 }
 
 func (c *client) close() {
@@ -94,55 +94,55 @@ func main() {
 	defer stop()
 	report.Expect(len(os.Args) == 4 && os.Args[2] == "5", "arguments PORT 5 TOPIC")
 	port, topic = os.Args[1], os.Args[3]
-	one, other := open("one", false, nil), open("other", false, nil)
-	one.subscribe("qos/#", 2)
+	subscriber, publisher := open("one", false, nil), open("other", false, nil)
+	subscriber.subscribe("qos/#", 2)
 	for qos := byte(0); qos < 3; qos++ {
-		other.publish(fmt.Sprintf("qos/%d", qos), fmt.Sprintf("at %d", qos), qos, false, nil)
+		publisher.publish(fmt.Sprintf("qos/%d", qos), fmt.Sprintf("at %d", qos), qos, false, nil)
 	}
 	for qos := byte(0); qos < 3; qos++ {
-		one.expectNext(fmt.Sprintf("qos/%d", qos), fmt.Sprintf("at %d", qos), qos, false)
+		subscriber.expectNext(fmt.Sprintf("qos/%d", qos), fmt.Sprintf("at %d", qos), qos, false)
 	}
-	_, err := one.Unsubscribe(ctx, &paho.Unsubscribe{Topics: []string{topic + "/qos/#"}})
+	_, err := subscriber.Unsubscribe(ctx, &paho.Unsubscribe{Topics: []string{topic + "/qos/#"}})
 	report.Check(err, "UNSUBSCRIBE")
-	report.Did("delivered at QoS 0, 1 and 2")
+	report.Step("delivered at QoS 0, 1 and 2")
 
-	away := open("away", true, nil)
-	report.Expect(!away.sessionPresent, "no session at first")
-	away.subscribe("session", 2)
-	away.close()
-	other.publish("session", "at 1", 1, false, nil)
-	other.publish("session", "at 2", 2, false, nil)
-	away = open("away", true, nil)
-	report.Expect(away.sessionPresent, "a session")
-	away.expectNext("session", "at 1", 1, false)
-	away.expectNext("session", "at 2", 2, false)
-	away.close()
-	report.Did("resumed a session")
+	persistentClient := open("away", true, nil)
+	report.Expect(!persistentClient.sessionPresent, "no session at first")
+	persistentClient.subscribe("session", 2)
+	persistentClient.close()
+	publisher.publish("session", "at 1", 1, false, nil)
+	publisher.publish("session", "at 2", 2, false, nil)
+	persistentClient = open("away", true, nil)
+	report.Expect(persistentClient.sessionPresent, "a session")
+	persistentClient.expectNext("session", "at 1", 1, false)
+	persistentClient.expectNext("session", "at 2", 2, false)
+	persistentClient.close()
+	report.Step("resumed a session")
 
-	other.publish("retained", "kept", 1, true, nil)
-	one.subscribe("retained", 1)
-	one.expectNext("retained", "kept", 1, true)
-	other.publish("retained", "", 1, true, nil)
-	one.expectNext("retained", "", 1, false)
-	report.Did("retained and cleared")
+	publisher.publish("retained", "kept", 1, true, nil)
+	subscriber.subscribe("retained", 1)
+	subscriber.expectNext("retained", "kept", 1, true)
+	publisher.publish("retained", "", 1, true, nil)
+	subscriber.expectNext("retained", "", 1, false)
+	report.Step("retained and cleared")
 
-	one.subscribe("will", 1)
-	breaks := open("breaks", false, &paho.WillMessage{Topic: topic + "/will", Payload: []byte("gone"), QoS: 1})
-	report.Check(breaks.conn.Close(), "close")
-	one.expectNext("will", "gone", 1, false)
-	report.Did("left a will")
+	subscriber.subscribe("will", 1)
+	willClient := open("breaks", false, &paho.WillMessage{Topic: topic + "/will", Payload: []byte("gone"), QoS: 1})
+	report.Check(willClient.conn.Close(), "close")
+	subscriber.expectNext("will", "gone", 1, false)
+	report.Step("left a will")
 
 	format, expiry := byte(1), uint32(3600)
 	user := paho.UserProperties{{Key: "unit", Value: "°C"}, {Key: "site", Value: "a"}, {Key: "unit", Value: "K"}}
-	other.publish("to-kafka", "from MQTT", 2, false, &paho.PublishProperties{
+	publisher.publish("to-kafka", "from MQTT", 2, false, &paho.PublishProperties{
 		ContentType: "text/plain", ResponseTopic: topic + "/answer", CorrelationData: []byte{0, 1, 255},
 		PayloadFormat: &format, MessageExpiry: &expiry, User: user,
 	})
-	report.Did("published for Kafka")
+	report.Step("published for Kafka")
 
-	one.subscribe("from-kafka", 1)
-	report.Did("subscribed for Kafka")
-	message := one.next()
+	subscriber.subscribe("from-kafka", 1)
+	report.Step("subscribed for Kafka")
+	message := subscriber.next()
 	properties := [][]string{}
 	for _, property := range message.Properties.User {
 		properties = append(properties, []string{property.Key, property.Value})
@@ -156,7 +156,7 @@ func main() {
 	})
 	report.Check(err, "JSON")
 	fmt.Printf("message: %s\n", line)
-	one.close()
-	other.close()
-	report.Did("all")
+	subscriber.close()
+	publisher.close()
+	report.Step("all")
 }

@@ -1,5 +1,5 @@
-// Package report is what the programs here have in common: the records that they make, and how they say what they
-// did. client-program.ts reads it.
+// Package report provides the test records, assertions and output format of the Go client programs.
+// client-program.ts parses the output.
 package report
 
 import (
@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	Partitions    = 4
-	RecordsACodec = 10
-	Total         = RecordsACodec * 5
+	Partitions      = 4
+	RecordsPerCodec = 10
+	Total           = RecordsPerCodec * 5
 )
 
 var Codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
@@ -28,15 +28,15 @@ type Record struct {
 	Headers    []Header
 }
 
-// RecordsOf makes a codec's records: the last but one has no key, the last no value.
+// RecordsOf returns a codec's records. The ninth has a nil key and the tenth a nil value.
 func RecordsOf(codec string) []Record {
 	var records []Record
-	for i := 0; i < RecordsACodec; i++ {
+	for i := 0; i < RecordsPerCodec; i++ {
 		record := Record{Headers: []Header{{"codec", []byte(codec)}, {"empty", []byte{}}}}
-		if i != RecordsACodec-2 {
+		if i != RecordsPerCodec-2 {
 			record.Key = []byte(fmt.Sprintf("%s-%d", codec, i))
 		}
-		if i != RecordsACodec-1 {
+		if i != RecordsPerCodec-1 {
 			record.Value = []byte(strings.Repeat(fmt.Sprintf("%s %d ", codec, i), 20))
 		}
 		records = append(records, record)
@@ -44,17 +44,17 @@ func RecordsOf(codec string) []Record {
 	return records
 }
 
-// More is a record for one partition.
-func More(partition int) Record {
+// ExtraRecord returns the record sent to a partition after the rebalance.
+func ExtraRecord(partition int) Record {
 	return Record{Key: []byte(fmt.Sprintf("more-%d", partition)), Value: []byte("more")}
 }
 
-func Did(format string, values ...any) {
+func Step(format string, values ...any) {
 	fmt.Printf("did: "+format+"\n", values...)
 }
 
-// Say writes a record that was read.
-func Say(record Record) {
+// PrintRecord prints a consumed record.
+func PrintRecord(record Record) {
 	text := func(data []byte) any {
 		if data == nil {
 			return nil
@@ -63,7 +63,7 @@ func Say(record Record) {
 	}
 	headers := [][]any{}
 	for _, header := range record.Headers {
-		value := string(header.Value) // Whether an empty value comes as nil is the client's business.
+		value := string(header.Value) // Some clients return nil for an empty value.
 		headers = append(headers, []any{header.Name, value})
 	}
 	line, err := json.Marshal(map[string]any{"key": text(record.Key), "value": text(record.Value), "headers": headers})
@@ -71,25 +71,25 @@ func Say(record Record) {
 	fmt.Printf("record: %s\n", line)
 }
 
-// Check ends the program when err is one.
-func Check(err error, what string) {
+// Check exits if err is not nil.
+func Check(err error, description string) {
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %v\n", what, err)
+		fmt.Fprintf(os.Stderr, "%s: %v\n", description, err)
 		os.Exit(1)
 	}
 }
 
-func Expect(held bool, format string, values ...any) {
-	if !held {
-		fmt.Fprintf(os.Stderr, "not so: "+format+"\n", values...)
+func Expect(passed bool, format string, values ...any) {
+	if !passed {
+		fmt.Fprintf(os.Stderr, "assertion failed: "+format+"\n", values...)
 		os.Exit(1)
 	}
 }
 
-// WaitFor waits on the group's state, which heartbeats move.
-func WaitFor(what string, condition func() bool) {
+// WaitFor polls condition for up to 25 seconds.
+func WaitFor(description string, condition func() bool) {
 	for deadline := time.Now().Add(25 * time.Second); !condition(); time.Sleep(50 * time.Millisecond) {
-		Expect(time.Now().Before(deadline), "within 25 s: %s", what)
+		Expect(time.Now().Before(deadline), "within 25 s: %s", description)
 	}
 }
 

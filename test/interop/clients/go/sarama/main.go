@@ -11,28 +11,28 @@ import (
 )
 
 func config() *sarama.Config {
-	made := sarama.NewConfig()
-	made.Version = sarama.V4_0_0_0
-	made.Producer.Return.Successes = true
-	made.Consumer.Offsets.Initial = sarama.OffsetOldest
-	made.Consumer.Offsets.AutoCommit.Enable = false
-	made.Consumer.Group.Heartbeat.Interval = 300 * time.Millisecond
-	return made
+	result := sarama.NewConfig()
+	result.Version = sarama.V4_0_0_0
+	result.Producer.Return.Successes = true
+	result.Consumer.Offsets.Initial = sarama.OffsetOldest
+	result.Consumer.Offsets.AutoCommit.Enable = false
+	result.Consumer.Group.Heartbeat.Interval = 300 * time.Millisecond
+	return result
 }
 
 func toSarama(topic string, record report.Record) *sarama.ProducerMessage {
-	made := &sarama.ProducerMessage{Topic: topic}
-	// An encoder of nil bytes would be an empty value, not none.
+	result := &sarama.ProducerMessage{Topic: topic}
+	// ByteEncoder(nil) would send an empty value instead of null.
 	if record.Key != nil {
-		made.Key = sarama.ByteEncoder(record.Key)
+		result.Key = sarama.ByteEncoder(record.Key)
 	}
 	if record.Value != nil {
-		made.Value = sarama.ByteEncoder(record.Value)
+		result.Value = sarama.ByteEncoder(record.Value)
 	}
 	for _, header := range record.Headers {
-		made.Headers = append(made.Headers, sarama.RecordHeader{Key: []byte(header.Name), Value: header.Value})
+		result.Headers = append(result.Headers, sarama.RecordHeader{Key: []byte(header.Name), Value: header.Value})
 	}
-	return made
+	return result
 }
 
 var codecs = map[string]sarama.CompressionCodec{
@@ -40,25 +40,25 @@ var codecs = map[string]sarama.CompressionCodec{
 	"lz4": sarama.CompressionLZ4, "zstd": sarama.CompressionZSTD,
 }
 
-// member is a consumer of the group with what it has and what it read, under lock.
+// member is a group consumer. lock guards assigned and records.
 type member struct {
-	group   sarama.ConsumerGroup
-	cancel  context.CancelFunc
-	done    chan struct{}
-	lock    sync.Mutex
-	parts   int
-	records []report.Record
+	group    sarama.ConsumerGroup
+	cancel   context.CancelFunc
+	done     chan struct{}
+	lock     sync.Mutex
+	assigned int
+	records  []report.Record
 }
 
 func join(address, topic, group string) *member {
-	made, err := sarama.NewConsumerGroup([]string{address}, group, config())
+	result, err := sarama.NewConsumerGroup([]string{address}, group, config())
 	report.Check(err, "consumer group")
 	ctx, cancel := context.WithCancel(context.Background())
-	joined := &member{group: made, cancel: cancel, done: make(chan struct{})}
+	joined := &member{group: result, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(joined.done)
 		for ctx.Err() == nil {
-			report.Check(made.Consume(ctx, []string{topic}, joined), "consume")
+			report.Check(result.Consume(ctx, []string{topic}, joined), "consume")
 		}
 	}()
 	return joined
@@ -67,9 +67,9 @@ func join(address, topic, group string) *member {
 func (m *member) Setup(session sarama.ConsumerGroupSession) error {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	m.parts = 0
-	for _, parts := range session.Claims() {
-		m.parts += len(parts)
+	m.assigned = 0
+	for _, assigned := range session.Claims() {
+		m.assigned += len(assigned)
 	}
 	return nil
 }
@@ -77,15 +77,15 @@ func (m *member) Setup(session sarama.ConsumerGroupSession) error {
 func (m *member) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 func (m *member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
-	for each := range claim.Messages() {
-		record := report.Record{Key: each.Key, Value: each.Value}
-		for _, header := range each.Headers {
+	for item := range claim.Messages() {
+		record := report.Record{Key: item.Key, Value: item.Value}
+		for _, header := range item.Headers {
 			record.Headers = append(record.Headers, report.Header{Name: string(header.Key), Value: header.Value})
 		}
 		m.lock.Lock()
 		m.records = append(m.records, record)
 		m.lock.Unlock()
-		session.MarkMessage(each, "")
+		session.MarkMessage(item, "")
 		session.Commit()
 	}
 	return nil
@@ -94,7 +94,7 @@ func (m *member) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.
 func (m *member) state() (int, int) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	return m.parts, len(m.records)
+	return m.assigned, len(m.records)
 }
 
 func (m *member) leave() {
@@ -105,13 +105,13 @@ func (m *member) leave() {
 
 const setting, anHour = "retention.ms", "3600000"
 
-// valueOf is the topic's config, and whether it was set for the topic.
+// valueOf returns the config value and whether the topic overrides it.
 func valueOf(admin sarama.ClusterAdmin, topic string) (string, bool) {
 	entries, err := admin.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: topic})
 	report.Check(err, "describe configs")
-	for _, each := range entries {
-		if each.Name == setting {
-			return each.Value, each.Source == sarama.SourceTopic
+	for _, item := range entries {
+		if item.Name == setting {
+			return item.Value, item.Source == sarama.SourceTopic
 		}
 	}
 	return "", false
@@ -120,7 +120,7 @@ func valueOf(admin sarama.ClusterAdmin, topic string) (string, bool) {
 func configs(admin sarama.ClusterAdmin, topic string) {
 	before, set := valueOf(admin, topic)
 	report.Expect(before != "" && !set, "%s is the default: %q", setting, before)
-	report.Did("described configs")
+	report.Step("described configs")
 	alter := func(change sarama.IncrementalAlterConfigsEntry) {
 		changes := map[string]sarama.IncrementalAlterConfigsEntry{setting: change}
 		report.Check(admin.IncrementalAlterConfig(sarama.TopicResource, topic, changes, false), "alter configs")
@@ -132,7 +132,7 @@ func configs(admin sarama.ClusterAdmin, topic string) {
 	alter(sarama.IncrementalAlterConfigsEntry{Operation: sarama.IncrementalAlterConfigsOperationDelete})
 	value, set = valueOf(admin, topic)
 	report.Expect(value == before && !set, "%s is the default again: %q", setting, value)
-	report.Did("altered configs")
+	report.Step("altered configs")
 }
 
 func main() {
@@ -145,11 +145,11 @@ func main() {
 
 	report.Check(admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: report.Partitions, ReplicationFactor: 1}, false), "create")
 	report.Check(admin.CreateTopic(other, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 1}, false), "create")
-	report.Did("created topics")
+	report.Step("created topics")
 	described, err := admin.DescribeTopics([]string{topic, other})
 	report.Check(err, "describe")
 	report.Expect(len(described) == 2 && len(described[0].Partitions)+len(described[1].Partitions) == 5, "4 and 1 partitions")
-	report.Did("described topics")
+	report.Step("described topics")
 	configs(admin, topic)
 
 	for _, codec := range report.Codecs {
@@ -157,7 +157,7 @@ func main() {
 		settings.Producer.Compression = codecs[codec]
 		settings.Producer.Idempotent = true
 		settings.Producer.RequiredAcks = sarama.WaitForAll
-		settings.Net.MaxOpenRequests = 1 // Its idempotent producer insists.
+		settings.Net.MaxOpenRequests = 1 // Required for idempotence.
 		producer, err := sarama.NewSyncProducer([]string{address}, settings)
 		report.Check(err, "producer")
 		var messages []*sarama.ProducerMessage
@@ -166,14 +166,14 @@ func main() {
 		}
 		report.Check(producer.SendMessages(messages), "produce "+codec)
 		report.Check(producer.Close(), "close")
-		report.Did("produced %s", codec)
+		report.Step("produced %s", codec)
 	}
-	report.Did("produced idempotently")
+	report.Step("produced idempotently")
 
 	first := join(address, topic, group)
 	report.WaitFor("one member reads all", func() bool {
-		parts, records := first.state()
-		return parts == 4 && records == report.Total
+		assigned, records := first.state()
+		return assigned == 4 && records == report.Total
 	})
 	second := join(address, topic, group)
 	report.WaitFor("two members have two partitions each", func() bool {
@@ -181,29 +181,29 @@ func main() {
 		two, _ := second.state()
 		return one == 2 && two == 2
 	})
-	report.Did("a second member joined: 2 and 2 partitions")
+	report.Step("a second member joined: 2 and 2 partitions")
 	settings := config()
 	settings.Producer.Partitioner = sarama.NewManualPartitioner
 	producer, err := sarama.NewSyncProducer([]string{address}, settings)
 	report.Check(err, "producer")
 	for partition := 0; partition < report.Partitions; partition++ {
-		message := toSarama(topic, report.More(partition))
+		message := toSarama(topic, report.ExtraRecord(partition))
 		message.Partition = int32(partition)
 		_, _, err := producer.SendMessage(message)
 		report.Check(err, "produce more")
 	}
 	report.Check(producer.Close(), "close")
-	report.WaitFor("two members read what came", func() bool {
+	report.WaitFor("both members read the new records", func() bool {
 		_, one := first.state()
 		_, two := second.state()
 		return one+two == report.Total+report.Partitions
 	})
 	second.leave()
-	report.WaitFor("the first has all again", func() bool { parts, _ := first.state(); return parts == 4 })
-	report.Did("the second member left: 4 partitions")
+	report.WaitFor("the first member owns all partitions again", func() bool { assigned, _ := first.state(); return assigned == 4 })
+	report.Step("the second member left: 4 partitions")
 	first.leave()
 	for _, record := range append(first.records, second.records...) {
-		report.Say(record)
+		report.PrintRecord(record)
 	}
 
 	committed, err := admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {0, 1, 2, 3}})
@@ -219,9 +219,9 @@ func main() {
 		end += newest
 	}
 	report.Expect(sum == report.Total+report.Partitions, "committed %d", sum)
-	report.Did("committed offsets")
+	report.Step("committed offsets")
 	report.Expect(end == report.Total+report.Partitions, "end offsets %d", end)
-	report.Did("listed offsets by time")
+	report.Step("listed offsets by time")
 
 	report.Check(admin.DeleteTopic(other), "delete")
 	report.Check(client.RefreshMetadata(), "metadata")
@@ -230,6 +230,6 @@ func main() {
 	for _, name := range names {
 		report.Expect(name != other, "%s is gone", other)
 	}
-	report.Did("deleted a topic")
-	report.Did("all")
+	report.Step("deleted a topic")
+	report.Step("all")
 }

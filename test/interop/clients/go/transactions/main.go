@@ -1,5 +1,5 @@
-// franz-go's GroupTransactSession against a broker: `transactions PORT TOPIC` copies TOPIC-in to TOPIC, of which two
-// workers have a share each, and some transactions are aborted. Says each record of TOPIC that is committed.
+// `transactions PORT TOPIC` copies TOPIC-in to TOPIC with two franz-go GroupTransactSessions, aborting some
+// transactions, and prints the committed records.
 package main
 
 import (
@@ -15,43 +15,43 @@ import (
 )
 
 const (
-	partitions = 3
-	inputs     = 600
-	polled     = 10
+	partitions     = 3
+	inputs         = 600
+	maxPollRecords = 10
 )
 
 var ctx, stop = context.WithTimeout(context.Background(), 50*time.Second)
 
 func client(options ...kgo.Opt) *kgo.Client {
-	made, err := kgo.NewClient(options...)
+	result, err := kgo.NewClient(options...)
 	report.Check(err, "client")
-	return made
+	return result
 }
 
-// counts of all workers.
+// Record counts across all workers.
 var committed, aborted atomic.Int64
 
-// copyAll is a worker: each poll is a transaction, and each third is aborted, which has its records polled again.
-func copyAll(ctx context.Context, address, topic string, number int, hasShare *atomic.Bool) {
+// copyAll runs one transaction per poll and aborts every third, whose records are then polled again.
+func copyAll(ctx context.Context, address, topic string, number int, isAssigned *atomic.Bool) {
 	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(address),
 		kgo.TransactionalID(fmt.Sprintf("%s-%d", topic, number)), kgo.ConsumerGroup("group-of-"+topic),
 		kgo.ConsumeTopics(topic+"-in"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.HeartbeatInterval(300*time.Millisecond),
-		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { hasShare.Store(true) }))
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { isAssigned.Store(true) }))
 	report.Check(err, "session")
 	defer session.Close()
-	for turn := 1; ; turn++ {
-		fetches := session.PollRecords(ctx, polled)
+	for attempt := 1; ; attempt++ {
+		fetches := session.PollRecords(ctx, maxPollRecords)
 		if ctx.Err() != nil {
 			return
 		}
 		report.Check(fetches.Err(), "poll")
 		report.Check(session.Begin(), "begin")
 		records, failure := fetches.Records(), kgo.AbortingFirstErrPromise(session.Client())
-		for _, each := range records {
-			session.Produce(ctx, &kgo.Record{Topic: topic, Key: each.Key, Value: each.Value}, failure.Promise())
+		for _, item := range records {
+			session.Produce(ctx, &kgo.Record{Topic: topic, Key: item.Key, Value: item.Value}, failure.Promise())
 		}
-		ended, err := session.End(ctx, kgo.TransactionEndTry(failure.Err() == nil && turn%3 != 0))
+		ended, err := session.End(ctx, kgo.TransactionEndTry(failure.Err() == nil && attempt%3 != 0))
 		if ctx.Err() != nil {
 			return
 		}
@@ -69,8 +69,8 @@ func main() {
 	address, topic := report.Arguments()
 	plain := client(kgo.SeedBrokers(address), kgo.DefaultProduceTopic(topic+"-in"))
 	admin := kadm.NewClient(plain)
-	for _, each := range []string{topic + "-in", topic} {
-		_, err := admin.CreateTopic(ctx, partitions, 1, nil, each)
+	for _, item := range []string{topic + "-in", topic} {
+		_, err := admin.CreateTopic(ctx, partitions, 1, nil, item)
 		report.Check(err, "create")
 	}
 	produce := func(from, to int) {
@@ -83,30 +83,30 @@ func main() {
 	working, end := context.WithCancel(ctx)
 	var workers sync.WaitGroup
 	var first, second atomic.Bool
-	start := func(number int, hasShare *atomic.Bool) {
+	start := func(number int, isAssigned *atomic.Bool) {
 		workers.Add(1)
 		go func() {
 			defer workers.Done()
-			copyAll(working, address, topic, number, hasShare)
+			copyAll(working, address, topic, number, isAssigned)
 		}()
 	}
 	start(1, &first)
 	produce(0, inputs/2)
 	report.WaitFor("one worker copies", func() bool { return committed.Load() > 0 })
 	start(2, &second)
-	report.WaitFor("a second has a share", second.Load)
-	report.Did("a second session joined")
+	report.WaitFor("the second worker has partitions", second.Load)
+	report.Step("a second session joined")
 	produce(inputs/2, inputs)
 	report.WaitFor("everything is copied", func() bool { return committed.Load() == inputs })
 	end()
 	workers.Wait()
 	report.Expect(aborted.Load() > 0, "some were aborted")
-	report.Did("committed and aborted in sessions")
+	report.Step("committed and aborted in sessions")
 
 	described, err := admin.DescribeTransactions(ctx, topic+"-1", topic+"-2")
 	report.Check(err, "describe transactions")
 	report.Expect(len(described) == 2 && described[topic+"-1"].Err == nil, "two transactional ids")
-	report.Did("described transactions")
+	report.Step("described transactions")
 
 	reader := client(kgo.SeedBrokers(address), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -115,12 +115,12 @@ func main() {
 	for seen := 0; seen < inputs; {
 		fetches := reader.PollFetches(ctx)
 		report.Check(fetches.Err(), "read")
-		for _, each := range fetches.Records() {
-			end, known := ends.Lookup(topic, each.Partition)
-			report.Expect(known && each.Offset < end.Offset, "below what is committed")
-			report.Say(report.Record{Key: each.Key, Value: each.Value})
+		for _, item := range fetches.Records() {
+			end, known := ends.Lookup(topic, item.Partition)
+			report.Expect(known && item.Offset < end.Offset, "offset is below the last stable offset")
+			report.PrintRecord(report.Record{Key: item.Key, Value: item.Value})
 			seen++
 		}
 	}
-	report.Did("all")
+	report.Step("all")
 }
