@@ -232,8 +232,10 @@ export class Listener {
   }
 
   #createUpgrade(): WebSocketUpgrade {
-    const { options, counters, log } = this.#surroundings;
+    const { options, counters, log, clock } = this.#surroundings;
     return webSocketUpgrade({
+      clock,
+      host: this.#options.host,
       origins: this.#options.origins ?? [],
       requestTimeoutMs: options.connectTimeoutMs,
       messageBytesMax: Math.max(options.packetBytesMax, options.connectBytesMax),

@@ -1,4 +1,4 @@
-// From HTTP to WebSocket (RFC 6455): one path, one subprotocol, known origins, no compression. Everything else on the
+// From HTTP to WebSocket (RFC 6455): known paths, subprotocols and origins, no compression. Everything else on the
 // port is answered with a status, and soon: a request that does not end costs no more than a CONNECT that does not come.
 import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:http';
@@ -6,14 +6,16 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { WebSocketServer } from 'ws';
+import type { Clock, Timer } from '../../port.ts';
+import { isOriginAllowed, type OriginPolicy } from './websocket-origin.ts';
 
-export const WEBSOCKET_PATH = '/mqtt';
-const SUBPROTOCOL = 'mqtt';
+const PATHS = ['/mqtt', '/'];
+/** In order of preference. MQTT 3.1 clients ask for the second. */
+const SUBPROTOCOLS = ['mqtt', 'mqttv3.1'];
 const HEADER_BYTES_MAX = 8 * 1024;
 
-export interface WebSocketUpgradeOptions {
-  /** Of pages that may connect; `*` = any. A client that is no browser says none, and is let in. */
-  readonly origins: readonly string[];
+export interface WebSocketUpgradeOptions extends OriginPolicy {
+  readonly clock: Clock;
   /** From the connection to the end of its request. */
   readonly requestTimeoutMs: number;
   /** Of one message: it is put together before it is handed on. */
@@ -33,23 +35,21 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
     clientTracking: false,
     perMessageDeflate: false,
     maxPayload: options.messageBytesMax,
-    handleProtocols: () => SUBPROTOCOL,
+    handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
   });
-  const server = createServer({
-    maxHeaderSize: HEADER_BYTES_MAX,
-    headersTimeout: options.requestTimeoutMs,
-    requestTimeout: options.requestTimeoutMs,
-    connectionsCheckingInterval: Math.min(options.requestTimeoutMs, 1000),
-    keepAlive: false,
-  });
+  const server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, keepAlive: false });
+  const deadlines = new WeakMap<Duplex, Timer>();
   server.on('request', (request, response) => {
-    const status = pathOf(request) === WEBSOCKET_PATH ? 426 : 404;
+    const status = PATHS.includes(pathOf(request)) ? 426 : 404;
     response.writeHead(status, { Connection: 'close', Upgrade: 'websocket' }).end();
   });
   server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    const refusal = refusalOf(request, options.origins);
+    const refusal = refusalOf(request, options);
     if (refusal === undefined) {
-      webSockets.handleUpgrade(request, socket, head, (webSocket) => options.onWebSocket(webSocket, socket));
+      webSockets.handleUpgrade(request, socket, head, (webSocket) => {
+        deadlines.get(socket)?.cancel();
+        options.onWebSocket(webSocket, socket);
+      });
       return;
     }
     options.onRefused(refusal.reason, socket);
@@ -59,8 +59,18 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
     );
   });
   server.on('clientError', (_error, socket) => socket.destroy());
-  // Connections come from elsewhere, so nobody calls `listen`, which would set this going.
-  return { take: (socket) => server.emit('connection', socket) };
+  return {
+    take(socket) {
+      // Node enforces `headersTimeout` and `requestTimeout` only on a listening server, and this one never listens.
+      const deadline = options.clock.setTimer(options.requestTimeoutMs, () => {
+        options.onRefused(`handshake not completed within ${options.requestTimeoutMs} ms`, socket);
+        socket.destroy();
+      });
+      deadlines.set(socket, deadline);
+      socket.once('close', () => deadline.cancel());
+      server.emit('connection', socket);
+    },
+  };
 }
 
 interface UpgradeRefusal {
@@ -68,14 +78,15 @@ interface UpgradeRefusal {
   readonly reason: string;
 }
 
-function refusalOf(request: IncomingMessage, origins: readonly string[]): UpgradeRefusal | undefined {
-  if (pathOf(request) !== WEBSOCKET_PATH) return { status: '404 Not Found', reason: 'another path' };
+function refusalOf(request: IncomingMessage, policy: OriginPolicy): UpgradeRefusal | undefined {
+  if (!PATHS.includes(pathOf(request))) return { status: '404 Not Found', reason: 'another path' };
   const asked = (request.headers['sec-websocket-protocol'] ?? '').split(',').map((each) => each.trim());
   // [MQTT-6.0.0-3]
-  if (!asked.includes(SUBPROTOCOL)) return { status: '400 Bad Request', reason: 'without subprotocol mqtt' };
-  const { origin } = request.headers;
-  if (origin === undefined || origins.includes('*') || origins.includes(origin)) return undefined;
-  return { status: '403 Forbidden', reason: `from origin ${origin.slice(0, 100)}` };
+  if (!SUBPROTOCOLS.some((name) => asked.includes(name)))
+    return { status: '400 Bad Request', reason: 'without subprotocol mqtt' };
+  if (isOriginAllowed(request.headers, policy)) return undefined;
+  const reason = `origin ${request.headers.origin?.slice(0, 100)} is not allowed; add it to the listener's origins`;
+  return { status: '403 Forbidden', reason };
 }
 
 function pathOf({ url }: IncomingMessage): string {

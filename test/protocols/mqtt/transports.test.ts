@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 import { addressList } from '../../../protocols/mqtt/transports/address-list.ts';
 import { readProxyHeader } from '../../../protocols/mqtt/transports/proxy-protocol.ts';
+import { isOriginAllowed } from '../../../protocols/mqtt/transports/websocket-origin.ts';
 import type { ListenerOptions } from '../../../protocols/port.ts';
 import type { Serving } from './front-end-fixture.ts';
 import { connectPacket, eventually, serve } from './front-end-fixture.ts';
@@ -100,6 +101,11 @@ describe('WebSocket', () => {
     ['another path', { path: '/other' }, 404],
     ['no subprotocol', { subprotocols: [] as string[] }, 400],
     ['another subprotocol', { subprotocols: ['soap'] }, 400],
+    [
+      'a rebound DNS name',
+      { headers: { Host: 'page.example:8083', Origin: 'http://page.example:8083' } },
+      403,
+    ],
     ['an origin that is not listed', { headers: { Origin: 'https://elsewhere.example' } }, 403],
   ])('refuses %s', async (_what, how, status) => {
     const serving = await serve();
@@ -111,6 +117,7 @@ describe('WebSocket', () => {
   it.each([
     ['a listed origin', ['https://here.example'], { Origin: 'https://here.example' }],
     ['any origin', ['*'], { Origin: 'https://elsewhere.example' }],
+    ['its own address as origin', [], { Host: '127.0.0.1:8083', Origin: 'http://127.0.0.1:8083' }],
     ['no origin', [], {}],
   ])('lets %s in', async (_what, origins, headers) => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws', origins });
@@ -120,10 +127,55 @@ describe('WebSocket', () => {
     expect(frames.socket.extensions).toBe('');
   });
 
+  it.each([
+    ['127.0.0.1', 'localhost:8083', 'https://localhost:8083', {}, true],
+    ['::1', '[::1]:8083', 'http://[::1]:8083', {}, true],
+    ['::1', '::1:8083', 'http://::1:8083', {}, true],
+    ['0.0.0.0', 'broker:8083', 'http://broker:8083', {}, true],
+    ['0.0.0.0', 'page.example:8083', 'http://page.example:8083', { 'user-agent': 'Mozilla/5.0' }, false],
+    ['0.0.0.0', 'page.example:8083', 'http://page.example:8083', { pragma: 'no-cache' }, false],
+    ['127.0.0.1', '127.0.0.1.example:8083', 'http://127.0.0.1.example:8083', {}, false],
+    ['127.0.0.1', '127.0.0.1:8083', 'http://127.0.0.1:3000', {}, false],
+    ['0.0.0.0', '127.0.0.1:8083', 'null', {}, false],
+  ])('bound to %s, with Host %s, Origin %s and %j, allows: %s', (bound, host, origin, more, allowed) => {
+    expect(isOriginAllowed({ host, origin, ...more }, { origins: [], host: bound })).toBe(allowed);
+  });
+
+  it.each([
+    ['/', ['mqtt'], 'mqtt'],
+    ['/mqtt', ['mqttv3.1'], 'mqttv3.1'],
+    ['/?token=1', ['mqttv3.1', 'mqtt'], 'mqtt'],
+  ])('accepts path %s with subprotocols %j', async (path, subprotocols, selected) => {
+    const frames = new Frames(await listen(await serve(), { protocol: 'mqtt-ws' }), { path, subprotocols });
+    await frames.opened();
+    expect(frames.socket.protocol).toBe(selected);
+    frames.socket.send(mqttPacket.generate(connectPacket(3)));
+    await frames.expect(new RegExp(`^${CONNACK}$`));
+  });
+
+  it('closes unfinished handshakes at the connect timeout and keeps established connections', async () => {
+    const serving = await serve({ connectTimeoutMs: 5000 });
+    const port = await listen(serving, { protocol: 'mqtt-ws' });
+    const silent = await serving.raw(4, port);
+    const partial = await serving.raw(4, port);
+    partial.send(Buffer.from('GET /mqtt HTTP/1.1\r\n'));
+    const frames = new Frames(port);
+    await frames.opened();
+    frames.socket.send(CONNECT);
+    await frames.expect(new RegExp(`^${CONNACK}$`));
+    serving.hub.clock.advance(5000);
+    await Promise.all([silent.end(), partial.end()]);
+    await eventually(() => serving.frontEnd.listeners()[1]?.connections === 1);
+    expect(serving.frontEnd.counters.webSocketsRefused).toBe(2);
+    frames.socket.send(PING);
+    await frames.expect(/d000$/);
+  });
+
   it('answers what is no WebSocket', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     expect((await fetch(`http://127.0.0.1:${port}/mqtt`)).status).toBe(426);
-    expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(404);
+    expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(426);
+    expect((await fetch(`http://127.0.0.1:${port}/other`)).status).toBe(404);
   });
 
   it('ends with a text frame [MQTT-6.0.0-1]', async () => {
