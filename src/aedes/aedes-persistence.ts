@@ -1,12 +1,15 @@
 // An aedes persistence over the hub's store: what a client must find again is on disk before aedes goes on. Its methods are
 // those of aedes-persistence's own, the asynchronous one.
 import { Readable } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
 import type { Hub, StateRecord } from '../../protocols/port.ts';
 import { AedesState, AedesStoreError, type QueuedSubscription, type Stored } from './aedes-state.ts';
-import { Deliveries } from './deliveries.ts';
+import { type Connection, connectionOf } from './connections.ts';
+import { Deliveries, type Origin } from './deliveries.ts';
 import { FilterTree } from './filter-tree.ts';
-import type { OutgoingQueue } from './outgoing-queue.ts';
+import type { QueueEntry } from './outgoing-queue.ts';
 import { type AedesPacket, encodePacket, queuedPacket, withMessageId } from './packets.ts';
+import { PublishPipeline, type Receipt } from './publish-pipeline.ts';
 import {
   type AedesSubscription,
   KIND,
@@ -30,25 +33,30 @@ export interface AedesBroker {
 export interface PersistenceOptions {
   /** Of the emitter that the same broker has. */
   readonly deliveries?: Deliveries;
+  readonly pipeline?: PublishPipeline;
   readonly onSetup?: (broker: AedesBroker) => void;
 }
 
 type Decided = AedesSubscription | null;
 
-const EMPTY_QUEUE: Pick<OutgoingQueue, 'entries'> = { entries: () => [] };
-
 export class LogPersistence {
   readonly #state: AedesState;
   readonly #onSetup: (broker: AedesBroker) => void;
   readonly #deliveries: Deliveries;
+  readonly #pipeline: PublishPipeline;
+  /** QoS 2 publishes that are being stored, by client and packet identifier. */
+  readonly #receiving = new Map<string, Map<number, Promise<void>>>();
+  /** Queue entries whose deletion has begun. */
+  readonly #acknowledged = new WeakSet<QueueEntry>();
   #broker: AedesBroker | undefined;
   /** Subscriptions that are being written, by client and filter; null = one that goes. */
   readonly #decided = new Map<string, Map<string, Decided>>();
   #destroyed = false;
 
-  private constructor(state: AedesState, { deliveries, onSetup }: PersistenceOptions) {
+  private constructor(state: AedesState, { deliveries, pipeline, onSetup }: PersistenceOptions) {
     this.#state = state;
     this.#deliveries = deliveries ?? new Deliveries();
+    this.#pipeline = pipeline ?? new PublishPipeline();
     this.#onSetup = onSetup ?? (() => undefined);
   }
 
@@ -77,7 +85,8 @@ export class LogPersistence {
   async storeRetained(packet: AedesPacket): Promise<void> {
     const { topic = '', payload } = packet;
     const value = payload === undefined || payload.length === 0 ? null : encodePacket(packet);
-    await this.#state.write(topic, [{ key: retainedKey(topic), value }]);
+    const write = () => this.#state.write(topic, [{ key: retainedKey(topic), value }]);
+    if (!this.#pipeline.deferWrite(packet, write)) await write();
   }
 
   createRetainedStream(pattern: string): Readable {
@@ -168,7 +177,7 @@ export class LogPersistence {
   // ---------------------------------------------------------------------------------------------------- outgoing
 
   async outgoingEnqueue(subscription: { readonly clientId: string }, packet: AedesPacket): Promise<void> {
-    await this.outgoingEnqueueCombi([subscription], packet);
+    await this.#enqueue([subscription.clientId], queuedPacket(packet));
   }
 
   /** Once for each client, however many of its subscriptions match; what waits for one client keeps its order. */
@@ -176,10 +185,17 @@ export class LogPersistence {
     subscriptions: readonly { readonly clientId: string }[],
     packet: AedesPacket,
   ): Promise<void> {
-    const value = encodePacket(queuedPacket(packet));
-    const clientIds = new Set(subscriptions.map(({ clientId }) => clientId));
+    if (subscriptions.length === 0) return;
+    const clientIds = [...new Set(subscriptions.map(({ clientId }) => clientId))];
+    const queued = queuedPacket(packet);
+    const write = (origin?: Origin) => this.#enqueue(clientIds, { ...queued, ...origin });
+    if (!this.#pipeline.deferWrite(packet, write)) await write();
+  }
+
+  async #enqueue(clientIds: readonly string[], packet: AedesPacket): Promise<void> {
+    const value = encodePacket(packet);
     await Promise.all(
-      [...clientIds].map(async (clientId) => {
+      clientIds.map(async (clientId) => {
         const queue = this.#state.queueOf(clientId);
         const key = messageKey(KIND.OUTGOING, clientId, queue.takeNumber());
         try {
@@ -193,15 +209,54 @@ export class LogPersistence {
   }
 
   /** A message has got its identifier, or PUBREL has taken its place. */
-  async outgoingUpdate({ id }: AedesClient, packet: AedesPacket): Promise<void> {
+  async outgoingUpdate(client: AedesClient, packet: AedesPacket): Promise<void> {
+    const { messageId } = packet;
+    const connection = connectionOf(client);
+    const queue = this.#state.outgoing.get(client.id);
     const origin = this.#deliveries.originOf(packet);
-    const entry = this.#state.outgoing.get(id)?.findUpdated(origin, packet.messageId);
-    if (entry === undefined) throw new AedesStoreError('no-such-packet', 'no such packet');
-    const isSame = entry.brokerId === origin.brokerId;
-    const stored = isSame ? await this.#state.read(entry) : packet;
-    if (stored === undefined) throw new AedesStoreError('no-such-packet', 'no such packet');
-    const value = encodePacket({ ...stored, messageId: packet.messageId });
-    await this.#state.write(id, [{ key: messageKey(KIND.OUTGOING, id, entry.number), value }]);
+    const queued = queue?.findByOrigin(origin);
+    if (queued !== undefined && connection?.client.connecting) connection.claimed.add(queued.number);
+    if (connection !== undefined && this.#deliveries.isLive(packet)) {
+      return this.#updateLive(connection, packet, origin, queued);
+    }
+    const entry = queued ?? (messageId === undefined ? undefined : queue?.findById(messageId));
+    const stored = queued === undefined ? packet : await this.#state.read(queued);
+    if (entry === undefined || stored === undefined) {
+      // An acknowledgement can overtake the replay. An error would make aedes drop the client.
+      if (connection !== undefined) return;
+      throw new AedesStoreError('no-such-packet', 'no such packet');
+    }
+    if (connection?.client.closed) return;
+    await this.#rewrite(client.id, entry, { ...stored, messageId });
+  }
+
+  /** aedes sends the message when this resolves: in publish order, after CONNACK and the session's backlog. */
+  #updateLive(
+    { client, replayed, writeOrder, sendOrder }: Connection,
+    packet: AedesPacket,
+    origin: Origin,
+    entry: QueueEntry | undefined,
+  ): Promise<void> {
+    const reading = replayed.then(() => entry && this.#state.read(entry));
+    const written = writeOrder.run(reading, (stored = { ...queuedPacket(packet), ...origin }) => {
+      // The entry may belong to the session's next connection by now.
+      if (client.closed) return undefined;
+      const current = this.#state.outgoing.get(client.id)?.findByOrigin(origin);
+      // During a takeover, the previous connection may have sent it already [MQTT-4.4.0-1].
+      packet.messageId = current?.messageId ?? packet.messageId;
+      const sent = { ...stored, messageId: packet.messageId };
+      // There is no entry if the client subscribed while the message was being stored.
+      return current === undefined
+        ? this.#enqueue([client.id], sent)
+        : this.#rewrite(client.id, current, sent);
+    });
+    return sendOrder.run(written, () => undefined);
+  }
+
+  async #rewrite(id: string, entry: QueueEntry, packet: AedesPacket): Promise<void> {
+    if (this.#acknowledged.has(entry)) return;
+    const key = messageKey(KIND.OUTGOING, id, entry.number);
+    await this.#state.write(id, [{ key, value: encodePacket(packet) }]);
   }
 
   /**
@@ -215,29 +270,76 @@ export class LogPersistence {
     const { messageId } = packet;
     const entry = messageId === undefined ? undefined : this.#state.outgoing.get(id)?.findById(messageId);
     if (entry === undefined) return undefined;
-    const stored = await this.#state.read(entry);
-    await this.#state.write(id, [{ key: messageKey(KIND.OUTGOING, id, entry.number), value: null }]);
-    return stored && withMessageId(stored, entry.messageId);
+    this.#acknowledged.add(entry);
+    try {
+      const stored = await this.#state.read(entry);
+      await this.#state.write(id, [{ key: messageKey(KIND.OUTGOING, id, entry.number), value: null }]);
+      return stored && withMessageId(stored, entry.messageId);
+    } catch (error) {
+      this.#acknowledged.delete(entry);
+      throw error;
+    }
   }
 
-  /** What waits now. */
-  outgoingStream({ id }: AedesClient): Readable {
-    const queue = this.#state.outgoing.get(id) ?? EMPTY_QUEUE;
-    return Readable.from(this.#packetsOf(queue.entries()));
+  /** The client's queue. When a session resumes, messages that reach it by live delivery are left out. */
+  outgoingStream(client: AedesClient): Readable {
+    const entries = this.#state.outgoing.get(client.id)?.entries() ?? [];
+    const connection = connectionOf(client);
+    if (!connection?.client.connecting || connection.client.clean)
+      return Readable.from(this.#packetsOf(entries));
+    const backlog = entries.filter((entry) => !this.#pipeline.isUndelivered(entry));
+    return Readable.from(this.#replay(connection, backlog));
+  }
+
+  async *#replay({ client, claimed }: Connection, backlog: readonly QueueEntry[]) {
+    // aedes calls outgoingUpdate one setImmediate after a listener receives a message.
+    await setImmediate();
+    for (const queued of backlog) {
+      const entry = this.#state.outgoing.get(client.id)?.get(queued.number);
+      if (entry === undefined || claimed.has(entry.number) || this.#acknowledged.has(entry)) continue;
+      // Numbers restart when a queue empties, so this may be a newer message.
+      if (entry.messageId === undefined && entry !== queued) continue;
+      yield* this.#packetsOf([entry]);
+    }
   }
 
   // ---------------------------------------------------------------------------------------------------- incoming
 
-  async incomingStorePacket({ id }: AedesClient, packet: AedesPacket): Promise<void> {
+  async incomingStorePacket(client: AedesClient, packet: AedesPacket): Promise<void> {
+    const { id } = client;
     const { messageId = 0 } = packet;
     const value = encodePacket({ ...queuedPacket(packet), messageId });
-    await this.#state.write(id, [{ key: messageKey(KIND.INCOMING, id, messageId), value }]);
+    const write = () => this.#state.write(id, [{ key: messageKey(KIND.INCOMING, id, messageId), value }]);
+    if (!this.#pipeline.isAttached || connectionOf(client) === undefined) return write();
+    this.#pipeline.deferReceipt(packet, () => this.#beginReceipt(id, messageId, write));
+  }
+
+  #beginReceipt(id: string, messageId: number, write: () => Promise<void>): Receipt {
+    const receiving = this.#receiving.get(id) ?? new Map<number, Promise<void>>();
+    let onSettled: () => void;
+    const settled = new Promise<void>((resolve) => {
+      onSettled = resolve;
+    });
+    this.#receiving.set(id, receiving.set(messageId, settled));
+    const isSameSession = (): boolean => this.#receiving.get(id) === receiving;
+    return {
+      write: async () => {
+        if (isSameSession()) await write();
+      },
+      settle: () => {
+        if (receiving.get(messageId) === settled) receiving.delete(messageId);
+        if (receiving.size === 0 && isSameSession()) this.#receiving.delete(id);
+        onSettled();
+      },
+    };
   }
 
   async incomingGetPacket(
     { id }: AedesClient,
     { messageId = -1 }: Pick<AedesPacket, 'messageId'>,
   ): Promise<AedesPacket> {
+    // A resend is a duplicate only if the first attempt succeeds.
+    await this.#receiving.get(id)?.get(messageId);
     const stored = this.#state.incoming.get(id)?.get(messageId);
     const packet = stored && (await this.#state.read(stored));
     if (packet === undefined) throw new AedesStoreError('no-such-packet', 'no such packet');
@@ -248,7 +350,8 @@ export class LogPersistence {
     { id }: AedesClient,
     { messageId = -1 }: Pick<AedesPacket, 'messageId'>,
   ): Promise<void> {
-    if (this.#state.incoming.get(id)?.has(messageId) !== true) {
+    // Forgotten before the write: aedes sends PUBCOMP even if that fails, and the client then reuses the identifier.
+    if (this.#state.incoming.get(id)?.delete(messageId) !== true) {
       throw new AedesStoreError('no-such-packet', 'no such packet');
     }
     await this.#state.write(id, [{ key: messageKey(KIND.INCOMING, id, messageId), value: null }]);
@@ -256,7 +359,10 @@ export class LogPersistence {
 
   async cleanIncoming({ id }: AedesClient): Promise<void> {
     const records: StateRecord[] = [];
-    for (const messageId of this.#state.incoming.get(id)?.keys() ?? []) {
+    const stored = this.#state.incoming.get(id)?.keys() ?? [];
+    const receiving = this.#receiving.get(id)?.keys() ?? [];
+    this.#receiving.delete(id);
+    for (const messageId of new Set([...stored, ...receiving])) {
       records.push({ key: messageKey(KIND.INCOMING, id, messageId), value: null });
     }
     if (records.length > 0) await this.#state.write(id, records);

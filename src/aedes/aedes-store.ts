@@ -6,6 +6,7 @@ import { Deliveries } from './deliveries.ts';
 import { type EmittedMessage, type EmitterOptions, LogEmitter } from './log-emitter.ts';
 import { LogMessages } from './log-messages.ts';
 import type { AedesPacket } from './packets.ts';
+import { type PublishingBroker, PublishPipeline } from './publish-pipeline.ts';
 
 /** A hub that runs in this process; `startPolylog` of `polylog` gives one. */
 export interface AedesHub {
@@ -33,19 +34,26 @@ export async function openAedesStore(
   const { stateTopic = STATE_TOPIC, ...emitter } = options;
   let broker: AedesBroker | undefined;
   const deliveries = new Deliveries();
+  const pipeline = new PublishPipeline();
+  const logBrokerId = newLogBrokerId(polylog.hub);
   const persistence = await LogPersistence.open(polylog.hub, stateTopic, {
     deliveries,
+    pipeline,
     onSetup: (own) => {
       broker = own;
+      if (emitsThrough(own, mq)) pipeline.attach(own, (packet) => skipsLog(packet, logBrokerId));
     },
   });
-  const mq = openEmitter(polylog, emitter, { deliveries, brokerOf: () => broker });
+  const mq = openEmitter(polylog, emitter, { deliveries, pipeline, logBrokerId, brokerOf: () => broker });
   return { persistence, mq };
 }
 
 /** What an emitter shares with the persistence of the same broker. */
 interface Shared {
   readonly deliveries: Deliveries;
+  readonly pipeline?: PublishPipeline;
+  /** The `brokerId` of messages that come from the log. */
+  readonly logBrokerId?: string;
   /** What messages from the log are given to, so that they wait for clients that are away; else they go to listeners. */
   brokerOf(): AedesBroker | undefined;
 }
@@ -54,10 +62,12 @@ interface Shared {
 export function openEmitter(
   { hub, messaging }: AedesHub,
   options: EmitterOptions = {},
-  { deliveries, brokerOf }: Shared = { deliveries: new Deliveries(), brokerOf: () => undefined },
+  { deliveries, pipeline, logBrokerId, brokerOf }: Shared = {
+    deliveries: new Deliveries(),
+    brokerOf: () => undefined,
+  },
 ): LogEmitter {
-  // Another name at each start: a broker begins to count anew.
-  const brokerId = `polylog-${hub.random.uuid()}`;
+  const brokerId = logBrokerId ?? newLogBrokerId(hub);
   const messages = new LogMessages({
     hub,
     messaging,
@@ -68,13 +78,28 @@ export function openEmitter(
     {
       messaging,
       deliveries,
-      isFromLog: (message) => message['brokerId'] === brokerId,
+      pipeline,
+      skipsLog: (message) => skipsLog(message, brokerId),
       noteOwn: (topic, partition, offset) => messages.own.add(topic, partition, offset),
       close: () => messages.close(),
     },
     options,
   );
   return mq;
+}
+
+/** Unique per start, because the message counter restarts at 1. */
+function newLogBrokerId(hub: Hub): string {
+  return `polylog-${hub.random.uuid()}`;
+}
+
+function skipsLog({ topic, brokerId }: AedesPacket | EmittedMessage, logBrokerId: string): boolean {
+  return topic?.startsWith('$') === true || brokerId === logBrokerId;
+}
+
+/** False if the application uses the persistence with another emitter. */
+function emitsThrough(broker: AedesBroker, mq: LogEmitter): broker is AedesBroker & PublishingBroker {
+  return 'mq' in broker && broker.mq === mq && 'counter' in broker;
 }
 
 function hand(packet: AedesPacket, broker: AedesBroker | undefined, mq: LogEmitter): Promise<void> {

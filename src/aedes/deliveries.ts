@@ -33,6 +33,11 @@ export class Deliveries {
     if (brokerId === this.#id && typeof brokerCounter === 'number') this.#origins.delete(brokerCounter);
   }
 
+  /** Whether the packet comes from the emitter, as opposed to a session's queue. */
+  isLive(packet: AedesPacket): boolean {
+    return packet.brokerId === this.#id;
+  }
+
   /** What the message was before. */
   originOf(packet: AedesPacket): Origin {
     const { brokerId, brokerCounter = -1 } = packet;

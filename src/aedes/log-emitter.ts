@@ -6,6 +6,7 @@ import { AedesStoreError } from './aedes-state.ts';
 import type { Deliveries } from './deliveries.ts';
 import { type FilterSyntax, FilterTree, MQTT_SYNTAX } from './filter-tree.ts';
 import { messageOf } from './message.ts';
+import type { Emission, PublishPipeline } from './publish-pipeline.ts';
 
 /** Whatever has a topic. */
 export interface EmittedMessage {
@@ -24,8 +25,9 @@ export interface EmitterOptions extends Partial<FilterSyntax> {
 export interface EmitterTarget {
   readonly messaging: MessagingDirectory;
   readonly deliveries: Deliveries;
-  /** A message that came from the log: it is there already. */
-  isFromLog(message: EmittedMessage): boolean;
+  readonly pipeline: PublishPipeline | undefined;
+  /** Whether the message is local to this broker or already in the log. */
+  skipsLog(message: EmittedMessage): boolean;
   /** A place in the log that is about to be filled with a message of this emitter's. */
   noteOwn(topic: string, partition: number, offset: number): void;
   close(): void;
@@ -42,7 +44,7 @@ export class LogEmitter {
   readonly concurrency: number;
   readonly #target: EmitterTarget;
   readonly #listeners: FilterTree<Listener>;
-  readonly #queue: { readonly message: EmittedMessage; readonly done: Done }[] = [];
+  readonly #queue: (() => void)[] = [];
   readonly #appending = new Set<Promise<unknown>>();
 
   constructor(target: EmitterTarget, options: EmitterOptions = {}) {
@@ -80,10 +82,10 @@ export class LogEmitter {
    * a listener has thrown, which keeps it from no other.
    */
   emit(message: EmittedMessage, done: Done = () => undefined): this {
+    if (this.#target.pipeline?.emit(message, this.#emission(message, done))) return this;
     if (this.closed) {
       done(new AedesStoreError('closed', 'mqemitter is closed'));
-    } else if (message.topic.startsWith('$') || this.#target.isFromLog(message)) {
-      // What is of this broker alone, or lies in the log.
+    } else if (this.#target.skipsLog(message)) {
       this.#hand(message, done);
     } else {
       const appending = this.#append(message);
@@ -101,8 +103,19 @@ export class LogEmitter {
   close(done: () => void = () => undefined): this {
     this.closed = true;
     this.#target.close();
-    void Promise.all(this.#appending).then(() => setImmediate(done));
+    void Promise.all([...this.#appending, this.#target.pipeline?.close()]).then(() => setImmediate(done));
     return this;
+  }
+
+  #emission(message: EmittedMessage, done: Done): Emission {
+    return {
+      append: async () => {
+        const error = this.#target.skipsLog(message) ? undefined : await this.#append(message);
+        if (error !== undefined) throw error;
+      },
+      deliver: (origin, onStart) => this.#hand({ ...message, ...origin }, done, onStart),
+      fail: (error) => done(asError(error)),
+    };
   }
 
   /** On disk when it resolves, or why not. Never rejects. */
@@ -120,9 +133,13 @@ export class LogEmitter {
     }
   }
 
-  #hand(message: EmittedMessage, done: Done): void {
-    if (this.concurrency > 0 && this.current >= this.concurrency) this.#queue.push({ message, done });
-    else this.#deliver(message, done);
+  #hand(message: EmittedMessage, done: Done, onStart?: () => void): void {
+    const start = (): void => {
+      onStart?.();
+      this.#deliver(message, done);
+    };
+    if (this.concurrency > 0 && this.current >= this.concurrency) this.#queue.push(start);
+    else start();
   }
 
   #deliver(emitted: EmittedMessage, done: Done): void {
@@ -140,8 +157,7 @@ export class LogEmitter {
       try {
         done(thrown);
       } finally {
-        const next = this.#queue.shift();
-        if (next !== undefined) this.#deliver(next.message, next.done);
+        this.#queue.shift()?.();
       }
     };
     if (left === 0) finish();

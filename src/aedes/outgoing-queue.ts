@@ -51,15 +51,14 @@ export class OutgoingQueue {
     return [...this.#entries];
   }
 
-  /**
-   * The entry that an update is for, by aedes' rule: of the same broker it is told by the broker's counter, of another by
-   * its message identifier.
-   */
-  findUpdated(origin: Origin, messageId: number | undefined): QueueEntry | undefined {
-    return this.#entries.find((entry) =>
-      entry.brokerId === origin.brokerId
-        ? entry.brokerCounter === origin.brokerCounter
-        : entry.messageId === messageId,
+  get(number: number): QueueEntry | undefined {
+    const entry = this.#entries[this.#placeOf(number)];
+    return entry?.number === number ? entry : undefined;
+  }
+
+  findByOrigin({ brokerId, brokerCounter }: Origin): QueueEntry | undefined {
+    return this.#entries.find(
+      (entry) => entry.brokerCounter === brokerCounter && entry.brokerId === brokerId,
     );
   }
 

@@ -1,0 +1,192 @@
+// Orders the disk writes behind `aedes.publish`.
+//
+// aedes records a QoS 2 packet identifier, stores the retained message, fills the session queues and only then emits. It
+// undoes nothing if the emitter refuses the message, and a publish with fewer writes overtakes one with more. The pipeline
+// therefore collects those writes and runs these stages, each in publish order:
+//
+//   1. Append to the log. A refused message leaves no state behind.
+//   2. Write the retained message and the session queues, then the QoS 2 packet identifier.
+//   3. Deliver to listeners.
+//
+// The persistence and emitter interfaces do not say which calls belong to one publish, so `attach` wraps `publish`.
+import { randomUUID } from 'node:crypto';
+import { AedesStoreError } from './aedes-state.ts';
+import type { Origin } from './deliveries.ts';
+import type { AedesPacket } from './packets.ts';
+import { Sequencer } from './sequencer.ts';
+
+type Done = (error?: Error | null) => void;
+type Write = (origin: Origin) => Promise<void>;
+
+/** The members of an aedes broker that the pipeline uses. */
+export interface PublishingBroker {
+  /** The last `brokerCounter` that aedes assigned. */
+  readonly counter: number;
+  publish(packet: AedesPacket, client?: object | Done | null, done?: Done): void;
+}
+
+/** The emitter's part of a publish. */
+export interface Emission {
+  append(): Promise<void>;
+  /** Calls `onStart` just before the listeners, which a concurrency limit can delay. */
+  deliver(origin: Origin, onStart: () => void): void;
+  fail(error: unknown): void;
+}
+
+/** The persistence's part of a QoS 2 publish from a client. */
+export interface Receipt {
+  /** Records the packet identifier, so that a resend is recognised as a duplicate. */
+  write(): Promise<void>;
+  /** Called when the publish has been stored or has failed. */
+  settle(): void;
+}
+
+interface Identified {
+  readonly topic?: string | undefined;
+  readonly brokerCounter?: unknown;
+}
+
+/** A publish that has not reached the emitter yet. */
+interface Collecting {
+  /** aedes' copy of the packet, once it has been seen. */
+  packet?: Identified;
+  readonly writes: Write[];
+  /** Ends the collection; without an emission if aedes rejected the publish. */
+  finish(emission?: Emission): void;
+}
+
+const createStages = () => ({ append: new Sequencer(), write: new Sequencer(), deliver: new Sequencer() });
+
+export class PublishPipeline {
+  /** Replaces aedes' broker ID in queue entries: its ID and counter can repeat after a restart. */
+  readonly #id = `polylog-${randomUUID()}`;
+  #counter = 0;
+  #closed = false;
+  #broker: PublishingBroker | undefined;
+  /** By counter and topic. Several share a key only if the application republishes a packet that it received. */
+  readonly #collecting = new Map<string, Collecting[]>();
+  /** By the pipeline's own counter. */
+  readonly #undelivered = new Map<number, Promise<unknown>>();
+  readonly #receipts = new WeakMap<AedesPacket, () => Receipt>();
+
+  /** @param skipsLog selects messages that are not appended, and so need not wait for those that are. */
+  attach(broker: PublishingBroker, skipsLog: (packet: AedesPacket) => boolean): void {
+    if (this.#broker === broker) return;
+    this.#broker = broker;
+    const publish = broker.publish.bind(broker);
+    const logged = createStages();
+    const unlogged = createStages();
+    broker.publish = (packet, client, done) => {
+      if (typeof packet.topic !== 'string') return publish(packet, client, done);
+      const [sender, callback] = typeof client === 'function' ? [null, client as Done] : [client, done];
+      if (this.#closed) return callback?.(new AedesStoreError('closed', 'mqemitter is closed'));
+      // The counter that aedes-packet is about to give its copy.
+      const key = keyOf({ topic: packet.topic, brokerCounter: packet.brokerCounter || broker.counter + 1 });
+      const receipt = this.#receipts.get(packet)?.();
+      this.#receipts.delete(packet);
+      const collecting = this.#begin(key, skipsLog(packet) ? unlogged : logged, receipt);
+      try {
+        publish(packet, sender, function (this: unknown, error) {
+          collecting.finish();
+          callback?.call(this, error);
+        });
+      } catch (error) {
+        collecting.finish();
+        throw error;
+      }
+    };
+  }
+
+  get isAttached(): boolean {
+    return this.#broker !== undefined;
+  }
+
+  /** Calls `begin` when aedes publishes this QoS 2 packet. */
+  deferReceipt(packet: AedesPacket, begin: () => Receipt): void {
+    this.#receipts.set(packet, begin);
+  }
+
+  /** Postpones a write until the packet is in the log. Returns false if the packet is not being published. */
+  deferWrite(packet: AedesPacket, write: Write): boolean {
+    const collecting = this.#find(packet);
+    collecting?.writes.push(write);
+    return collecting !== undefined;
+  }
+
+  /** Starts the stages. Returns false if the packet did not come through `aedes.publish`. */
+  emit(packet: Identified, emission: Emission): boolean {
+    const collecting = this.#find(packet);
+    collecting?.finish(emission);
+    return collecting !== undefined;
+  }
+
+  /** Whether a queued message has yet to be passed to the emitter's listeners. */
+  isUndelivered({ brokerId, brokerCounter = -1 }: Origin): boolean {
+    return brokerId === this.#id && this.#undelivered.has(brokerCounter);
+  }
+
+  /** Refuses new publishes. Resolves when those already begun, such as wills, have been stored or have failed. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    await Promise.all(this.#undelivered.values());
+  }
+
+  #find(packet: Identified): Collecting | undefined {
+    const candidates = this.#collecting.get(keyOf(packet)) ?? [];
+    const found =
+      candidates.find((each) => each.packet === packet) ??
+      candidates.find((each) => each.packet === undefined) ??
+      candidates[0];
+    if (found !== undefined) found.packet = packet;
+    return found;
+  }
+
+  #begin(key: string, stages: ReturnType<typeof createStages>, receipt: Receipt | undefined): Collecting {
+    const origin = { brokerId: this.#id, brokerCounter: ++this.#counter };
+    const siblings = this.#collecting.get(key) ?? [];
+    let emission: Emission | undefined;
+    let onCollected: () => void;
+    const collected = new Promise<void>((resolve) => {
+      onCollected = resolve;
+    });
+    const collecting: Collecting = {
+      writes: [],
+      finish: (given) => {
+        const index = siblings.indexOf(collecting);
+        if (index < 0) return;
+        siblings.splice(index, 1);
+        if (siblings.length === 0) this.#collecting.delete(key);
+        emission = given;
+        onCollected();
+      },
+    };
+    siblings.push(collecting);
+    this.#collecting.set(key, siblings);
+
+    const appended = stages.append.run(collected, () => emission?.append());
+    const written = stages.write.run(appended, async () => {
+      if (emission === undefined) return;
+      await Promise.all(collecting.writes.map((write) => write(origin)));
+      // Last, so that a crash can duplicate an unacknowledged message but never lose it.
+      await receipt?.write();
+    });
+    const forget = (): void => void this.#undelivered.delete(origin.brokerCounter);
+    const outcome = written.then(
+      () => undefined,
+      (error: unknown) => ({ error }),
+    );
+    this.#undelivered.set(origin.brokerCounter, outcome);
+    // Rejects only if the application's own callback throws.
+    void stages.deliver.run(outcome, (failure) => {
+      receipt?.settle();
+      if (emission !== undefined && failure === undefined) return emission.deliver(origin, forget);
+      forget();
+      emission?.fail(failure?.error);
+    });
+    return collecting;
+  }
+}
+
+function keyOf({ brokerCounter, topic }: Identified): string {
+  return `${brokerCounter} ${topic}`;
+}
