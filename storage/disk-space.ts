@@ -2,13 +2,15 @@
 // asks an estimate: what was free when it was asked last, less what was appended since. It is asked again each second
 // while something is appended or refused, and whenever the estimate has come half the way down to the reserve.
 //
-// Below the reserve appends are refused, and those of internal logs below a quarter of it: consumers that cannot commit
-// would not get on with what they may still read. It ends by itself, with some room to spare, so that it does not begin
-// and end with every batch.
+// Below the reserve, appends are refused. Internal logs may use nearly all of the reserve, because consumers need them to
+// connect and to record their progress. Appends resume somewhat above the reserve, so that the state does not flap.
 import type { Clock, Log, Timer } from './environment.ts';
 import { StorageError } from './errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { DISK_CHECK_INTERVAL_MS, ROOM_SPARE_BYTES_MIN } from './limits.ts';
+
+/** Internal logs leave this much free, or a quarter of the reserve if that is less. Deleting data needs metadata writes. */
+const INTERNAL_RESERVE_BYTES_MAX = 4 * 1024 * 1024;
 
 export interface DiskSpaceOptions {
   readonly fileSystem: FileSystem;
@@ -71,7 +73,7 @@ export class DiskSpace {
   refuseAppends(isInternal: boolean): void {
     if (!this.#isShort) return;
     this.#use();
-    if (isInternal && this.#freeBytes >= this.#reserveBytes / 4) return;
+    if (isInternal && this.#freeBytes >= Math.min(this.#reserveBytes / 4, INTERNAL_RESERVE_BYTES_MAX)) return;
     throw new StorageError(
       'disk-full',
       `the disk has ${Math.max(0, this.#freeBytes)} bytes left, and ${this.#reserveBytes} are kept in reserve`,

@@ -1,0 +1,65 @@
+// Consumers must be able to drain their backlog while the disk reserve stops producers.
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { startHub } from '../helpers/hub.ts';
+import { kafkajsOn } from '../helpers/kafka-clients.ts';
+import { mqttJsOn } from '../helpers/mqtt-clients.ts';
+import { rawMqtt } from '../helpers/raw-mqtt.ts';
+
+const CONFIG = '[topics]\nstate_partitions = 1\n[kafka]\ngroup_initial_rebalance_delay = "0ms"\n';
+
+it('MQTT sessions and Kafka groups read and acknowledge far below the disk reserve', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'polylog-reserve-'));
+  let hub = await startHub(directory, CONFIG);
+  onTestFinished(async () => {
+    await hub.stop();
+    await rm(directory, { recursive: true });
+  });
+  const resume = async (sessionPresent: boolean) => {
+    const client = await rawMqtt(hub.mqttPort, 4);
+    client.send({ cmd: 'connect', clientId: 'reader', clean: false });
+    expect(await client.expect('connack')).toMatchObject({ returnCode: 0, sessionPresent });
+    return client;
+  };
+  const publish = async (payload: string, qos: 1 | 2) => {
+    const client = await mqttJsOn(hub.mqttPort, 5);
+    await client.publishAsync('plant/a', payload, { qos }).finally(() => client.endAsync(true));
+  };
+  let reader = await resume(false);
+  reader.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'plant/#', qos: 2 }] });
+  await reader.expect('suback');
+  reader.send({ cmd: 'disconnect' });
+  await reader.end();
+  await publish('one', 1);
+  await publish('two', 2);
+
+  await hub.stop();
+  hub = await startHub(directory, `${CONFIG}[storage]\ndisk_reserve_size = "64TiB"\n`);
+  await expect(publish('refused', 1)).rejects.toThrow('Quota exceeded');
+  reader = await resume(true);
+  const one = await reader.expect('publish');
+  const two = await reader.expect('publish');
+  expect([`${one.payload}`, `${two.payload}`]).toEqual(['one', 'two']);
+  reader.send({ cmd: 'puback', messageId: one.messageId! }, { cmd: 'pubrec', messageId: two.messageId! });
+  await reader.expect('pubrel');
+  reader.send({ cmd: 'pubcomp', messageId: two.messageId! }, { cmd: 'disconnect' });
+  await reader.end();
+
+  const consumer = kafkajsOn(hub.kafkaPort).consumer({ groupId: 'readers', maxWaitTimeInMs: 20 });
+  await consumer.subscribe({ topic: 'plant', fromBeginning: true });
+  const committed = new Promise((resolve) => consumer.on(consumer.events.COMMIT_OFFSETS, resolve));
+  await consumer.run({ eachBatch: async () => undefined });
+  await committed;
+  await consumer.disconnect();
+
+  await hub.stop();
+  hub = await startHub(directory, CONFIG);
+  await publish('three', 1);
+  reader = await resume(true);
+  expect(`${(await reader.expect('publish')).payload}`).toBe('three');
+  const admin = kafkajsOn(hub.kafkaPort).admin();
+  const [topic] = await admin.fetchOffsets({ groupId: 'readers' }).finally(() => admin.disconnect());
+  expect(topic?.partitions.map(({ offset }) => offset)).toEqual(['2']);
+});
