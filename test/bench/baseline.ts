@@ -24,7 +24,7 @@ export function measureBaseline(directory: string, group: Group, records: number
       written += group.groupRecords;
     }
     const perSecond = written / ((nowMs - startMs) / 1_000);
-    flushesMs.sort((one, other) => one - other);
+    flushesMs.sort((left, right) => left - right);
     return resultOf(perSecond, flushesMs);
   } finally {
     closeSync(file);

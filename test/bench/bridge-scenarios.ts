@@ -24,10 +24,10 @@ const RATIO_MIN = 0.6;
 export const bridgeScenarios: readonly LoadScenario[] = [
   {
     name: 'MQTT QoS 1 in, Kafka consumer out',
-    load: { ...publish, beside: { generator: 'kafka-load', args: ['--mode', 'arrivals'] } },
+    load: { ...publish, receiver: { generator: 'kafka-load', args: ['--mode', 'arrivals'] } },
     records: 200_000,
     metric: 'recordsPerSecond',
-    bars: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: RATIO_MIN }],
+    targets: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: RATIO_MIN }],
     variants: {
       'MQTT publish alone': { load: publish },
       'Kafka fetch alone': { prepare: publish, load: fetch },
@@ -37,14 +37,14 @@ export const bridgeScenarios: readonly LoadScenario[] = [
     name: 'Kafka produce in, MQTT QoS 1 subscriber out',
     load: {
       ...produce,
-      beside: {
+      receiver: {
         generator: 'mqtt-load',
         args: ['--qos', '1', '--size', '64', '--publishers', '0', '--subscribers', '1'],
       },
     },
     records: 200_000,
     metric: 'recordsPerSecond',
-    bars: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: RATIO_MIN }],
+    targets: [{ againstSlowest: true, metric: 'recordsPerSecond', atLeast: RATIO_MIN }],
     variants: {
       'Kafka produce alone': { load: produce },
       'MQTT QoS 1 alone': { load: deliver },

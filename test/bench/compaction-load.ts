@@ -27,7 +27,7 @@ export interface CompactionResult {
   readonly cpuMs: number;
 }
 
-export async function compactBeside(directory: string, load: CompactionLoad): Promise<CompactionResult> {
+export async function measureCompaction(directory: string, load: CompactionLoad): Promise<CompactionResult> {
   const { logBytes, bytesPerSecond, appenders, idleMs } = load;
   const store = await openBenchStore(directory, {
     checkIntervalMs: 0,
@@ -48,12 +48,12 @@ export async function compactBeside(directory: string, load: CompactionLoad): Pr
     const idleBefore = await latencies(live, appenders, forMs(idleMs));
     const cpuBefore = process.cpuUsage();
     const startedAtMs = clock.monotonic();
-    let isOver = false;
+    let isDone = false;
     const compacting = store.maintain().then(() => {
-      isOver = true;
+      isDone = true;
       return clock.monotonic() - startedAtMs;
     });
-    const during = await latencies(live, appenders, () => !isOver);
+    const during = await latencies(live, appenders, () => !isDone);
     const tookMs = await compacting;
     const cpu = process.cpuUsage(cpuBefore);
     const idleAfter = await latencies(live, appenders, forMs(idleMs));

@@ -142,6 +142,6 @@ export class CountingFileSystem {
   }
 }
 
-export function judge(what: string, measured: string, target: string, isMet: boolean): void {
-  console.log(`${isMet ? '  ok  ' : ' MISS '} ${what}: ${measured} (target: ${target})`);
+export function printTargetResult(label: string, measured: string, target: string, isMet: boolean): void {
+  console.log(`${isMet ? '  ok  ' : ' MISS '} ${label}: ${measured} (target: ${target})`);
 }

@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { Child, isInstalled, run } from '../helpers/child.ts';
 import { javaArguments } from '../interop/java.ts';
 import { kafkaToolJars, prepareKafkaTools } from '../interop/kafka-tools.ts';
-import type { Target } from './peers.ts';
+import type { Broker } from './peers.ts';
 import { type Generator, type Load, type Result, SECONDS_MAX } from './scenario.ts';
 
 export interface LoadRun {
-  readonly target: Target;
+  readonly broker: Broker;
   readonly topic: string;
   readonly records: number;
 }
@@ -45,14 +45,14 @@ export class Generators {
   }
 
   async run(load: Load, loadRun: LoadRun): Promise<Result> {
-    const { beside } = load;
-    if (beside === undefined) return this.#runOne(load, loadRun);
+    const { receiver } = load;
+    if (receiver === undefined) return this.#runOne(load, loadRun);
     // The receiver prints "ready", then its result.
-    const listening = this.start(beside, loadRun);
+    const listening = this.start(receiver, loadRun);
     await listening.waitFor(/^ready$/m);
     await this.#runOne(load, loadRun, false);
     const { code, stdout, stderr } = await listening.finished;
-    if (code !== 0) throw failure(beside, stderr);
+    if (code !== 0) throw failure(receiver, stderr);
     return JSON.parse(stdout.toString().replace('ready\n', '')) as Result;
   }
 
@@ -73,14 +73,14 @@ export class Generators {
     loadRun: LoadRun,
     isTimeLimited = false,
   ): Child {
-    const { target, topic, records } = loadRun;
+    const { broker, topic, records } = loadRun;
     const isMqtt = generator === 'mqtt-load';
-    const port = isMqtt ? target.mqttPort : target.kafkaPort;
-    if (port === undefined) throw new Error(`${target.name} has no port for ${generator}`);
+    const port = isMqtt ? broker.mqttPort : broker.kafkaPort;
+    if (port === undefined) throw new Error(`${broker.name} has no port for ${generator}`);
     const needsLimit = isTimeLimited && !args.includes('--rate') && !args.includes('--seconds');
     const limit = needsLimit ? ['--seconds', `${SECONDS_MAX}`] : [];
     const allArgs = [
-      ...['--port', `${port}`, '--pid', `${target.pid}`, '--topic', topic, ...limit],
+      ...['--port', `${port}`, '--pid', `${broker.pid}`, '--topic', topic, ...limit],
       ...[isMqtt ? '--messages' : '--records', `${records}`, ...args],
     ];
     return new Child(join(this.#directory, generator), allArgs, { timeoutMs: TIMEOUT_MS });
@@ -88,8 +88,8 @@ export class Generators {
 }
 
 function failure({ generator, args }: Pick<Load, 'generator' | 'args'>, stderr: Buffer): Error {
-  const said = stderr.length > 0 ? stderr.toString().trim() : 'timed out';
-  return new Error(`${generator} ${args.join(' ')}: ${said}`);
+  const output = stderr.length > 0 ? stderr.toString().trim() : 'timed out';
+  return new Error(`${generator} ${args.join(' ')}: ${output}`);
 }
 
 const perfTool = async (className: string, args: readonly string[]): Promise<string> => {
@@ -98,27 +98,27 @@ const perfTool = async (className: string, args: readonly string[]): Promise<str
 };
 
 /** Parses the last line: `1000000 records sent, 480000.0 records/sec (45.8 MB/sec), …, 12 ms 99th, …`. */
-async function producerPerf(args: readonly string[], { target, topic, records }: LoadRun): Promise<Result> {
-  const said = await perfTool('org.apache.kafka.tools.ProducerPerformance', [
+async function producerPerf(args: readonly string[], { broker, topic, records }: LoadRun): Promise<Result> {
+  const output = await perfTool('org.apache.kafka.tools.ProducerPerformance', [
     ...['--topic', topic, '--num-records', `${records}`, '--throughput', '-1', ...args],
-    ...['--bootstrap-server', `127.0.0.1:${target.kafkaPort}`],
+    ...['--bootstrap-server', `127.0.0.1:${broker.kafkaPort}`],
   ]);
-  const rate = [...said.matchAll(/records sent, ([\d.]+) records\/sec/g)].at(-1)?.[1];
-  if (rate === undefined) throw new Error(`unexpected producer-perf output: ${said}`);
+  const rate = [...output.matchAll(/records sent, ([\d.]+) records\/sec/g)].at(-1)?.[1];
+  if (rate === undefined) throw new Error(`unexpected producer-perf output: ${output}`);
   return { records, recordsPerSecond: Math.round(Number(rate)) };
 }
 
 /**
  * Parses the CSV line: start, end, MB, MB/s, records, records/s, rebalance ms, fetch ms, fetch MB/s, fetch records/s.
  */
-async function consumerPerf(args: readonly string[], { target, topic, records }: LoadRun): Promise<Result> {
-  const said = await perfTool('org.apache.kafka.tools.ConsumerPerformance', [
+async function consumerPerf(args: readonly string[], { broker, topic, records }: LoadRun): Promise<Result> {
+  const output = await perfTool('org.apache.kafka.tools.ConsumerPerformance', [
     ...['--topic', topic, '--num-records', `${records}`, '--timeout', '60000', ...args],
-    ...['--bootstrap-server', `127.0.0.1:${target.kafkaPort}`],
+    ...['--bootstrap-server', `127.0.0.1:${broker.kafkaPort}`],
   ]);
-  const numbers = said.trim().split('\n').at(-1)?.split(',') ?? [];
+  const numbers = output.trim().split('\n').at(-1)?.split(',') ?? [];
   const seen = Number(numbers[4]);
   const rate = Number(numbers[9]);
-  if (!(seen > 0 && rate > 0)) throw new Error(`unexpected consumer-perf output: ${said}`);
+  if (!(seen > 0 && rate > 0)) throw new Error(`unexpected consumer-perf output: ${output}`);
   return { records: seen, recordsPerSecond: Math.round(rate) };
 }

@@ -27,17 +27,17 @@ async function withMonitoring<Result>(port: number, work: () => Promise<Result>)
   const cpuBefore = hubCpuSeconds();
   const bystander = await RequestClient.open(port);
   const latencies: number[] = [];
-  let isOver = false;
+  let isDone = false;
   const watching = (async () => {
-    while (!isOver) {
+    while (!isDone) {
       const startMs = performance.now();
-      await bystander.ask(18, 0, [apiVersions.ApiVersionsRequest, apiVersions.ApiVersionsResponse], {});
+      await bystander.call(18, 0, [apiVersions.ApiVersionsRequest, apiVersions.ApiVersionsResponse], {});
       latencies.push(performance.now() - startMs);
       await pause(2);
     }
   })();
   const result = await work();
-  isOver = true;
+  isDone = true;
   await watching;
   bystander.close();
   const sorted = latencies.sort((a, b) => a - b);
@@ -90,7 +90,7 @@ async function classicMember(
   const groupId = 'classic';
   let memberId = '';
   while (!barrier.isDone) {
-    const joined = await client.ask(11, 5, [joinGroup.JoinGroupRequest, joinGroup.JoinGroupResponse], {
+    const joined = await client.call(11, 5, [joinGroup.JoinGroupRequest, joinGroup.JoinGroupResponse], {
       ...{
         groupId,
         memberId,
@@ -107,14 +107,14 @@ async function classicMember(
       memberId: member.memberId,
       assignment: Buffer.alloc(64),
     }));
-    const synced = await client.ask(14, 3, [syncGroup.SyncGroupRequest, syncGroup.SyncGroupResponse], {
+    const synced = await client.call(14, 3, [syncGroup.SyncGroupRequest, syncGroup.SyncGroupResponse], {
       ...{ groupId, memberId, generationId, assignments },
     });
     if (synced.errorCode === NONE) barrier.settled(generationId, index);
     for (let code: number = synced.errorCode; code !== REBALANCE_IN_PROGRESS && !barrier.isDone; ) {
       await pause(HEARTBEAT_MS);
       const messages = [heartbeat.HeartbeatRequest, heartbeat.HeartbeatResponse] as const;
-      code = (await client.ask(12, 3, messages, { groupId, memberId, generationId })).errorCode;
+      code = (await client.call(12, 3, messages, { groupId, memberId, generationId })).errorCode;
     }
   }
 }
@@ -126,17 +126,17 @@ async function modernMember(client: RequestClient, index: number, barrier: Gener
   ] as const;
   const identity = { groupId: 'modern', memberId: `member-${index}` };
   const join = { memberEpoch: 0, rebalanceTimeoutMs: 30_000, subscribedTopicNames: ['members'] };
-  let answer = await client.ask(68, 1, messages, { ...identity, ...join, topicPartitions: [] });
-  let owned = answer.assignment?.topicPartitions ?? [];
+  let response = await client.call(68, 1, messages, { ...identity, ...join, topicPartitions: [] });
+  let owned = response.assignment?.topicPartitions ?? [];
   while (!barrier.isDone) {
-    const { memberEpoch } = answer;
+    const { memberEpoch } = response;
     const count = owned.reduce((sum, { partitions }) => sum + partitions.length, 0);
     if (memberEpoch >= MEMBERS && count === 1) barrier.settled(memberEpoch, index);
     await pause(HEARTBEAT_MS);
-    answer = await client.ask(68, 1, messages, { ...identity, memberEpoch, topicPartitions: owned });
-    if (answer.errorCode !== NONE)
-      throw new Error(`${identity.memberId}: ${answer.errorCode} ${answer.errorMessage}`);
-    owned = answer.assignment?.topicPartitions ?? owned;
+    response = await client.call(68, 1, messages, { ...identity, memberEpoch, topicPartitions: owned });
+    if (response.errorCode !== NONE)
+      throw new Error(`${identity.memberId}: ${response.errorCode} ${response.errorMessage}`);
+    owned = response.assignment?.topicPartitions ?? owned;
   }
 }
 
@@ -161,7 +161,7 @@ async function settle(
 async function createTopic(client: RequestClient, name: string, numPartitions: number): Promise<void> {
   const messages = [createTopics.CreateTopicsRequest, createTopics.CreateTopicsResponse] as const;
   const topic = { name, numPartitions, replicationFactor: -1, assignments: [], configs: [] };
-  const { topics } = await client.ask(19, 5, messages, {
+  const { topics } = await client.call(19, 5, messages, {
     topics: [topic],
     timeoutMs: 60_000,
     validateOnly: false,
@@ -188,7 +188,7 @@ async function commitAll(port: number, topic: string): Promise<void> {
             topics: [{ name: topic, partitions }],
           };
           const messages = [offsetCommit.OffsetCommitRequest, offsetCommit.OffsetCommitResponse] as const;
-          const { topics } = await client.ask(8, 6, messages, request);
+          const { topics } = await client.call(8, 6, messages, request);
           if (topics[0]?.partitions.some(({ errorCode }) => errorCode !== NONE))
             throw new Error('OffsetCommit failed');
         }),

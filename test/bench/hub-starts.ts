@@ -31,19 +31,19 @@ export async function startOnce(directory: string): Promise<Start> {
   return start;
 }
 
-export async function makeTransactionalIds({ kafkaPort }: HubProcess, count: number): Promise<void> {
+export async function createTransactionalIds({ kafkaPort }: HubProcess, count: number): Promise<void> {
   let next = 0;
   const make = async (): Promise<void> => {
     const client = await RequestClient.open(kafkaPort);
     while (next < count) {
       const transactionalId = `transactional-id-${next++}`;
-      const answer = await client.ask(
+      const response = await client.call(
         22,
         4,
         [initProducerId.InitProducerIdRequest, initProducerId.InitProducerIdResponse],
         { transactionalId, transactionTimeoutMs: 60_000, producerId: -1, producerEpoch: -1 },
       );
-      if (answer.errorCode !== 0) throw new Error(`${transactionalId}: error ${answer.errorCode}`);
+      if (response.errorCode !== 0) throw new Error(`${transactionalId}: error ${response.errorCode}`);
     }
     client.close();
   };

@@ -12,14 +12,14 @@ const FETCH = { key: 1, version: 12 };
 export async function createTopic(kafkaPort: number, name: string, numPartitions: number): Promise<void> {
   const client = await RequestClient.open(kafkaPort);
   const { key, version } = CREATE_TOPICS;
-  const answer = await client.ask(
+  const response = await client.call(
     key,
     version,
     [createTopics.CreateTopicsRequest, createTopics.CreateTopicsResponse],
     { topics: [{ name, numPartitions, replicationFactor: 1, assignments: [], configs: [] }] },
   );
   client.close();
-  const [topic] = answer.topics;
+  const [topic] = response.topics;
   if (topic?.errorCode !== NONE) throw new Error(`failed to create topic ${name}: error ${topic?.errorCode}`);
 }
 
@@ -42,8 +42,13 @@ export const fetchFrame = (topic: string, maxBytes: number): Buffer =>
 export async function append(kafkaPort: number, topic: string, records: Buffer): Promise<void> {
   const client = await RequestClient.open(kafkaPort);
   const { key, version } = PRODUCE;
-  const answer = await client.ask(key, version, [ProduceRequest, ProduceResponse], produceOf(topic, records));
+  const response = await client.call(
+    key,
+    version,
+    [ProduceRequest, ProduceResponse],
+    produceOf(topic, records),
+  );
   client.close();
-  const error = answer.responses[0]?.partitionResponses[0]?.errorCode;
+  const error = response.responses[0]?.partitionResponses[0]?.errorCode;
   if (error !== NONE) throw new Error(`Produce to ${topic} failed: error ${error}`);
 }

@@ -1,6 +1,6 @@
 // The Kafka suite. Its peers are Apache Kafka flushing every batch, like the hub (`kafka`), and Apache Kafka with
 // default settings, which acknowledges from the page cache (`kafka-page-cache`).
-import type { Bar, Load, LoadScenario } from './scenario.ts';
+import type { Load, LoadScenario, PerformanceTarget } from './scenario.ts';
 
 /** Encoded size of a 100-byte record in a v2 batch. */
 const RECORD_BYTES = 107;
@@ -40,7 +40,11 @@ const FILL: Load = produce({ size: 100, batch: 100, connections: 1 });
 const ALL_PEERS = ['kafka', 'kafka-page-cache'];
 const CLOSED_LOOP = 'closed loop';
 
-const faster = (against: string, atLeast: number): Bar => ({ against, metric: 'recordsPerSecond', atLeast });
+const faster = (against: string, atLeast: number): PerformanceTarget => ({
+  against,
+  metric: 'recordsPerSecond',
+  atLeast,
+});
 
 export const kafkaScenarios: readonly LoadScenario[] = [
   {
@@ -48,7 +52,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: produce({ size: 100, batch: 100, connections: 1 }),
     records: 1_000_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka', 3)],
+    targets: [faster('kafka', 3)],
     baseline: { groupBytes: 5 * (BATCH_BYTES + 100 * RECORD_BYTES), groupRecords: 500 },
   },
   {
@@ -56,7 +60,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: produce({ size: 100, batch: 100, connections: 4 }),
     records: 2_000_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka', 4), faster('kafka-page-cache', 1.3)],
+    targets: [faster('kafka', 4), faster('kafka-page-cache', 1.3)],
     baseline: { groupBytes: 20 * (BATCH_BYTES + 100 * RECORD_BYTES), groupRecords: 2000 },
   },
   {
@@ -64,7 +68,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: produce({ size: 1000, batch: 16, connections: 4 }),
     records: 400_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka', 4), faster('kafka-page-cache', 0.9)],
+    targets: [faster('kafka', 4), faster('kafka-page-cache', 0.9)],
     baseline: { groupBytes: 20 * (BATCH_BYTES + 16 * 1008), groupRecords: 320 },
   },
   {
@@ -72,7 +76,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: produce({ size: 100, batch: 1, connections: 16 }),
     records: 150_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka', 10), faster('kafka-page-cache', 1)],
+    targets: [faster('kafka', 10), faster('kafka-page-cache', 1)],
     baseline: { groupBytes: 80 * (BATCH_BYTES + RECORD_BYTES), groupRecords: 80 },
   },
   {
@@ -80,7 +84,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: { generator: 'kafka-load', args: ['--mode', 'once', '--size', '100'] },
     records: 10_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka', 0.9)],
+    targets: [faster('kafka', 0.9)],
     baseline: { groupBytes: BATCH_BYTES + RECORD_BYTES, groupRecords: 1 },
   },
   {
@@ -88,7 +92,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: { generator: 'kafka-load', args: ['--mode', 'latency', '--size', '100', '--rate', '1000'] },
     records: 5_000,
     metric: 'p99Ms',
-    bars: [
+    targets: [
       { against: 'kafka', metric: 'p99Ms', atMost: 0.7 },
       { against: 'kafka-page-cache', metric: 'p99Ms', atMost: 1 },
     ],
@@ -102,10 +106,10 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     },
     records: 60_000,
     metric: 'p99BeyondFlushMs',
-    bars: [{ metric: 'p99BeyondFlushMs', atMost: 2 }],
-    notFor: ALL_PEERS,
+    targets: [{ metric: 'p99BeyondFlushMs', atMost: 2 }],
+    skipPeers: ALL_PEERS,
     variants: { [CLOSED_LOOP]: { load: produce({ size: 100, batch: 1, connections: 16, inFlight: 1 }) } },
-    pace: { of: CLOSED_LOOP, share: 0.5 },
+    throttle: { of: CLOSED_LOOP, share: 0.5 },
     baseline: { groupBytes: BATCH_BYTES + RECORD_BYTES, groupRecords: 1 },
   },
   {
@@ -114,7 +118,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: fetch(100, 100),
     records: 1_000_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka-page-cache', 0.15)],
+    targets: [faster('kafka-page-cache', 0.15)],
   },
   {
     // The records fit in the tail cache.
@@ -123,7 +127,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: fetch(100, 100, [...LAPS, '--connections', '10']),
     records: 300_000,
     metric: 'recordsPerSecond',
-    bars: [faster('one consumer', 5)],
+    targets: [faster('one consumer', 5)],
     variants: { 'one consumer': { prepare: FILL, load: fetch(100, 100, LAPS) } },
   },
   {
@@ -133,14 +137,14 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     records: 100_000,
     metric: 'recordsPerSecond',
     // Memory includes whatever the earlier rows left allocated.
-    bars: [{ against: 'kafka-page-cache', metric: 'brokerResidentMiB', atMost: 0.25 }],
+    targets: [{ against: 'kafka-page-cache', metric: 'brokerResidentMiB', atMost: 0.25 }],
   },
   {
     name: 'Java producer-perf, 100 B',
     load: { generator: 'producer-perf', args: ['--record-size', '100'] },
     records: 1_000_000,
     metric: 'recordsPerSecond',
-    bars: [],
+    targets: [],
   },
   {
     name: 'Java producer-perf, 1,000 B, 100 ms transactions',
@@ -153,21 +157,21 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     },
     records: 300_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka', 0.9)],
+    targets: [faster('kafka', 0.9)],
   },
   {
     name: 'EndTxn over 50 partitions, until visible',
     load: transactions('visible'),
     records: 2_000,
     metric: 'p99Ms',
-    bars: [{ against: 'kafka', metric: 'p99Ms', atMost: 1 }],
+    targets: [{ against: 'kafka', metric: 'p99Ms', atMost: 1 }],
   },
   {
     name: 'EndTxn over 50 partitions, until the response',
     load: transactions('answered'),
     records: 2_000,
     metric: 'p99Ms',
-    bars: [{ against: 'kafka', metric: 'p99Ms', atMost: 1 }],
+    targets: [{ against: 'kafka', metric: 'p99Ms', atMost: 1 }],
   },
   {
     name: 'Java consumer-perf, 100 B × 100',
@@ -175,6 +179,6 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: { generator: 'consumer-perf', args: [] },
     records: 2_000_000,
     metric: 'recordsPerSecond',
-    bars: [faster('kafka-page-cache', 0.95)],
+    targets: [faster('kafka-page-cache', 0.95)],
   },
 ];

@@ -5,9 +5,9 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { plotSeries } from './plot.ts';
-import { hasFigure, limitText, type Row, type Run } from './report.ts';
+import { hasMetric, limitText, type Row, type Run } from './report.ts';
 import { METRICS } from './scenario.ts';
-import { shown } from './statistics.ts';
+import { formatNumber } from './statistics.ts';
 
 const DOCUMENT = join(import.meta.dirname, '../../docs/benchmarks.md');
 const PLOTS = join(import.meta.dirname, '../../docs/images');
@@ -61,25 +61,28 @@ export function memoryPlot({ scenario, series }: Row): string | undefined {
 }
 
 const roundsOf = (runs: readonly Run[]): string =>
-  [...new Set(runs.map(({ rounds }) => rounds))].sort((one, other) => one - other).join(' or ');
+  [...new Set(runs.map(({ rounds }) => rounds))].sort((left, right) => left - right).join(' or ');
 
 /** Returns one table row per target. Only the first includes the measurement. */
 function linesOf(row: Row): string[][] {
   const { hub, metric, suite, scenario } = row;
-  const spread = hub.lowest === hub.highest ? '' : ` (${shown(hub.lowest)} – ${shown(hub.highest)})`;
+  const spread =
+    hub.lowest === hub.highest ? '' : ` (${formatNumber(hub.lowest)} – ${formatNumber(hub.highest)})`;
   const others = Object.entries(row.peers)
-    .filter(([, peer]) => hasFigure(peer, metric))
-    .map(([name, peer]) => `${shown(hub.value / peer.value)} ${name}`);
+    .filter(([, peer]) => hasMetric(peer, metric))
+    .map(([name, peer]) => `${formatNumber(hub.value / peer.value)} ${name}`);
   const start = [
     `${suite}: ${scenario}`,
-    `${shown(hub.value)} ${METRICS[metric]}${spread}`,
+    `${formatNumber(hub.value)} ${METRICS[metric]}${spread}`,
     others.join(', '),
   ];
   if (row.bars.length === 0) return [[...start, '', '']];
   return row.bars.map(({ bar, reached, holds }, index) => [
     ...(index === 0 ? start : ['', '', '']),
     limitText(bar),
-    reached === undefined ? 'not measured' : `${shown(reached)}${holds === false ? ', **missed**' : ''}`,
+    reached === undefined
+      ? 'not measured'
+      : `${formatNumber(reached)}${holds === false ? ', **missed**' : ''}`,
   ]);
 }
 

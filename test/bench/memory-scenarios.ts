@@ -4,8 +4,8 @@ import { setTimeout } from 'node:timers/promises';
 import type { Child } from '../helpers/child.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
 import { measureIdlePartitions } from './openings.ts';
-import type { Peer, Target } from './peers.ts';
-import type { Bench, Probe, Probing, Way } from './probe.ts';
+import type { Broker, Peer } from './peers.ts';
+import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
 import { peakResidentMiB, processCpuSeconds, residentMiB } from './process-figures.ts';
 import type { Generator, Load, Result, SeriesPoint } from './scenario.ts';
 import { median } from './statistics.ts';
@@ -16,13 +16,13 @@ const MEGABYTE = 1e6 / 1024 ** 2;
 const GROWTH_MIB_MAX = 32;
 const WATCHED_SECONDS = 8;
 const SAMPLE_MS = 5_000;
-const noEnd = async (): Promise<void> => undefined;
+const noop = async (): Promise<void> => undefined;
 
 export const memoryScenarios: readonly Probe[] = [
   {
     name: 'idle, empty',
     metric: 'brokerResidentMiB',
-    bars: [
+    targets: [
       { metric: 'brokerResidentMiB', atMost: 90 * MEGABYTE },
       { metric: 'cpuPercent', atMost: 0.5 },
     ],
@@ -31,7 +31,7 @@ export const memoryScenarios: readonly Probe[] = [
   {
     name: 'under Kafka produce and fetch load',
     metric: 'peakResidentMiB',
-    bars: [
+    targets: [
       { metric: 'peakResidentMiB', atMost: 200 * MEGABYTE },
       { against: 'kafka', metric: 'peakResidentMiB', atMost: 0.25 },
     ],
@@ -40,7 +40,7 @@ export const memoryScenarios: readonly Probe[] = [
   {
     name: '20,000 idle partitions, each with a segment',
     metric: 'partitionKiB',
-    bars: [
+    targets: [
       { metric: 'partitionKiB', atMost: 4 },
       { metric: 'openFiles', atMost: 1_000 },
     ],
@@ -50,24 +50,24 @@ export const memoryScenarios: readonly Probe[] = [
         const { bytesEach, openFilesMax } = measureIdlePartitions(Math.max(1_000, 20_000 * scale));
         return { partitionKiB: bytesEach / 1024, openFiles: openFilesMax };
       };
-      return { ways: { hub }, close: noEnd };
+      return { runners: { hub }, close: noop };
     },
   },
   mixed('five', 5),
   mixed('thirty', 30),
 ];
 
-const hubTarget = async (directory: string): Promise<Target> => {
+const startHubBroker = async (directory: string): Promise<Broker> => {
   const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory);
   return { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) };
 };
 
-async function openIdle(bench: Bench): Promise<Probing> {
-  const targets = [await hubTarget(join(bench.directory, 'hub'))];
+async function openIdle(bench: Bench): Promise<ProbeRun> {
+  const brokers = [await startHubBroker(join(bench.directory, 'hub'))];
   for (const peer of await bench.peers('kafka', 'mosquitto', 'aedes'))
-    targets.push(await peer.start(bench.directory));
+    brokers.push(await peer.start(bench.directory));
   const watchedMs = Math.max(500, WATCHED_SECONDS * 1_000 * bench.scale);
-  const ways = targets.map(({ name, pid }): [string, Way] => [
+  const runners = brokers.map(({ name, pid }): [string, Runner] => [
     name,
     async () => {
       const before = processCpuSeconds(pid);
@@ -77,9 +77,9 @@ async function openIdle(bench: Bench): Promise<Probing> {
     },
   ]);
   const close = async (): Promise<void> => {
-    for (const target of targets) await target.stop();
+    for (const broker of brokers) await broker.stop();
   };
-  return { ways: Object.fromEntries(ways), close };
+  return { runners: Object.fromEntries(runners), close };
 }
 
 const kafkaLoad = (mode: string, ...args: string[]): Load => ({
@@ -96,32 +96,32 @@ const KAFKA_LOADS: readonly { readonly load: Load; readonly topic: string; reado
 ];
 
 /** Starts a fresh broker for each measurement. */
-async function openLoaded(bench: Bench): Promise<Probing> {
+async function openLoaded(bench: Bench): Promise<ProbeRun> {
   let starts = 0;
-  const measure = async (start: (directory: string) => Promise<Target>): Promise<Result> => {
-    const target = await start(join(bench.directory, String(starts++)));
+  const measure = async (start: (directory: string) => Promise<Broker>): Promise<Result> => {
+    const broker = await start(join(bench.directory, String(starts++)));
     try {
       const written = new Map<string, number>();
       for (const { load, topic, records } of KAFKA_LOADS) {
         const limit = Math.ceil(records * bench.scale);
         const count = Math.min(limit, written.get(topic) ?? limit);
-        const { records: done = count } = await bench.generators.run(load, { target, topic, records: count });
+        const { records: done = count } = await bench.generators.run(load, { broker, topic, records: count });
         written.set(topic, done);
       }
-      return { peakResidentMiB: peakResidentMiB(target.pid), brokerResidentMiB: residentMiB(target.pid) };
+      return { peakResidentMiB: peakResidentMiB(broker.pid), brokerResidentMiB: residentMiB(broker.pid) };
     } finally {
-      await target.stop();
+      await broker.stop();
     }
   };
   const missing = bench.generators.missing('kafka-load');
   if (missing !== undefined) throw new Error(missing);
-  const ways: Record<string, Way> = { hub: () => measure(hubTarget) };
+  const runners: Record<string, Runner> = { hub: () => measure(startHubBroker) };
   for (const peer of await bench.peers('kafka'))
-    ways[peer.name] = () => measure((folder) => started(peer, folder));
-  return { ways, close: noEnd };
+    runners[peer.name] = () => measure((folder) => started(peer, folder));
+  return { runners, close: noop };
 }
 
-const started = (peer: Peer, directory: string): Promise<Target> => peer.start(directory);
+const started = (peer: Peer, directory: string): Promise<Broker> => peer.start(directory);
 
 interface PacedLoad {
   readonly generator: Generator;
@@ -163,16 +163,16 @@ function mixed(word: string, minutes: number): Probe {
   return {
     name: `mixed load for ${word} minutes`,
     metric: 'residentGrowthMiB',
-    bars: [{ metric: 'residentGrowthMiB', atMost: GROWTH_MIB_MAX }],
+    targets: [{ metric: 'residentGrowthMiB', atMost: GROWTH_MIB_MAX }],
     isOnce: true,
     isLong: true,
     async open(bench) {
       const missing = bench.generators.missing('kafka-load');
       if (missing !== undefined) throw new Error(missing);
       const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(bench.directory, SHORT_RETENTION);
-      const target = { name: 'hub', kafkaPort, mqttPort, pid, stop: noEnd };
-      const hub = () => underMixedLoad(bench, target, minutes * 60 * bench.scale);
-      return { ways: { hub }, close: async () => void (await stop()) };
+      const broker = { name: 'hub', kafkaPort, mqttPort, pid, stop: noop };
+      const hub = () => underMixedLoad(bench, broker, minutes * 60 * bench.scale);
+      return { runners: { hub }, close: async () => void (await stop()) };
     },
   };
 }
@@ -183,14 +183,14 @@ const SHORT_RETENTION = `
 "retention.bytes" = "256MiB"
 `;
 
-async function underMixedLoad({ generators }: Bench, target: Target, seconds: number): Promise<Result> {
+async function underMixedLoad({ generators }: Bench, broker: Broker, seconds: number): Promise<Result> {
   const loads = MIXED.map(({ generator, topic, rate, args }) =>
     generators.start(
       { generator, args: [...args, '--rate', `${rate}`] },
-      { target, topic, records: Math.max(100, Math.round(rate * seconds)) },
+      { broker, topic, records: Math.max(100, Math.round(rate * seconds)) },
     ),
   );
-  const series = await sampleUsage(target.pid, loads);
+  const series = await sampleUsage(broker.pid, loads);
   for (const load of loads) {
     const { code, stderr } = await load.finished;
     if (code !== 0) throw new Error(`${load.command}: ${stderr}`);
@@ -199,7 +199,7 @@ async function underMixedLoad({ generators }: Bench, target: Target, seconds: nu
     series,
     residentGrowthMiB: growth(series),
     brokerResidentMiB: median(series.map((point) => point.residentMiB)),
-    peakResidentMiB: peakResidentMiB(target.pid),
+    peakResidentMiB: peakResidentMiB(broker.pid),
   };
 }
 
@@ -210,7 +210,7 @@ async function sampleUsage(pid: number, loads: readonly Child[]): Promise<Series
   let lastCpu = processCpuSeconds(pid);
   const allFinished = Promise.all(loads.map(({ finished }) => finished)).then(() => true);
   for (;;) {
-    const isOver = await Promise.race([allFinished, setTimeout(SAMPLE_MS, false)]);
+    const isDone = await Promise.race([allFinished, setTimeout(SAMPLE_MS, false)]);
     const [nowMs, cpu] = [performance.now(), processCpuSeconds(pid)];
     series.push({
       atSeconds: Math.round((nowMs - startedMs) / 100) / 10,
@@ -218,7 +218,7 @@ async function sampleUsage(pid: number, loads: readonly Child[]): Promise<Series
       cpuPercent: Math.round(((cpu - lastCpu) * 1e5) / (nowMs - lastMs)),
     });
     [lastMs, lastCpu] = [nowMs, cpu];
-    if (isOver) return series;
+    if (isDone) return series;
   }
 }
 

@@ -155,13 +155,13 @@ async function ping(port: number, until: Promise<unknown>): Promise<string> {
   return `${ms(1)} ms, p99 ${ms(0.99)} ms`;
 }
 
-async function timed(what: string, count: number, work: Promise<unknown>): Promise<void> {
+async function timed(label: string, count: number, work: Promise<unknown>): Promise<void> {
   const startMs = performance.now();
   const startCpuMs = hubCpuMs();
   await work;
   const ms = performance.now() - startMs;
   const cpuMicros = ((hubCpuMs() - startCpuMs) * 1000) / count;
-  print(`${what}: ${ms.toFixed(1)} ms; ${cpuMicros.toFixed(1)} µs hub CPU per message`);
+  print(`${label}: ${ms.toFixed(1)} ms; ${cpuMicros.toFixed(1)} µs hub CPU per message`);
 }
 
 /** Sums utime and stime, fields 14 and 15 of /proc/PID/stat. The command name before them may contain spaces. */

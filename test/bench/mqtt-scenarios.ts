@@ -1,5 +1,5 @@
 // The MQTT suite, with 64-byte payloads. The hub is durable; mosquitto and aedes run in memory.
-import type { Bar, Load, LoadScenario } from './scenario.ts';
+import type { Load, LoadScenario, PerformanceTarget } from './scenario.ts';
 
 interface Shape {
   readonly qos: number;
@@ -16,7 +16,7 @@ const load = ({ qos, publishers = 1, subscribers = 1, extraArgs = [] }: Shape): 
   ],
 });
 
-const faster = (against: string, atLeast: number): Bar => ({
+const faster = (against: string, atLeast: number): PerformanceTarget => ({
   against,
   metric: 'deliveredPerSecond',
   atLeast,
@@ -34,7 +34,7 @@ export const mqttScenarios: readonly LoadScenario[] = [
     load: load({ qos: 1, extraArgs: ['--idle', '2000'] }),
     records: 1_000,
     metric: 'idleConnectionKiB',
-    bars: [{ metric: 'idleConnectionKiB', atMost: 45 }],
+    targets: [{ metric: 'idleConnectionKiB', atMost: 45 }],
     isOnce: true,
   },
   {
@@ -42,7 +42,7 @@ export const mqttScenarios: readonly LoadScenario[] = [
     load: load({ qos: 0 }),
     records: 500_000,
     metric: 'deliveredPerSecond',
-    bars: [faster('mosquitto', 3)],
+    targets: [faster('mosquitto', 3)],
     baseline: { groupBytes: 1000 * 160, groupRecords: 1000 },
   },
   {
@@ -50,7 +50,7 @@ export const mqttScenarios: readonly LoadScenario[] = [
     load: load({ qos: 1 }),
     records: 200_000,
     metric: 'deliveredPerSecond',
-    bars: [faster('mosquitto', 2), faster('aedes', 5)],
+    targets: [faster('mosquitto', 2), faster('aedes', 5)],
     baseline: { groupBytes: 1000 * 160, groupRecords: 1000 },
   },
   {
@@ -58,78 +58,78 @@ export const mqttScenarios: readonly LoadScenario[] = [
     load: load({ qos: 1, extraArgs: ['--filters', '100000'] }),
     records: 200_000,
     metric: 'deliveredPerSecond',
-    bars: [{ againstRow: 'QoS 1, 1 → 1', metric: 'deliveredPerSecond', atLeast: 0.8 }],
-    notFor: MOSQUITTO_AND_AEDES,
+    targets: [{ againstRow: 'QoS 1, 1 → 1', metric: 'deliveredPerSecond', atLeast: 0.8 }],
+    skipPeers: MOSQUITTO_AND_AEDES,
   },
   {
     name: 'QoS 2, 1 → 1',
     load: load({ qos: 2 }),
     records: 100_000,
     metric: 'deliveredPerSecond',
-    bars: [faster('mosquitto', 2)],
+    targets: [faster('mosquitto', 2)],
   },
   {
     name: 'QoS 0, 1 → 10',
     load: load({ qos: 0, subscribers: 10 }),
     records: 100_000,
     metric: 'deliveredPerSecond',
-    bars: [faster('mosquitto', 4)],
+    targets: [faster('mosquitto', 4)],
   },
   {
     name: 'QoS 1, 1 → 10',
     load: load({ qos: 1, subscribers: 10 }),
     records: 50_000,
     metric: 'deliveredPerSecond',
-    bars: [faster('mosquitto', 2)],
+    targets: [faster('mosquitto', 2)],
   },
   {
     name: 'QoS 1, 50 → 1',
     load: load({ qos: 1, publishers: 50 }),
     records: 200_000,
     metric: 'deliveredPerSecond',
-    bars: [faster('mosquitto', 1.5)],
+    targets: [faster('mosquitto', 1.5)],
   },
   {
     name: 'publish-to-delivery latency, QoS 1, half load',
     load: load({ qos: 1 }),
     records: 200_000,
     metric: 'p99BeyondFlushMs',
-    bars: [{ metric: 'p99BeyondFlushMs', atMost: 2 }],
-    notFor: MOSQUITTO_AND_AEDES,
+    targets: [{ metric: 'p99BeyondFlushMs', atMost: 2 }],
+    skipPeers: MOSQUITTO_AND_AEDES,
     variants: { 'closed loop': { load: load({ qos: 1 }) } },
-    pace: { of: 'closed loop', share: 0.5 },
+    throttle: { of: 'closed loop', share: 0.5 },
     baseline: { groupBytes: 160, groupRecords: 1 },
   },
   {
     name: 'MQTT-to-Kafka latency, 1,000 messages/s',
     load: {
       ...load({ qos: 1, subscribers: 0, extraArgs: PACED }),
-      beside: { generator: 'kafka-load', args: ['--mode', 'arrivals'] },
+      receiver: { generator: 'kafka-load', args: ['--mode', 'arrivals'] },
     },
     records: 5_000,
     metric: 'p99Ms',
-    bars: [{ metric: 'p99Ms', atMost: 5 }],
-    notFor: MOSQUITTO_AND_AEDES,
+    targets: [{ metric: 'p99Ms', atMost: 5 }],
+    skipPeers: MOSQUITTO_AND_AEDES,
   },
   {
     name: 'Kafka-to-MQTT latency, 1,000 records/s',
     load: {
       generator: 'kafka-load',
       args: ['--mode', 'paced', '--size', '64', ...PACED],
-      beside: load({ qos: 1, publishers: 0, extraArgs: PACED }),
+      receiver: load({ qos: 1, publishers: 0, extraArgs: PACED }),
     },
     records: 5_000,
     metric: 'p99Ms',
-    bars: [{ metric: 'p99Ms', atMost: 5 }],
-    notFor: MOSQUITTO_AND_AEDES,
+    targets: [{ metric: 'p99Ms', atMost: 5 }],
+    skipPeers: MOSQUITTO_AND_AEDES,
   },
   {
     name: 'five minutes with 5,000 clients, 5,000 messages/s',
     load: load({ qos: 1, publishers: 50, subscribers: 1, extraArgs: ['--idle', '4949', '--rate', '5000'] }),
     records: 1_500_000,
     metric: 'residentGrowthMiB',
-    bars: [{ metric: 'residentGrowthMiB', atMost: GROWTH_MIB_MAX }],
-    notFor: MOSQUITTO_AND_AEDES,
+    targets: [{ metric: 'residentGrowthMiB', atMost: GROWTH_MIB_MAX }],
+    skipPeers: MOSQUITTO_AND_AEDES,
     isOnce: true,
     isLong: true,
   },

@@ -10,7 +10,7 @@ import { benchPartition, CountingFileSystem, dropFromCache, logFilesIn } from '.
 import type { IdlePartitions } from './idle-partitions.ts';
 
 /** Environment variable that makes storage-open.ts append and then kill itself. */
-export const VICTIM = 'POLYLOG_BENCH_VICTIM';
+export const CRASH_ENV = 'POLYLOG_BENCH_VICTIM';
 const KIB = 1024;
 
 export interface Reopening {
@@ -53,7 +53,7 @@ export interface Recovery {
 export async function reopenAfterKill(directory: string): Promise<Recovery> {
   const script = join(import.meta.dirname, 'storage-open.ts');
   const child = spawnSync(process.execPath, [...process.execArgv, script, '--directory', directory], {
-    env: { ...process.env, [VICTIM]: '1' },
+    env: { ...process.env, [CRASH_ENV]: '1' },
     stdio: ['ignore', 'ignore', 'inherit'],
   });
   if (child.signal !== 'SIGKILL')

@@ -5,7 +5,7 @@ import { Child, isInstalled } from '../helpers/child.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
 import { freePort } from '../interop/own-hub.ts';
 
-export interface Target {
+export interface Broker {
   readonly name: string;
   readonly kafkaPort?: number;
   readonly mqttPort?: number;
@@ -20,7 +20,7 @@ export interface Peer {
   readonly suite: 'kafka' | 'mqtt';
   /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
-  start(directory: string): Promise<Target>;
+  start(directory: string): Promise<Broker>;
 }
 
 /** Single-node Apache Kafka 4.4 with the JVM options of its start script. */
@@ -95,10 +95,10 @@ export class Peers {
   readonly #problems = new Map<string, Promise<string | undefined>>();
 
   /** @param requested peer names; an empty list selects all available peers, and `none` selects none */
-  constructor(asked: readonly string[], report: (text: string) => void) {
-    this.#requested = asked;
+  constructor(requested: readonly string[], report: (text: string) => void) {
+    this.#requested = requested;
     this.#report = report;
-    for (const name of asked) {
+    for (const name of requested) {
       if (name !== 'none' && !PEERS.some((peer) => matchesName(peer, name))) report(`unknown peer "${name}"`);
     }
   }

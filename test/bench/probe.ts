@@ -4,7 +4,7 @@ import type { Peer } from './peers.ts';
 import type { LoadScenario, Measurement, Result } from './scenario.ts';
 
 export interface Probe extends Measurement {
-  open(bench: Bench): Promise<Probing>;
+  open(bench: Bench): Promise<ProbeRun>;
 }
 
 export type Scenario = LoadScenario | Probe;
@@ -27,10 +27,10 @@ export interface Bench {
 }
 
 /** Takes one measurement. `round` holds the earlier results of the same round. */
-export type Way = (round: Readonly<Partial<Record<string, Result>>>) => Promise<Result>;
+export type Runner = (round: Readonly<Partial<Record<string, Result>>>) => Promise<Result>;
 
 /** The runners of a row, executed in order in every round. `hub` is the subject; the others are baselines. */
-export interface Probing {
-  readonly ways: Readonly<Record<string, Way>>;
+export interface ProbeRun {
+  readonly runners: Readonly<Record<string, Runner>>;
   close(): Promise<void>;
 }

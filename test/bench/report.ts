@@ -1,6 +1,6 @@
 // Summarises rounds, checks the performance targets and prints the results.
-import { type Bar, METRICS, type Metric, type Result, type SeriesPoint } from './scenario.ts';
-import { median, rounded, shown } from './statistics.ts';
+import { METRICS, type Metric, type PerformanceTarget, type Result, type SeriesPoint } from './scenario.ts';
+import { formatNumber, median, rounded } from './statistics.ts';
 
 export interface Measured {
   /** Median of the row's primary metric. */
@@ -16,8 +16,8 @@ export interface Measured {
   readonly loadCpuMicrosPerRecord?: number;
 }
 
-export interface BarResult {
-  readonly bar: Bar;
+export interface TargetResult {
+  readonly bar: PerformanceTarget;
   /** The hub / peer ratio or the hub's absolute value. Undefined if the peer was not measured. */
   readonly reached: number | undefined;
   readonly holds: boolean | undefined;
@@ -30,7 +30,7 @@ export interface Row {
   readonly hub: Measured;
   /** Baselines: other brokers, plain Node, and the hub under other loads. */
   readonly peers: Readonly<Record<string, Measured>>;
-  readonly bars: readonly BarResult[];
+  readonly bars: readonly TargetResult[];
   readonly series?: readonly SeriesPoint[];
 }
 
@@ -46,7 +46,7 @@ export interface Run {
 
 const METRIC_NAMES = Object.keys(METRICS) as Metric[];
 
-export function say(text: string): void {
+export function printLine(text: string): void {
   process.stderr.write(`${text}\n`);
 }
 
@@ -87,12 +87,17 @@ function medianOf(
 }
 
 /** @param rows earlier rows, for targets that use `againstRow` */
-export function barResults(
-  targets: readonly Bar[],
+export function checkTargets(
+  targets: readonly PerformanceTarget[],
   { hub, peers }: Omit<Row, 'bars'>,
   rows: readonly Row[],
-): BarResult[] {
-  const baselineOf = ({ against, againstRow, againstSlowest, metric }: Bar): number | undefined => {
+): TargetResult[] {
+  const baselineOf = ({
+    against,
+    againstRow,
+    againstSlowest,
+    metric,
+  }: PerformanceTarget): number | undefined => {
     if (against !== undefined) return peers[against]?.metrics[metric];
     if (againstSlowest) return slowest(peers, metric);
     if (againstRow === undefined) return 1;
@@ -118,29 +123,29 @@ function slowest(peers: Row['peers'], metric: Metric): number | undefined {
 }
 
 export function printRow(row: Row): void {
-  say(row.scenario);
-  say(line('hub', row.hub, row.metric));
-  for (const [name, measured] of Object.entries(row.peers)) say(peerLine(row, name, measured));
-  for (const result of row.bars) say(`    ${formatTargetResult(result)}`);
-  say('');
+  printLine(row.scenario);
+  printLine(line('hub', row.hub, row.metric));
+  for (const [name, measured] of Object.entries(row.peers)) printLine(peerLine(row, name, measured));
+  for (const result of row.bars) printLine(`    ${formatTargetResult(result)}`);
+  printLine('');
 }
 
 function peerLine({ hub, metric }: Row, name: string, measured: Measured): string {
   // A baseline may lack the primary metric. Show another of its metrics instead.
-  if (!hasFigure(measured, metric)) return line(name, ...substitute(measured));
+  if (!hasMetric(measured, metric)) return line(name, ...substitute(measured));
   const { ratioLowest, ratioHighest } = measured;
-  const ratio = shown(hub.value / measured.value);
+  const ratio = formatNumber(hub.value / measured.value);
   const spread =
     ratioLowest === undefined || ratioHighest === undefined
       ? ''
-      : ` (${shown(ratioLowest)} – ${shown(ratioHighest)})`;
+      : ` (${formatNumber(ratioLowest)} – ${formatNumber(ratioHighest)})`;
   return `${line(name, measured, metric)}  hub / ${name} = ${ratio}${spread}`;
 }
 
-export const hasFigure = ({ metrics }: Measured, metric: Metric): boolean => metrics[metric] !== undefined;
+export const hasMetric = ({ metrics }: Measured, metric: Metric): boolean => metrics[metric] !== undefined;
 
 function substitute(measured: Measured): [Measured, Metric] {
-  const other = METRIC_NAMES.find((name) => hasFigure(measured, name)) ?? 'ms';
+  const other = METRIC_NAMES.find((name) => hasMetric(measured, name)) ?? 'ms';
   const value = measured.metrics[other] ?? 0;
   return [{ ...measured, value, lowest: value, highest: value }, other];
 }
@@ -148,30 +153,33 @@ function substitute(measured: Measured): [Measured, Metric] {
 function line(name: string, { value, lowest, highest, ...details }: Measured, metric: Metric): string {
   const { p50Ms, p99Ms, brokerResidentMiB } = details.metrics;
   return [
-    `  ${name.padEnd(16)} ${shown(value).padStart(11)} ${METRICS[metric]} (${shown(lowest)} – ${shown(highest)})`,
+    `  ${name.padEnd(16)} ${formatNumber(value).padStart(11)} ${METRICS[metric]} (${formatNumber(lowest)} – ${formatNumber(highest)})`,
     ...(details.brokerCpuMicrosPerRecord === undefined
       ? []
-      : [`${shown(details.brokerCpuMicrosPerRecord)} µs`]),
+      : [`${formatNumber(details.brokerCpuMicrosPerRecord)} µs`]),
     ...(details.loadCpuMicrosPerRecord === undefined
       ? []
-      : [`load ${shown(details.loadCpuMicrosPerRecord)} µs`]),
-    ...(brokerResidentMiB === undefined ? [] : [`${shown(brokerResidentMiB)} MiB`]),
-    ...(p50Ms === undefined || p99Ms === undefined ? [] : [`p50 ${shown(p50Ms)} ms, p99 ${shown(p99Ms)} ms`]),
+      : [`load ${formatNumber(details.loadCpuMicrosPerRecord)} µs`]),
+    ...(brokerResidentMiB === undefined ? [] : [`${formatNumber(brokerResidentMiB)} MiB`]),
+    ...(p50Ms === undefined || p99Ms === undefined
+      ? []
+      : [`p50 ${formatNumber(p50Ms)} ms, p99 ${formatNumber(p99Ms)} ms`]),
   ].join('  ');
 }
 
 /** Formats a target's threshold. */
-export function limitText(bar: Bar): string {
-  const limit = bar.atLeast === undefined ? `≤ ${shown(bar.atMost ?? 0)}` : `≥ ${shown(bar.atLeast)}`;
+export function limitText(bar: PerformanceTarget): string {
+  const limit =
+    bar.atLeast === undefined ? `≤ ${formatNumber(bar.atMost ?? 0)}` : `≥ ${formatNumber(bar.atLeast)}`;
   const other = bar.against ?? bar.againstRow ?? (bar.againstSlowest ? 'slower side' : undefined);
   return other === undefined
     ? `${limit} ${METRICS[bar.metric]}`
     : `${limit} × ${other} (${METRICS[bar.metric]})`;
 }
 
-function formatTargetResult({ bar, reached, holds }: BarResult): string {
+function formatTargetResult({ bar, reached, holds }: TargetResult): string {
   if (reached === undefined) return `target ${limitText(bar)}: not measured`;
-  return `target ${limitText(bar)}: ${shown(reached)}, ${holds === true ? 'met' : 'MISSED'}`;
+  return `target ${limitText(bar)}: ${formatNumber(reached)}, ${holds === true ? 'met' : 'MISSED'}`;
 }
 
 /** Prints every target with its result. */
@@ -182,13 +190,14 @@ export function printSummary(rows: readonly Row[]): void {
     holds === undefined ? '  -  ' : holds ? ' ok  ' : 'MISS ',
     `${row.suite}: ${row.scenario}`,
     limitText(bar),
-    reached === undefined ? 'not measured' : shown(reached),
+    reached === undefined ? 'not measured' : formatNumber(reached),
   ]);
   const widths = [0, 1, 2].map((column) => Math.max(...table.map((line) => line[column]!.length)));
-  for (const line of table) say(line.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
+  for (const line of table)
+    printLine(line.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
   const missed = targets.filter(({ result }) => result.holds === false).length;
   const unmeasured = targets.filter(({ result }) => result.holds === undefined).length;
-  say(
+  printLine(
     `${targets.length - missed - unmeasured} of ${targets.length} targets met, ${missed} missed, ${unmeasured} not measured`,
   );
 }

@@ -40,15 +40,15 @@ export class RequestClient {
     });
   }
 
-  async ask<Req extends Fields, Res extends Fields>(
+  async call<Req extends Fields, Res extends Fields>(
     key: number,
     version: number,
     messages: readonly [Message<Req>, Message<Res>],
     request: StructInput<Req>,
   ): Promise<StructValue<Res>> {
-    const answer = new Promise<Buffer>((resolve) => this.#waiting.push(resolve));
+    const response = new Promise<Buffer>((resolve) => this.#waiting.push(resolve));
     this.#socket.write(requestFrame(key, version, messages[0], request));
-    const reader = new WireReader((await answer).subarray(4));
+    const reader = new WireReader((await response).subarray(4));
     if (messages[1].hasFlexibleHeader(version)) reader.skipTaggedFields();
     return messages[1].read(reader, version);
   }

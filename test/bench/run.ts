@@ -8,9 +8,9 @@ import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
 import { describeMachine } from './machine.ts';
-import { Peers, type Target } from './peers.ts';
+import { type Broker, Peers } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
-import { printRow, printSummary, type Row, type Run, say } from './report.ts';
+import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
 import { runScale } from './scale/run.ts';
 import { isSuite, SUITES, type SuiteName } from './suites.ts';
 import { measureScenario } from './turns.ts';
@@ -54,11 +54,11 @@ async function main(): Promise<void> {
   if (positionals[0] === 'guard') return guard();
   if (positionals[0] === 'scale') {
     const { only, json, write } = options;
-    return runScale({ only, json, rounds, pointMax: Number(options.to), isWritten: write });
+    return runScale({ only, json, rounds, pointMax: Number(options.to), savesResults: write });
   }
   const suites = positionals.length > 0 ? positionals : Object.keys(SUITES);
   if (options.help || !suites.every(isSuite) || !(rounds >= 1) || !(scale > 0) || !(gib > 0)) {
-    say(USAGE);
+    printLine(USAGE);
     process.exitCode = options.help ? 0 : 2;
     return;
   }
@@ -69,12 +69,12 @@ async function main(): Promise<void> {
     const generators = new Generators(directory.path);
     await generators.build();
     const machine = describeMachine();
-    say(
+    printLine(
       Object.entries(machine)
         .map(([name, value]) => `${name} ${value}`)
         .join(', '),
     );
-    say(`medians of ${rounds} interleaved rounds (min – max); µs = broker CPU time per record\n`);
+    printLine(`medians of ${rounds} interleaved rounds (min – max); µs = broker CPU time per record\n`);
     const peers = new Peers(
       options.peers.split(',').filter((name) => name !== ''),
       reportMissing,
@@ -105,7 +105,7 @@ function readRun(file: string): Run {
 
 function reportMissing(text: string): void {
   missing.push(text.trim());
-  say(`bench: ${text}`);
+  printLine(`bench: ${text}`);
 }
 
 interface Tools {
@@ -122,21 +122,21 @@ async function measureSuite(suite: SuiteName, tools: Tools): Promise<Row[]> {
   if (wanted.length === 0) return [];
   const suiteDirectory = join(tools.directory, suite);
   mkdirSync(suiteDirectory);
-  const targets: Target[] = [];
+  const brokers: Broker[] = [];
   try {
     if (hasBrokers) {
-      targets.push(await startHub(join(suiteDirectory, 'hub')));
-      for (const peer of await tools.peers.ofSuite(suite)) targets.push(await peer.start(suiteDirectory));
+      brokers.push(await startHub(join(suiteDirectory, 'hub')));
+      for (const peer of await tools.peers.ofSuite(suite)) brokers.push(await peer.start(suiteDirectory));
     }
     const rows: Row[] = [];
     for (const [index, scenario] of wanted.entries()) {
       const bench = benchOf(tools, suiteDirectory, index);
-      const row = await measureRow(scenario, { suite, targets, bench, rounds, rows });
+      const row = await measureRow(scenario, { suite, brokers, bench, rounds, rows });
       if (row !== undefined) rows.push(row);
     }
     return rows;
   } finally {
-    for (const target of targets) await target.stop();
+    for (const broker of brokers) await broker.stop();
   }
 }
 
@@ -150,17 +150,15 @@ function benchOf({ generators, peers }: Tools, suiteDirectory: string, index: nu
 /** Reports the reason and returns undefined if the row is skipped or fails. */
 async function measureRow(
   scenario: Scenario,
-  surroundings: Parameters<typeof measureScenario>[1],
+  context: Parameters<typeof measureScenario>[1],
 ): Promise<Row | undefined> {
-  const problem = isProbe(scenario)
-    ? undefined
-    : surroundings.bench.generators.missing(scenario.load.generator);
+  const problem = isProbe(scenario) ? undefined : context.bench.generators.missing(scenario.load.generator);
   if (problem !== undefined) {
     reportMissing(`${scenario.name}: not measured: ${problem}\n`);
     return undefined;
   }
   try {
-    const row = await measureScenario(scenario, surroundings);
+    const row = await measureScenario(scenario, context);
     printRow(row);
     return row;
   } catch (error) {
@@ -174,7 +172,7 @@ async function measureRow(
   }
 }
 
-async function startHub(directory: string): Promise<Target> {
+async function startHub(directory: string): Promise<Broker> {
   const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory);
   return { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) };
 }

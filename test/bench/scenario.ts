@@ -28,7 +28,7 @@ export const METRICS = {
 
 export type Metric = keyof typeof METRICS;
 
-export interface Bar {
+export interface PerformanceTarget {
   /** Compares with this peer or variant. A target without any `against*` field is absolute. */
   readonly against?: string;
   /** Compares with the hub's result in this earlier row. */
@@ -46,13 +46,13 @@ export interface Load {
   /** Arguments other than the port, topic, process ID and record count. */
   readonly args: readonly string[];
   /** A concurrent generator that receives all records of the load. Its result is reported. */
-  readonly beside?: { readonly generator: Generator; readonly args: readonly string[] };
+  readonly receiver?: { readonly generator: Generator; readonly args: readonly string[] };
 }
 
 export interface Measurement {
   readonly name: string;
   readonly metric: Metric;
-  readonly bars: readonly Bar[];
+  readonly targets: readonly PerformanceTarget[];
   /** Runs a single round without warm-up, to measure a fresh broker. */
   readonly isOnce?: boolean;
   /** Takes minutes, so it runs only if `--only` selects it. */
@@ -65,11 +65,11 @@ export interface LoadScenario extends Measurement {
   readonly load: Load;
   /** Maximum records (or transactions) per run. Unthrottled loads also stop after {@link SECONDS_MAX}. */
   readonly records: number;
-  readonly notFor?: readonly string[];
+  readonly skipPeers?: readonly string[];
   /** Baseline loads that run against the hub earlier in each round. */
   readonly variants?: Readonly<Record<string, Pick<LoadScenario, 'load' | 'prepare'>>>;
   /** Limits the rate to `share` of what the variant `of` achieved in the same round. */
-  readonly pace?: { readonly of: string; readonly share: number };
+  readonly throttle?: { readonly of: string; readonly share: number };
   /**
    * The unit that the plain Node baseline writes and fdatasyncs: everything the clients keep in flight, which is the
    * most one flush can cover. With `throttle`, all pending records share a flush.

@@ -17,6 +17,6 @@ export function rounded(value: number): number {
 }
 
 /** Formats with thousands separators and up to two decimals. */
-export function shown(value: number): string {
+export function formatNumber(value: number): string {
   return value.toLocaleString('en', { maximumFractionDigits: value < 10 ? 2 : value < 100 ? 1 : 0 });
 }

@@ -146,19 +146,19 @@ function startRequestLoop(
   port: number,
   frames: readonly Buffer[],
   counts: Counts,
-  onAnswer: () => void,
+  onResponse: () => void,
 ): void {
   const socket = openSocket(port, counts);
-  const answers = new FrameReader(1 << 30);
+  const responses = new FrameReader(1 << 30);
   let next = 0;
   const sendNext = (): void => {
     socket.write(frames[next++ % frames.length]!);
   };
   sendNext();
   socket.on('data', (chunk: Buffer) => {
-    answers.push(chunk);
-    for (let answer = answers.next(); answer !== undefined; answer = answers.next()) {
-      onAnswer();
+    responses.push(chunk);
+    for (let response = responses.next(); response !== undefined; response = responses.next()) {
+      onResponse();
       sendNext();
     }
   });

@@ -115,9 +115,9 @@ async function createTopics(kafkaPort: number, names: readonly string[]): Promis
     ...{ name, numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] },
   }));
   const { key, version } = CREATE_TOPICS;
-  const answer = await client.ask(key, version, [CreateTopicsRequest, CreateTopicsResponse], { topics });
+  const response = await client.call(key, version, [CreateTopicsRequest, CreateTopicsResponse], { topics });
   client.close();
-  const failed = answer.topics.find(({ errorCode }) => errorCode !== 0);
+  const failed = response.topics.find(({ errorCode }) => errorCode !== 0);
   if (failed !== undefined)
     throw new Error(`failed to create topic ${failed.name}: error ${failed.errorCode}`);
 }
@@ -129,10 +129,10 @@ async function inspectAfterRestart(
   const hub = await startHubProcess(directory);
   let [records, topics] = [0, 0];
   for (let next: string | null = ''; next !== null; ) {
-    const answer = await fetch(
+    const response = await fetch(
       `${hub.adminUrl}/api/v1/topics?limit=1000${next === '' ? '' : `&cursor=${next}`}`,
     );
-    const page = (await answer.json()) as {
+    const page = (await response.json()) as {
       items: { records: number; internal: boolean }[];
       next: string | null;
     };

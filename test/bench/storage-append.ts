@@ -58,7 +58,7 @@ async function againstPlainWrites(store: LogStore, log: PartitionLog, count: num
   );
 }
 
-async function scan(log: PartitionLog, from: number, what: string): Promise<void> {
+async function scan(log: PartitionLog, from: number, label: string): Promise<void> {
   const cursor = new BatchCursor();
   const started = performance.now();
   let bytes = 0;
@@ -73,7 +73,7 @@ async function scan(log: PartitionLog, from: number, what: string): Promise<void
   }
   const seconds = (performance.now() - started) / 1000;
   console.log(
-    `${what}: ${(bytes / seconds / 1e6).toFixed(0)} MB/s, ${(records / seconds / 1e6).toFixed(1)} M records/s`,
+    `${label}: ${(bytes / seconds / 1e6).toFixed(0)} MB/s, ${(records / seconds / 1e6).toFixed(1)} M records/s`,
   );
 }
 

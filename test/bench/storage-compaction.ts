@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { compactBeside } from './compaction-load.ts';
+import { measureCompaction } from './compaction-load.ts';
 import { percentile } from './statistics.ts';
 
 const MIB = 1024 * 1024;
@@ -21,7 +21,7 @@ const { values } = parseArgs({
 const rate = Number(values.rate);
 const directory = await mkdtemp(join(values.directory, 'polylog-bench-'));
 try {
-  const result = await compactBeside(directory, {
+  const result = await measureCompaction(directory, {
     logBytes: Number(values.mib) * MIB,
     appenders: Number(values.appenders),
     bytesPerSecond: rate === 0 ? Number.POSITIVE_INFINITY : rate * MIB,

@@ -70,9 +70,9 @@ function scan(chunk: Chunk, rounds: number): number {
   return Number(process.hrtime.bigint() - started) / records;
 }
 
-const show = (what: string, ns: number): void => {
+const show = (label: string, ns: number): void => {
   console.log(
-    `${what.padEnd(58)} ${ns.toFixed(0).padStart(6)} ns  ${(1000 / ns).toFixed(2).padStart(6)} M/s`,
+    `${label.padEnd(58)} ${ns.toFixed(0).padStart(6)} ns  ${(1000 / ns).toFixed(2).padStart(6)} M/s`,
   );
 };
 

@@ -129,5 +129,5 @@ export async function randomReads(log: PartitionLog, count: number): Promise<num
     if (range.nextOffset <= offset) throw new Error(`no records at offset ${offset}`);
     range.release?.();
   }
-  return timesMs.sort((one, other) => one - other);
+  return timesMs.sort((left, right) => left - right);
 }

@@ -2,13 +2,13 @@
 // file descriptors of idle partitions.
 // Run: npx tsx test/bench/storage-open.ts [--gib 1] [--directory DIR]
 import { openBenchStore } from './bench-store.ts';
-import { type BenchOptions, benchOptions, benchPartition, fill, judge } from './filled-store.ts';
+import { type BenchOptions, benchOptions, benchPartition, fill, printTargetResult } from './filled-store.ts';
 import {
+  CRASH_ENV,
   measureIdlePartitions,
   openThousand,
   reopenAfterCleanStop,
   reopenAfterKill,
-  VICTIM,
 } from './openings.ts';
 
 const GIB = 1024 ** 3;
@@ -17,7 +17,7 @@ const options = await benchOptions();
 
 async function afterCleanStop({ directory, gib }: BenchOptions): Promise<void> {
   const { logBytes, segments, readKiB, ms, logMs } = await reopenAfterCleanStop(directory);
-  judge(
+  printTargetResult(
     `reopening ${(logBytes / GIB).toFixed(1)} GiB in ${segments} segments after a clean stop`,
     `read ${readKiB.toFixed(1)} KiB in ${ms.toFixed(0)} ms, ${logMs.toFixed(0)} ms excluding the index`,
     'less than 1 MiB in less than 200 ms',
@@ -36,7 +36,7 @@ async function appendAndCrash({ directory }: BenchOptions): Promise<void> {
 
 async function afterKill({ directory }: BenchOptions): Promise<void> {
   const { logBytes, scannedBytes, megabytesPerSecond, flushMs } = await reopenAfterKill(directory);
-  judge(
+  printTargetResult(
     `reopening ${(logBytes / MIB).toFixed(0)} MiB after SIGKILL`,
     `scanned ${(scannedBytes / MIB).toFixed(0)} MiB at ${(megabytesPerSecond / 1_000).toFixed(2)} GB/s, flushed it in ${flushMs.toFixed(0)} ms`,
     'past the checkpoint only (64 MiB and what was in flight), ≥ 0.5 GB/s',
@@ -45,24 +45,34 @@ async function afterKill({ directory }: BenchOptions): Promise<void> {
 }
 
 async function thousandPartitions({ directory }: BenchOptions): Promise<void> {
-  for (const what of ['new', 'closed']) {
+  for (const label of ['new', 'closed']) {
     const ms = await openThousand(directory, 1_000);
-    judge(`opening 1,000 ${what} partitions on this disk`, `${ms.toFixed(0)} ms`, '< 1 s', ms < 1000);
+    printTargetResult(
+      `opening 1,000 ${label} partitions on this disk`,
+      `${ms.toFixed(0)} ms`,
+      '< 1 s',
+      ms < 1000,
+    );
   }
 }
 
 function idlePartitions(count: number): void {
   const { bytesEach, openFilesMax, openFiles, msPerThousand } = measureIdlePartitions(count);
-  judge(
+  printTargetResult(
     `${count.toLocaleString('en')} idle partitions, each with a segment`,
     `${(bytesEach / 1024).toFixed(2)} KiB of memory each; ${openFilesMax} files open at peak, ${openFiles} when idle`,
     'less than 4 KiB each, 1,000 files',
     bytesEach < 4096 && openFilesMax < 1000,
   );
-  judge('opening 1,000 idle partitions', `${msPerThousand.toFixed(0)} ms`, '< 1 s', msPerThousand < 1000);
+  printTargetResult(
+    'opening 1,000 idle partitions',
+    `${msPerThousand.toFixed(0)} ms`,
+    '< 1 s',
+    msPerThousand < 1000,
+  );
 }
 
-if (process.env[VICTIM] !== undefined) {
+if (process.env[CRASH_ENV] !== undefined) {
   await appendAndCrash(options);
 } else {
   try {

@@ -3,11 +3,11 @@ import { existsSync, mkdirSync, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { openBenchStore } from './bench-store.ts';
-import { compactBeside } from './compaction-load.ts';
+import { measureCompaction } from './compaction-load.ts';
 import { benchPartition, dropFromCache, fill, logFilesIn, sizeOf } from './filled-store.ts';
 import { openThousand, reopenAfterCleanStop, reopenAfterKill } from './openings.ts';
-import type { Bench, Probe, Probing } from './probe.ts';
-import { say } from './report.ts';
+import type { Bench, Probe, ProbeRun } from './probe.ts';
+import { printLine } from './report.ts';
 import { PLAIN_NODE, type Result } from './scenario.ts';
 import { percentile } from './statistics.ts';
 import {
@@ -25,13 +25,13 @@ const MIB = 1024 * 1024;
 const GIB = 1024 * MIB;
 const APPEND_MS = 1_000;
 const ONE_APPENDER = 'one appender';
-const noEnd = async (): Promise<void> => undefined;
+const noop = async (): Promise<void> => undefined;
 
 export const storageScenarios: readonly Probe[] = [
   {
     name: 'single-record appends, 64 appenders',
     metric: 'recordsPerSecond',
-    bars: [
+    targets: [
       { against: ONE_APPENDER, metric: 'recordsPerSecond', atLeast: 20 },
       { metric: 'batchesPerFlush', atLeast: 10 },
     ],
@@ -46,36 +46,36 @@ export const storageScenarios: readonly Probe[] = [
   {
     name: 'reopening a large log after a clean stop',
     metric: 'ms',
-    bars: [
+    targets: [
       { metric: 'ms', atMost: 200 },
       { metric: 'readKiB', atMost: 1024 },
     ],
     async open(bench) {
       const directory = await largeLog(bench);
-      return { ways: { hub: async () => measureReopen(directory) }, close: noEnd };
+      return { runners: { hub: async () => measureReopen(directory) }, close: noop };
     },
   },
   {
     name: 'recovery scan after SIGKILL',
     metric: 'megabytesPerSecond',
-    bars: [{ metric: 'megabytesPerSecond', atLeast: 500 }],
+    targets: [{ metric: 'megabytesPerSecond', atLeast: 500 }],
     async open({ directory }) {
       const hub = async () => {
         const { megabytesPerSecond, scannedBytes } = await reopenAfterKill(directory);
         return { megabytesPerSecond, readKiB: scannedBytes / 1024 };
       };
-      return { ways: { hub }, close: noEnd };
+      return { runners: { hub }, close: noop };
     },
   },
   {
     name: 'opening 1,000 partitions',
     metric: 'ms',
-    bars: [{ metric: 'ms', atMost: 1000 }],
+    targets: [{ metric: 'ms', atMost: 1000 }],
     async open({ directory }) {
       let first = 1000;
       const measure = async () => ({ ms: await openThousand(directory, first) });
       return {
-        ways: {
+        runners: {
           // Each round creates 1,000 partitions, which `hub` then reopens.
           creation: async () => {
             first += 1000;
@@ -83,7 +83,7 @@ export const storageScenarios: readonly Probe[] = [
           },
           hub: measure,
         },
-        close: noEnd,
+        close: noop,
       };
     },
   },
@@ -92,7 +92,7 @@ export const storageScenarios: readonly Probe[] = [
   {
     name: 'index size, 1 KiB × 16 batches',
     metric: 'indexPercent',
-    bars: [{ metric: 'indexPercent', atMost: 0.5 }],
+    targets: [{ metric: 'indexPercent', atMost: 0.5 }],
     isOnce: true,
     async open(bench) {
       const directory = await largeLog(bench);
@@ -100,19 +100,19 @@ export const storageScenarios: readonly Probe[] = [
         const logBytes = logFilesIn(directory, 0).reduce((sum, path) => sum + statSync(path).size, 0);
         return { indexPercent: (100 * sizeOf(join(directory, 'data/index'))) / logBytes };
       };
-      return { ways: { hub }, close: noEnd };
+      return { runners: { hub }, close: noop };
     },
   },
   {
     name: 'sequential 1 MiB reads',
     metric: 'megabytesPerSecond',
-    bars: [{ against: 'cat', metric: 'megabytesPerSecond', atLeast: 1 / 1.5 }],
+    targets: [{ against: 'cat', metric: 'megabytesPerSecond', atLeast: 1 / 1.5 }],
     open: openSequential,
   },
   {
     name: 'append latency during compaction',
     metric: 'p99Ms',
-    bars: [{ against: 'idle', metric: 'p99Ms', atMost: 3 }],
+    targets: [{ against: 'idle', metric: 'p99Ms', atMost: 3 }],
     isOnce: true,
     open: openCompaction,
   },
@@ -122,14 +122,14 @@ type AppendOnce = (appenders: number, records: number) => Promise<Appended>;
 
 async function withStore(
   { directory, scale }: Bench,
-  createRunners: (append: AppendOnce) => Probing['ways'],
-): Promise<Probing> {
+  createRunners: (append: AppendOnce) => ProbeRun['runners'],
+): Promise<ProbeRun> {
   const store = await openBenchStore(directory);
   const log = await store.openPartition(partitionOf(0));
   const durationMs = Math.max(50, APPEND_MS * scale);
   const append: AppendOnce = (appenders, records) =>
     appendFor(store, log, { appenders, records, durationMs });
-  return { ways: createRunners(append), close: () => store.close() };
+  return { runners: createRunners(append), close: () => store.close() };
 }
 
 const appendResult = ({ batches, bytes, flushes, seconds }: Appended, records: number): Result => ({
@@ -144,12 +144,12 @@ function againstPlainWrites(appenders: number): Probe {
   return {
     name: `100-record appends, ${appenders} appenders`,
     metric: 'megabytesPerSecond',
-    bars: [{ against: PLAIN_NODE, metric: 'megabytesPerSecond', atLeast: 0.6 }],
+    targets: [{ against: PLAIN_NODE, metric: 'megabytesPerSecond', atLeast: 0.6 }],
     async open(bench) {
       const file = await open(join(bench.directory, 'plain'), 'w');
       let blockBytes = 0;
       const durationMs = Math.max(50, APPEND_MS * bench.scale);
-      const { ways, close } = await withStore(bench, (append) => ({
+      const { runners, close } = await withStore(bench, (append) => ({
         hub: async () => {
           const appended = await append(appenders, 100);
           blockBytes = Math.round(appended.bytes / appended.flushes);
@@ -161,7 +161,7 @@ function againstPlainWrites(appenders: number): Probe {
         },
       }));
       return {
-        ways,
+        runners,
         async close() {
           await file.close();
           await close();
@@ -177,7 +177,7 @@ async function largeLog({ suiteDirectory, gib, scale }: Bench): Promise<string> 
   if (existsSync(directory)) return directory;
   mkdirSync(directory);
   const store = await openBenchStore(directory);
-  await fill(await store.openPartition(benchPartition(0)), { gib: gib * scale, batchRecords: 16 }, say);
+  await fill(await store.openPartition(benchPartition(0)), { gib: gib * scale, batchRecords: 16 }, printLine);
   await store.close();
   return directory;
 }
@@ -191,7 +191,7 @@ function randomReadProbe(cache: 'warm' | 'cold'): Probe {
   return {
     name: `random read, page cache ${cache}`,
     metric: 'p99Ms',
-    bars: [{ metric: 'p99Ms', atMost: cache === 'warm' ? 0.3 : 5 }],
+    targets: [{ metric: 'p99Ms', atMost: cache === 'warm' ? 0.3 : 5 }],
     async open(bench) {
       const directory = await largeLog(bench);
       const paths = logFilesIn(directory, 0);
@@ -205,12 +205,12 @@ function randomReadProbe(cache: 'warm' | 'cold'): Probe {
         const times = await randomReads(log, count);
         return { p50Ms: percentile(times, 0.5), p99Ms: percentile(times, 0.99) };
       };
-      return { ways: { hub }, close: () => store.close() };
+      return { runners: { hub }, close: () => store.close() };
     },
   };
 }
 
-async function openSequential(bench: Bench): Promise<Probing> {
+async function openSequential(bench: Bench): Promise<ProbeRun> {
   const directory = await largeLog(bench);
   const paths = logFilesIn(directory, 0);
   const bytes = paths.reduce((sum, path) => sum + statSync(path).size, 0);
@@ -219,7 +219,7 @@ async function openSequential(bench: Bench): Promise<Probing> {
   const log = await store.openPartition(benchPartition(0));
   const rate = (ms: number): Result => ({ megabytesPerSecond: bytes / ms / 1e3 });
   return {
-    ways: {
+    runners: {
       cat: async () => rate(catFiles(paths)),
       [PLAIN_NODE]: async () => rate(await plainReads(paths)),
       hub: async () => rate(await logReads(log, MIB, false)),
@@ -229,8 +229,8 @@ async function openSequential(bench: Bench): Promise<Probing> {
   };
 }
 
-async function openCompaction({ directory, gib, scale }: Bench): Promise<Probing> {
-  const result = await compactBeside(directory, {
+async function openCompaction({ directory, gib, scale }: Bench): Promise<ProbeRun> {
+  const result = await measureCompaction(directory, {
     logBytes: Math.min(1, gib) * scale * GIB,
     appenders: 8,
     bytesPerSecond: 64 * MIB,
@@ -238,10 +238,10 @@ async function openCompaction({ directory, gib, scale }: Bench): Promise<Probing
   });
   const p99 = (times: readonly number[]) => percentile(times, 0.99);
   return {
-    ways: {
+    runners: {
       idle: async () => ({ p99Ms: (p99(result.idleBefore) + p99(result.idleAfter)) / 2 }),
       hub: async () => ({ p50Ms: percentile(result.during, 0.5), p99Ms: p99(result.during) }),
     },
-    close: noEnd,
+    close: noop,
   };
 }

@@ -46,7 +46,7 @@ async function forEachConcurrently(count: number, work: (index: number) => Promi
 
 /** Appends single records to `busy` until `work` finishes, and prints the latencies. */
 async function appendingDuring(
-  what: string,
+  label: string,
   busy: PartitionLog,
   work: () => Promise<unknown>,
 ): Promise<void> {
@@ -71,7 +71,7 @@ async function appendingDuring(
   const quantile = (share: number): string =>
     (latenciesMs[Math.floor(share * (latenciesMs.length - 1))] ?? Number.NaN).toFixed(2);
   console.log(
-    `${what}: ${((performance.now() - startMs) / 1000).toFixed(2)} s, CPU ${((user + system) / 1e6).toFixed(2)} s; ` +
+    `${label}: ${((performance.now() - startMs) / 1000).toFixed(2)} s, CPU ${((user + system) / 1e6).toFixed(2)} s; ` +
       `append p50 ${quantile(0.5)} p99 ${quantile(0.99)} max ${quantile(1)} ms of ${latenciesMs.length}; ` +
       `event loop delay p99 ${(delay.percentile(99) / 1e6).toFixed(1)} max ${(delay.max / 1e6).toFixed(1)} ms`,
   );

@@ -2,8 +2,8 @@
 // Run: npm run build && npx tsx test/bench/transactional-ids.ts [ids] [rounds]
 import { join } from 'node:path';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
-import { judge } from './filled-store.ts';
-import { makeTransactionalIds, type Start, startOnce } from './hub-starts.ts';
+import { printTargetResult } from './filled-store.ts';
+import { createTransactionalIds, type Start, startOnce } from './hub-starts.ts';
 import { median } from './statistics.ts';
 
 const IDS = Number(process.argv[2] ?? 10_000);
@@ -14,7 +14,7 @@ try {
   const [none, many] = [join(directory.path, 'none'), join(directory.path, 'many')];
   await startOnce(none);
   const hub = await startHubProcess(many);
-  await makeTransactionalIds(hub, IDS);
+  await createTransactionalIds(hub, IDS);
   await hub.stop();
   const starts = { none: [] as Start[], many: [] as Start[] };
   for (let round = 0; round < ROUNDS; round++) {
@@ -26,7 +26,7 @@ try {
   const moreMs = medianOf(starts.many, 'ms') - medianOf(starts.none, 'ms');
   const moreCpuMs = medianOf(starts.many, 'cpuMs') - medianOf(starts.none, 'cpuMs');
   const moreMib = medianOf(starts.many, 'mib') - medianOf(starts.none, 'mib');
-  judge(
+  printTargetResult(
     `start with ${IDS.toLocaleString('en')} transactional ids`,
     `${medianOf(starts.many, 'ms').toFixed(0)} ms, with none ${medianOf(starts.none, 'ms').toFixed(0)} ms: ${moreMs.toFixed(0)} ms, ${moreCpuMs.toFixed(0)} ms of CPU and ${moreMib.toFixed(0)} MiB more`,
     '< 1 s extra',

@@ -2,15 +2,15 @@
 // stays warm. Every load run uses a new topic.
 import { measureBaseline, measurePacedBaseline } from './baseline.ts';
 import type { Generators } from './generators.ts';
-import type { Target } from './peers.ts';
-import { type Bench, isProbe, type Probing, type Scenario, type Way } from './probe.ts';
-import { barResults, type Row, say, summarise } from './report.ts';
+import type { Broker } from './peers.ts';
+import { type Bench, isProbe, type ProbeRun, type Runner, type Scenario } from './probe.ts';
+import { checkTargets, printLine, type Row, summarise } from './report.ts';
 import { type Load, type LoadScenario, PLAIN_NODE, type Result } from './scenario.ts';
 
-export interface Surroundings {
+export interface RowContext {
   readonly suite: string;
   /** The hub, then its peers. Empty in a suite of probes. */
-  readonly targets: readonly Target[];
+  readonly brokers: readonly Broker[];
   readonly bench: Bench;
   readonly rounds: number;
   /** Earlier rows of this suite. */
@@ -18,33 +18,31 @@ export interface Surroundings {
 }
 
 /** Throws if the hub fails. A failing peer is reported and skipped. */
-export async function measureScenario(scenario: Scenario, surroundings: Surroundings): Promise<Row> {
-  const probing = isProbe(scenario)
-    ? await scenario.open(surroundings.bench)
-    : openLoad(scenario, surroundings);
+export async function measureScenario(scenario: Scenario, context: RowContext): Promise<Row> {
+  const probeRun = isProbe(scenario) ? await scenario.open(context.bench) : openLoad(scenario, context);
   try {
-    const rounds = await runRounds(scenario, probing, surroundings.rounds);
-    return summariseRow(scenario, rounds, surroundings);
+    const rounds = await runRounds(scenario, probeRun, context.rounds);
+    return summariseRow(scenario, rounds, context);
   } finally {
-    await probing.close();
+    await probeRun.close();
   }
 }
 
 type Round = Partial<Record<string, Result>>;
 
-async function runRounds(scenario: Scenario, { ways }: Probing, rounds: number): Promise<Round[]> {
+async function runRounds(scenario: Scenario, { runners }: ProbeRun, rounds: number): Promise<Round[]> {
   const failed = new Set<string>();
   const all: Round[] = [];
   for (let round = scenario.isOnce === true ? rounds : 0; round <= rounds; round++) {
     const results: Round = {};
-    for (const [name, way] of Object.entries(ways)) {
+    for (const [name, runner] of Object.entries(runners)) {
       if (failed.has(name)) continue;
       try {
-        results[name] = await way(results);
+        results[name] = await runner(results);
       } catch (error) {
         if (name === 'hub') throw error;
         failed.add(name);
-        say(`bench: ${name} was not measured: ${error instanceof Error ? error.message : error}`);
+        printLine(`bench: ${name} was not measured: ${error instanceof Error ? error.message : error}`);
       }
     }
     if (round > 0) all.push(results);
@@ -52,7 +50,7 @@ async function runRounds(scenario: Scenario, { ways }: Probing, rounds: number):
   return all;
 }
 
-function summariseRow(scenario: Scenario, rounds: readonly Round[], { suite, rows }: Surroundings): Row {
+function summariseRow(scenario: Scenario, rounds: readonly Round[], { suite, rows }: RowContext): Row {
   const { name, metric, targets } = scenario;
   const hub = summarise(metric, resultsOf(rounds, 'hub'));
   const peers = Object.fromEntries(
@@ -65,46 +63,46 @@ function summariseRow(scenario: Scenario, rounds: readonly Round[], { suite, row
   );
   const series = rounds.at(-1)?.['hub']?.series;
   const row = { suite, scenario: name, metric, hub, peers, ...(series === undefined ? {} : { series }) };
-  return { ...row, bars: barResults(targets, row, rows) };
+  return { ...row, bars: checkTargets(targets, row, rows) };
 }
 
 const resultsOf = (rounds: readonly Round[], name: string): Result[] =>
   rounds.flatMap((round) => round[name] ?? []);
 
 /** Orders the runners: variants (a throttled rate depends on them), plain Node, the hub, then its peers. */
-function openLoad(scenario: LoadScenario, { suite, targets, bench, rows }: Surroundings): Probing {
-  const { variants = {}, baseline, pace, notFor = [] } = scenario;
-  const [hub] = targets;
+function openLoad(scenario: LoadScenario, { suite, brokers, bench, rows }: RowContext): ProbeRun {
+  const { variants = {}, baseline, throttle, skipPeers = [] } = scenario;
+  const [hub] = brokers;
   if (hub === undefined) throw new Error(`suite ${suite} has no brokers`);
   let runs = 0;
   const topic = (): string => `bench-${suite}-${rows.length}-${runs++}`;
   const records = Math.max(1, Math.round(scenario.records * bench.scale));
-  const once = (load: PreparedLoad, target: Target): Promise<Result> =>
-    measureOnce(load, { target, topic: topic(), records }, bench.generators);
-  const ways: Record<string, Way> = {};
-  for (const [name, variant] of Object.entries(variants)) ways[name] = () => once(variant, hub);
+  const once = (load: PreparedLoad, broker: Broker): Promise<Result> =>
+    measureOnce(load, { broker, topic: topic(), records }, bench.generators);
+  const runners: Record<string, Runner> = {};
+  for (const [name, variant] of Object.entries(variants)) runners[name] = () => once(variant, hub);
   if (baseline !== undefined) {
-    ways[PLAIN_NODE] = async (round) =>
-      pace === undefined
+    runners[PLAIN_NODE] = async (round) =>
+      throttle === undefined
         ? measureBaseline(bench.directory, baseline, records)
-        : measurePacedBaseline(bench.directory, baseline, records, throttledRate(pace, round));
+        : measurePacedBaseline(bench.directory, baseline, records, throttledRate(throttle, round));
   }
-  for (const target of targets) {
-    if (notFor.includes(target.name)) continue;
-    ways[target.name] = async (round) => {
+  for (const broker of brokers) {
+    if (skipPeers.includes(broker.name)) continue;
+    runners[broker.name] = async (round) => {
       const load =
-        pace === undefined ? scenario : { ...scenario, load: throttled(scenario.load, pace, round) };
-      return beyondFlush(await once(load, target), round[PLAIN_NODE]);
+        throttle === undefined ? scenario : { ...scenario, load: throttled(scenario.load, throttle, round) };
+      return beyondFlush(await once(load, broker), round[PLAIN_NODE]);
     };
   }
-  return { ways, close: async () => undefined };
+  return { runners, close: async () => undefined };
 }
 
 type PreparedLoad = Pick<LoadScenario, 'load' | 'prepare'>;
 
 async function measureOnce(
   { load, prepare }: PreparedLoad,
-  run: { readonly target: Target; readonly topic: string; readonly records: number },
+  run: { readonly broker: Broker; readonly topic: string; readonly records: number },
   generators: Generators,
 ): Promise<Result> {
   // The fill is time-limited too, so read only as many records as it wrote.
@@ -112,11 +110,11 @@ async function measureOnce(
   return generators.run(load, { ...run, records: filled?.records ?? run.records });
 }
 
-type Throttle = NonNullable<LoadScenario['pace']>;
+type Throttle = NonNullable<LoadScenario['throttle']>;
 
-const throttled = (load: Load, pace: Throttle, round: Round): Load => ({
+const throttled = (load: Load, throttle: Throttle, round: Round): Load => ({
   ...load,
-  args: [...load.args, '--rate', `${throttledRate(pace, round)}`],
+  args: [...load.args, '--rate', `${throttledRate(throttle, round)}`],
 });
 
 /** Records per second. */

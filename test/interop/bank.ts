@@ -9,7 +9,7 @@ import { freshTopic, type InteropCase } from './case.ts';
 import { readValues } from './committed-view.ts';
 import { goProgram } from './go-clients.ts';
 import { kafkaTool } from './kafka-tools.ts';
-import { type OwnHub, withOwnHub } from './own-hub.ts';
+import { type DedicatedHub, withDedicatedHub } from './own-hub.ts';
 
 const TOPICS = 'org.apache.kafka.tools.TopicCommand';
 
@@ -74,12 +74,12 @@ class Ledger {
 
 /** Polls `condition`, because external programs emit no event to wait for. */
 async function until(
-  what: string,
+  label: string,
   timeoutMs: number,
   condition: () => Promise<boolean> | boolean,
 ): Promise<void> {
   for (const end = Date.now() + timeoutMs; !(await condition()); ) {
-    ok(Date.now() < end, `timed out after ${timeoutMs / 1_000} s waiting until ${what}`);
+    ok(Date.now() < end, `timed out after ${timeoutMs / 1_000} s waiting until ${label}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
@@ -121,7 +121,7 @@ class Worker {
 }
 
 /** Subscribes at QoS 1 with a persistent session. */
-async function subscribe(hub: OwnHub, topic: string, ledger: Ledger): Promise<() => Promise<void>> {
+async function subscribe(hub: DedicatedHub, topic: string, ledger: Ledger): Promise<() => Promise<void>> {
   const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
     protocolVersion: 5,
     clientId: `reader-of-${topic}`,
@@ -135,14 +135,14 @@ async function subscribe(hub: OwnHub, topic: string, ledger: Ledger): Promise<()
   return () => client.endAsync();
 }
 
-async function lagOf(hub: OwnHub, name: string): Promise<number> {
+async function lagOf(hub: DedicatedHub, name: string): Promise<number> {
   const url = `http://127.0.0.1:${hub.adminPort}/api/v1/groups/${name}/offsets`;
-  const answer = (await (await fetch(url)).json()) as { partitions?: { lag: number }[] };
-  const lags = answer.partitions ?? [];
+  const response = (await (await fetch(url)).json()) as { partitions?: { lag: number }[] };
+  const lags = response.partitions ?? [];
   return lags.length < PARTITIONS ? Number.POSITIVE_INFINITY : lags.reduce((sum, { lag }) => sum + lag, 0);
 }
 
-async function bank(hub: OwnHub): Promise<string> {
+async function bank(hub: DedicatedHub): Promise<string> {
   const name = freshTopic('bank');
   for (const topic of [`${name}-requests`, `${name}-ledger`]) {
     const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
@@ -187,7 +187,7 @@ const legsOf = (reader: Child): string[] =>
 
 /** Kills a worker every two seconds or so, and the hub every fifteen, until the requests end. */
 async function killRandomly(
-  hub: OwnHub,
+  hub: DedicatedHub,
   workers: readonly Worker[],
   requests: Child,
 ): Promise<{ hub: number; workers: number }> {
@@ -211,22 +211,26 @@ async function killRandomly(
 }
 
 /** Rereads the whole ledger with the Java client. */
-async function checkFromTheStart(hub: OwnHub, topic: string, requested: number): Promise<void> {
+async function checkFromTheStart(hub: DedicatedHub, topic: string, requested: number): Promise<void> {
   const ledger = new Ledger();
   for (const leg of await readValues(hub.kafkaPort, topic, 'read_committed')) ledger.apply(leg, false);
   ledger.check('the Java read_committed consumer', requested);
 }
 
-async function countAborted(hub: OwnHub, topic: string, requested: number): Promise<{ aborted: number }> {
+async function countAborted(
+  hub: DedicatedHub,
+  topic: string,
+  requested: number,
+): Promise<{ aborted: number }> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   let records = 0;
   for (let partition = 0; partition < PARTITIONS; partition++)
     for (let next = 0, end = 1; next < end; ) {
-      const answer = await raw.fetch(topic, partition, next);
-      records += answer.records.length;
-      end = answer.highWatermark;
+      const response = await raw.fetch(topic, partition, next);
+      records += response.records.length;
+      end = response.highWatermark;
       // Trailing transaction markers yield no records.
-      next = answer.records.length === 0 ? end : (answer.records.at(-1)?.offset ?? end) + 1;
+      next = response.records.length === 0 ? end : (response.records.at(-1)?.offset ?? end) + 1;
     }
   raw.close();
   return { aborted: records - 2 * requested };
@@ -236,5 +240,5 @@ export const bankTransfer: InteropCase = {
   name: `bank transfers: the total balance is constant for read_committed and MQTT consumers while ${WORKERS} workers and the hub are killed for ${SECONDS} s`,
   needs: ['go', 'kafka-tools', 'java-clients'],
   timeoutMs: (SECONDS + 400) * 1_000,
-  run: () => withOwnHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', bank),
+  run: () => withDedicatedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', bank),
 };

@@ -4,10 +4,10 @@ import { deepEqual, ok } from 'node:assert/strict';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 
 export const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const;
-const RECORDS_A_CODEC = 10;
+const RECORDS_PER_CODEC = 10;
 const PARTITIONS = 4;
 
-interface SaidRecord {
+interface ReportedRecord {
   readonly key: string | null;
   readonly value: string | null;
   readonly headers: readonly (readonly [string, string | null])[];
@@ -53,11 +53,11 @@ export function checkSteps(output: string, steps: readonly string[]): void {
 }
 
 /** Ten records per codec (the ninth has a null key, the tenth a null value), then one per partition. */
-function expectedRecords(baseMs: number): SaidRecord[] {
+function expectedRecords(baseMs: number): ReportedRecord[] {
   const perCodec = CODECS.flatMap((codec) =>
-    Array.from({ length: RECORDS_A_CODEC }, (_none, index) => ({
-      key: index === RECORDS_A_CODEC - 2 ? null : `${codec}-${index}`,
-      value: index === RECORDS_A_CODEC - 1 ? null : `${codec} ${index} `.repeat(20),
+    Array.from({ length: RECORDS_PER_CODEC }, (_none, index) => ({
+      key: index === RECORDS_PER_CODEC - 2 ? null : `${codec}-${index}`,
+      value: index === RECORDS_PER_CODEC - 1 ? null : `${codec} ${index} `.repeat(20),
       headers: [
         ['codec', codec],
         ['empty', ''],
@@ -74,14 +74,14 @@ function expectedRecords(baseMs: number): SaidRecord[] {
   return [...perCodec, ...perPartition];
 }
 
-function reportedRecords(output: string): SaidRecord[] {
+function reportedRecords(output: string): ReportedRecord[] {
   // A wrong shape fails the comparison.
-  return linesOf(output, 'record: ').map((line) => JSON.parse(line) as SaidRecord);
+  return linesOf(output, 'record: ').map((line) => JSON.parse(line) as ReportedRecord);
 }
 
-async function storedRecords(port: number, topic: string): Promise<SaidRecord[]> {
+async function storedRecords(port: number, topic: string): Promise<ReportedRecord[]> {
   const raw = await RawKafka.connect(port);
-  const records: SaidRecord[] = [];
+  const records: ReportedRecord[] = [];
   for (let partition = 0; partition < PARTITIONS; partition++) {
     for (const { key, value, headers, timestampMs } of await raw.fetchAll(topic, partition)) {
       records.push({
@@ -97,7 +97,7 @@ async function storedRecords(port: number, topic: string): Promise<SaidRecord[]>
 }
 
 /** Sorts the records, because there is no order across partitions. */
-function inOrder(records: readonly SaidRecord[], timed: boolean): string[] {
+function inOrder(records: readonly ReportedRecord[], timed: boolean): string[] {
   return records
     .map(({ key, value, headers, timestampMs }) =>
       JSON.stringify({ key, value, headers, ...(timed ? { timestampMs } : {}) }),

@@ -8,14 +8,18 @@ import { runJava } from './java.ts';
 export type Isolation = 'read_committed' | 'read_uncommitted';
 
 /** Reads all records with the Java consumer, in order within each partition. */
-export async function readRecords(port: number, topic: string, isolation: Isolation): Promise<SaidRecord[]> {
+export async function readRecords(
+  port: number,
+  topic: string,
+  isolation: Isolation,
+): Promise<ReportedRecord[]> {
   const output = `${await runJava('ReaderProgram', [`${port}`, topic, isolation], { timeoutMs: 120_000 })}`;
   const records = output.split('\n').filter((line) => line.startsWith('record: '));
   // The format is defined in Report.java.
-  return records.map((line) => JSON.parse(line.slice('record: '.length)) as SaidRecord);
+  return records.map((line) => JSON.parse(line.slice('record: '.length)) as ReportedRecord);
 }
 
-interface SaidRecord {
+interface ReportedRecord {
   readonly key: string | null;
   readonly value: string | null;
 }

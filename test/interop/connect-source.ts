@@ -8,7 +8,7 @@ import { freshTopic, type InteropCase } from './case.ts';
 import { readValues } from './committed-view.ts';
 import { numberedLines, propertiesFile, workerProperties } from './connect.ts';
 import { startJava } from './java.ts';
-import { freePort, type OwnHub, withOwnHub } from './own-hub.ts';
+import { type DedicatedHub, freePort, withDedicatedHub } from './own-hub.ts';
 
 const DISTRIBUTED = 'org.apache.kafka.connect.cli.ConnectDistributed';
 const LINES = 4_000;
@@ -44,21 +44,21 @@ async function createConnector(restPort: number, file: string, topic: string): P
     'tasks.max': '1',
   };
   for (let attempt = 0; ; attempt++) {
-    const answer = await fetch(`http://127.0.0.1:${restPort}/connectors/source/config`, {
+    const response = await fetch(`http://127.0.0.1:${restPort}/connectors/source/config`, {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify(config),
     });
-    if (answer.ok) return;
-    const body = await answer.text();
+    if (response.ok) return;
+    const body = await response.text();
     // The REST API is up before the worker has joined its group.
-    ok(attempt < 300, `failed to create the connector: ${answer.status} ${body}`);
+    ok(attempt < 300, `failed to create the connector: ${response.status} ${body}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
 
 /** Waits until the high watermark exceeds `records`. */
-async function waitForRecords(hub: OwnHub, topic: string, records: number): Promise<void> {
+async function waitForRecords(hub: DedicatedHub, topic: string, records: number): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (let attempt = 0; (await raw.fetch(topic, 0, 0)).highWatermark <= records; attempt++) {
     ok(attempt < 1_200, `${topic} has no more than ${records} records`);
@@ -67,7 +67,7 @@ async function waitForRecords(hub: OwnHub, topic: string, records: number): Prom
   raw.close();
 }
 
-async function readCommitted(hub: OwnHub, topic: string, count: number): Promise<string[]> {
+async function readCommitted(hub: DedicatedHub, topic: string, count: number): Promise<string[]> {
   for (let attempt = 0; ; attempt++) {
     const values = await readValues(hub.kafkaPort, topic, 'read_committed');
     if (values.length >= count || attempt === 60) return values;
@@ -80,7 +80,7 @@ export const connectSource: InteropCase = {
   needs: ['java-clients'],
   timeoutMs: 300_000,
   run: () =>
-    withOwnHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', async (hub) => {
+    withDedicatedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', async (hub) => {
       const topic = freshTopic('source');
       const raw = await RawKafka.connect(hub.kafkaPort);
       await raw.ensureTopic(topic);

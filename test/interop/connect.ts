@@ -6,7 +6,7 @@ import type { Child } from '../helpers/child.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { startJava } from './java.ts';
-import { freePort, withOwnHub } from './own-hub.ts';
+import { freePort, withDedicatedHub } from './own-hub.ts';
 
 const STANDALONE = 'org.apache.kafka.connect.cli.ConnectStandalone';
 
@@ -60,7 +60,7 @@ const standalone: InteropCase = {
   needs: ['java-clients'],
   timeoutMs: 180_000,
   run: () =>
-    withOwnHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', async (hub) => {
+    withDedicatedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', async (hub) => {
       const topic = freshTopic('connect');
       const [source, sink] = [join(hub.directory, 'source.txt'), join(hub.directory, 'sink.txt')];
       const restPort = await freePort();

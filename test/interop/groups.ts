@@ -14,7 +14,7 @@ async function groups(hub: HubProcess, ...args: string[]): Promise<string> {
   return (await kafkaTool(GROUPS, ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, ...args])).toString();
 }
 
-async function topicOfFour(hub: HubProcess, name: string): Promise<string> {
+async function createFourPartitionTopic(hub: HubProcess, name: string): Promise<string> {
   const topic = freshTopic(name);
   const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
   await kafkaTool(TOPICS, [...topicArgs, '--create', '--partitions', '4']);
@@ -34,22 +34,22 @@ async function produceToAll(hub: HubProcess, topic: string, value: string): Prom
 async function waitForAssignment(hub: HubProcess, group: string, ...expected: number[]): Promise<void> {
   for (let attempt = 0; ; attempt++) {
     const url = `${hub.adminUrl}/api/v1/groups/${group}/offsets`;
-    const answer = (await (await fetch(url)).json()) as GroupAnswer;
+    const response = (await (await fetch(url)).json()) as GroupResponse;
     const counts = new Map<string, number>();
-    for (const { memberId } of answer.partitions ?? [])
+    for (const { memberId } of response.partitions ?? [])
       if (memberId !== null) counts.set(memberId, (counts.get(memberId) ?? 0) + 1);
     const found = [...counts.values()].sort();
-    if (answer.state === 'stable' && `${found}` === `${expected}`) return;
+    if (response.state === 'stable' && `${found}` === `${expected}`) return;
     if (attempt === 200)
       throw new Error(
-        `${group}: expected partition counts ${expected}, got ${found}: ${JSON.stringify(answer)}`,
+        `${group}: expected partition counts ${expected}, got ${found}: ${JSON.stringify(response)}`,
       );
     // The rebalance advances with the members' heartbeats, every five seconds.
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
 }
 
-interface GroupAnswer {
+interface GroupResponse {
   readonly state?: string;
   readonly partitions?: readonly { readonly memberId: string | null }[];
 }
@@ -69,7 +69,7 @@ const twoMembers: InteropCase = {
   name: 'console consumers with group.protocol=consumer rebalance without losing or duplicating records',
   needs: ['kafka-tools'],
   async run(hub) {
-    const topic = await topicOfFour(hub, 'shared');
+    const topic = await createFourPartitionTopic(hub, 'shared');
     const group = `group-of-${topic}`;
     const start = () => startConsoleConsumer(hub.kafkaPort, topic, group, ['group.protocol=consumer']);
     const first = start();
@@ -96,7 +96,7 @@ const upgrade: InteropCase = {
   name: 'a classic group upgrades when a group.protocol=consumer member joins, and downgrades when it leaves',
   needs: ['kafka-tools'],
   async run(hub) {
-    const topic = await topicOfFour(hub, 'upgraded');
+    const topic = await createFourPartitionTopic(hub, 'upgraded');
     const group = `group-of-${topic}`;
     const classic = startConsoleConsumer(hub.kafkaPort, topic, group, ['group.protocol=classic']);
     await waitForAssignment(hub, group, 4);
@@ -147,7 +147,7 @@ const deleting: InteropCase = {
 
 /** Creates four partitions with one record each, and a group with offsets at the log end. */
 async function groupWithOffsets(hub: HubProcess): Promise<{ topic: string; group: string }> {
-  const topic = await topicOfFour(hub, 'admin');
+  const topic = await createFourPartitionTopic(hub, 'admin');
   await produceToAll(hub, topic, 'v');
   const group = `group-of-${topic}`;
   await groups(hub, '--reset-offsets', '--group', group, '--topic', topic, '--execute', '--to-latest');

@@ -1,5 +1,5 @@
-// The Dockerfile without a container: each stage is a folder, its COPY and RUN lines are carried out there in order, and what
-// comes out is started, asked and stopped as an image would be, by a user who may write to its volume alone.
+// Tests the Dockerfile without a container runtime. Executes each stage in a directory, then starts, health-checks and
+// stops the result as a user who can write only to the volume.
 import { deepEqual, equal } from 'node:assert/strict';
 import { chmodSync, cpSync, existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { isAbsolute, join } from 'node:path';
@@ -10,47 +10,47 @@ import { freePort } from './own-hub.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
 const STEP_MS = 300_000;
-/** Whoever owns nothing. */
+/** The UID and GID of `nobody`. */
 const NOBODY = 65_534;
 const LISTENERS = ['kafka-outside', 'kafka-inside', 'mqtt', 'mqtt-ws', 'admin'];
 
 interface Stage {
   readonly name: string | undefined;
-  /** What stands for `/`. */
+  /** The directory that represents `/`. */
   readonly root: string;
   workdir: string;
   readonly environment: Record<string, string>;
 }
 
-/** Instructions with their arguments, in order; lines that go on are one. */
-function instructions(): [instruction: string, given: string][] {
+/** Parses the Dockerfile, joining continuation lines. */
+function instructions(): [instruction: string, args: string][] {
   return readFileSync(join(repository, 'config/deploy/Dockerfile'), 'utf8')
     .replace(/\\\n\s*/g, '')
     .split('\n')
     .flatMap((line) => {
-      const [, instruction, given] = /^([A-Z]+) (.*)$/.exec(line) ?? [];
-      return instruction === undefined || given === undefined ? [] : [[instruction, given]];
+      const [, instruction, args] = /^([A-Z]+) (.*)$/.exec(line) ?? [];
+      return instruction === undefined || args === undefined ? [] : [[instruction, args]];
     });
 }
 
 const isRoot = process.getuid?.() === 0;
 
-/** As the image's own user, where we can be another than ourselves. */
+/** Drops privileges if running as root. */
 function asNobody(argv: readonly string[]): readonly string[] {
   const ids = [`--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups'];
   return isRoot ? ['setpriv', ...ids, ...argv] : argv;
 }
 
 const image: InteropCase = {
-  name: 'the Dockerfile: its lines in order, and what they make serves, is healthy and stops',
+  name: 'the Dockerfile builds a hub that starts, passes its health check and stops cleanly',
   needs: [],
   timeoutMs: 2 * STEP_MS,
   async run() {
     const directory = temporaryDirectory();
     chmodSync(directory.path, 0o755);
     try {
-      const made = await build(directory.path);
-      await serves(made.root, made.lines);
+      const built = await build(directory.path);
+      await checkImage(built.root, built.lines);
     } finally {
       directory.remove();
     }
@@ -60,53 +60,53 @@ const image: InteropCase = {
 async function build(directory: string): Promise<{ root: string; lines: [string, string][] }> {
   const stages: Stage[] = [];
   const lines = instructions();
-  for (const [instruction, given] of lines) {
+  for (const [instruction, args] of lines) {
     const stage = stages.at(-1);
-    if (instruction === 'FROM') stages.push(stageOf(directory, given, stages.length));
+    if (instruction === 'FROM') stages.push(stageOf(directory, args, stages.length));
     else if (stage === undefined) throw new Error(`${instruction} before FROM`);
-    else await carryOut(instruction, given, stage, stages);
+    else await execute(instruction, args, stage, stages);
   }
   return { root: stages.at(-1)!.root, lines };
 }
 
-function stageOf(directory: string, given: string, index: number): Stage {
-  const [, base, name] = /^(\S+)(?: AS (\S+))?$/.exec(given) ?? [];
+function stageOf(directory: string, args: string, index: number): Stage {
+  const [, base, name] = /^(\S+)(?: AS (\S+))?$/.exec(args) ?? [];
   equal(base, 'node:24-bookworm-slim');
   const root = join(directory, `stage-${index}`);
-  // What the base image has of what is written to.
+  // The base image provides this directory.
   mkdirSync(join(root, 'usr/local/bin'), { recursive: true });
   return { name, root, workdir: '/', environment: {} };
 }
 
-async function carryOut(instruction: string, given: string, stage: Stage, stages: Stage[]): Promise<void> {
-  const inside = (place: string, root = stage.root): string =>
-    isAbsolute(place) ? join(root, place) : join(root, stage.workdir, place);
+async function execute(instruction: string, args: string, stage: Stage, stages: Stage[]): Promise<void> {
+  const inside = (path: string, root = stage.root): string =>
+    isAbsolute(path) ? join(root, path) : join(root, stage.workdir, path);
   switch (instruction) {
     case 'WORKDIR':
-      stage.workdir = given;
+      stage.workdir = args;
       mkdirSync(inside('.'), { recursive: true });
       return;
     case 'ENV': {
-      const [, name = '', value = ''] = /^(\w+)=(.*)$/.exec(given) ?? [];
+      const [, name = '', value = ''] = /^(\w+)=(.*)$/.exec(args) ?? [];
       stage.environment[name] = value;
       return;
     }
     case 'COPY': {
-      const [, from, names = ''] = /^(?:--from=(\S+) )?(.*)$/.exec(given) ?? [];
+      const [, from, names = ''] = /^(?:--from=(\S+) )?(.*)$/.exec(args) ?? [];
       const sources = names.split(' ');
       const target = sources.pop() ?? '';
       const other = stages.find(({ name }) => name !== undefined && name === from);
       for (const source of sources) {
-        const place = other === undefined ? join(repository, source) : join(other.root, source);
+        const path = other === undefined ? join(repository, source) : join(other.root, source);
         const to = target.endsWith('/') ? join(inside(target), source.split('/').at(-1)!) : inside(target);
-        cpSync(place, to, { recursive: true, verbatimSymlinks: true });
+        cpSync(path, to, { recursive: true, verbatimSymlinks: true });
       }
       return;
     }
     case 'RUN': {
       const owner = isRoot ? `${NOBODY}` : `${process.getuid?.()}`;
       const group = isRoot ? `${NOBODY}` : `${process.getgid?.()}`;
-      const command = given
+      const command = args
         .replace('-o node -g node', `-o ${owner} -g ${group}`)
         .replace(/(?<=\s)\/(?=(?:opt|usr|var)\/)/g, `${stage.root}/`);
       await run('/bin/sh', ['-c', command], {
@@ -120,15 +120,16 @@ async function carryOut(instruction: string, given: string, stage: Stage, stages
   }
 }
 
-/** By the words of the image: entry point, command and health check. */
-async function serves(root: string, lines: [string, string][]): Promise<void> {
-  const given = (instruction: string): string => lines.find(([name]) => name === instruction)?.[1] ?? '';
-  const entry = JSON.parse(given('ENTRYPOINT')) as string[];
-  const command = (JSON.parse(given('CMD')) as string[]).map((word) =>
+/** Runs the image's ENTRYPOINT, CMD and HEALTHCHECK. */
+async function checkImage(root: string, lines: [string, string][]): Promise<void> {
+  const argumentsOf = (instruction: string): string =>
+    lines.find(([name]) => name === instruction)?.[1] ?? '';
+  const entry = JSON.parse(argumentsOf('ENTRYPOINT')) as string[];
+  const command = (JSON.parse(argumentsOf('CMD')) as string[]).map((word) =>
     isAbsolute(word) ? join(root, word) : word,
   );
-  const health = JSON.parse(/CMD (\[.*\])$/.exec(given('HEALTHCHECK'))?.[1] ?? '[]') as string[];
-  const volume = join(root, given('VOLUME'));
+  const health = JSON.parse(/CMD (\[.*\])$/.exec(argumentsOf('HEALTHCHECK'))?.[1] ?? '[]') as string[];
+  const volume = join(root, argumentsOf('VOLUME'));
   const environment: Record<string, string> = {
     PATH: `${join(root, 'usr/local/bin')}:${process.env['PATH']}`,
     POLYLOG__SERVER__DATA_DIR: volume,
@@ -145,7 +146,7 @@ async function serves(root: string, lines: [string, string][]): Promise<void> {
     const [check = '', ...checkArguments] = asNobody(health);
     equal((await run(check, checkArguments, { environment })).toString(), 'live\n');
     if (isRoot) equal(statSync(join(volume, 'node.json')).uid, NOBODY);
-    hub.kill(given('STOPSIGNAL') as NodeJS.Signals);
+    hub.kill(argumentsOf('STOPSIGNAL') as NodeJS.Signals);
     equal((await hub.finished).code, 0);
     const shipped = [
       'dist',
@@ -157,7 +158,7 @@ async function serves(root: string, lines: [string, string][]): Promise<void> {
       'CHANGELOG.md',
     ];
     deepEqual(
-      shipped.filter((each) => !existsSync(join(root, 'opt/polylog', each))),
+      shipped.filter((file) => !existsSync(join(root, 'opt/polylog', file))),
       [],
     );
   } finally {

@@ -1,7 +1,7 @@
 // Runs the steps of mqtt-clients.ts with mosquitto_pub and mosquitto_sub.
 import { deepEqual } from 'node:assert/strict';
 import { Child, run } from '../helpers/child.ts';
-import type { SaidMessage } from './said-message.ts';
+import type { ReportedMessage } from './said-message.ts';
 
 /** QoS, RETAIN, topic, and payload in hexadecimal. */
 const SHORT_FORMAT = 'message %q %r %t %x';
@@ -9,12 +9,12 @@ const SHORT_FORMAT = 'message %q %r %t %x';
 const LONG_FORMAT = 'message %q %r %t %x\\ncontent %C\\nresponse %R\\ncorrelation %D\\nuser %P\\nend';
 
 /** @returns the message delivered for the record that `produce` writes */
-export async function playMosquittoTools(
+export async function runMosquittoTools(
   port: number,
   version: 4 | 5,
   topic: string,
   produce: () => Promise<void>,
-): Promise<SaidMessage> {
+): Promise<ReportedMessage> {
   const connectArgs = ['-p', `${port}`, '-V', version === 5 ? '5' : '311'];
   const publish = (name: string, payload: string, ...extraArgs: string[]): Promise<Buffer> =>
     run('mosquitto_pub', [...connectArgs, '-t', `${topic}/${name}`, '-s', ...extraArgs], { input: payload });
@@ -65,8 +65,8 @@ export async function playMosquittoTools(
   const fromKafka = await subscribed('from-kafka', '-q', '1', '-C', '1', '-F', format);
   await produce();
   const { stdout } = await fromKafka.finished;
-  const field = (what: string): string | null => {
-    const text = new RegExp(`^${what} (.+)$`, 'm').exec(stdout.toString('latin1'))?.[1];
+  const field = (label: string): string | null => {
+    const text = new RegExp(`^${label} (.+)$`, 'm').exec(stdout.toString('latin1'))?.[1];
     return text === undefined ? null : Buffer.from(text, 'latin1').toString();
   };
   const [, , to = '', payload = ''] = (field('message') ?? '').split(' ');

@@ -10,9 +10,9 @@ import { freshTopic, type InteropCase, type ProgramName } from './case.ts';
 import { checkSteps } from './client-program.ts';
 import { goProgram } from './go-clients.ts';
 import { startMqttJava } from './java.ts';
-import { playMosquittoTools } from './mosquitto-tools.ts';
+import { runMosquittoTools } from './mosquitto-tools.ts';
 import { startPythonWithMqtt } from './python.ts';
-import type { SaidMessage } from './said-message.ts';
+import type { ReportedMessage } from './said-message.ts';
 
 const clients = join(import.meta.dirname, 'clients');
 
@@ -83,7 +83,7 @@ export const mqttClients: readonly InteropCase[] = [
       (version): InteropCase => ({
         name: `${program.client} ${version === 5 ? '5' : '3.1.1'}: ${FEATURES}`,
         needs: program.needs,
-        run: (hub) => playProgram(hub, program, version),
+        run: (hub) => runProgram(hub, program, version),
       }),
     ),
   ),
@@ -94,7 +94,7 @@ export const mqttClients: readonly InteropCase[] = [
       async run(hub) {
         const topic = freshTopic('mosquitto-tools');
         const produce = (): Promise<void> => produceForMqtt(hub, topic);
-        const message = await playMosquittoTools(hub.mqttPort, version, topic, produce);
+        const message = await runMosquittoTools(hub.mqttPort, version, topic, produce);
         checkMessage(message, topic, version, false);
         await checkStored(hub, topic, version, false, '\x01\x02');
       },
@@ -102,7 +102,7 @@ export const mqttClients: readonly InteropCase[] = [
   ),
 ];
 
-async function playProgram(
+async function runProgram(
   hub: HubProcess,
   { client, groups = false, start }: Program,
   version: 4 | 5,
@@ -141,7 +141,7 @@ async function produceForMqtt({ kafkaPort }: HubProcess, topic: string): Promise
 
 function checkMessage(message: unknown, topic: string, version: 4 | 5, groups: boolean): void {
   const hasProperties = version === 5;
-  const expected: SaidMessage = {
+  const expected: ReportedMessage = {
     topic: `${topic}/from-kafka`,
     payload: Buffer.from('from Kafka').toString('hex'),
     contentType: hasProperties ? 'text/plain' : null,

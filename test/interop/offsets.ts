@@ -35,7 +35,7 @@ async function topicWithTimes(kafkaPort: number, batches: readonly (readonly num
   return topic;
 }
 
-interface OffsetsAnswer {
+interface OffsetsResponse {
   readonly partitions: readonly {
     readonly at: readonly { readonly offset: number; readonly reason: string }[];
   }[];
@@ -43,11 +43,11 @@ interface OffsetsAnswer {
 
 async function adminOffset(hub: HubProcess, topic: string, at: string): Promise<number> {
   const url = `${hub.adminUrl}/api/v1/topics/${topic}/offsets?at=${encodeURIComponent(at)}`;
-  const answer = JSON.parse(
+  const response = JSON.parse(
     (await run('curl', ['-sS', '--fail-with-body', url])).toString(),
-  ) as OffsetsAnswer;
-  const found = answer.partitions[0]?.at[0];
-  if (found === undefined) throw new Error(`no offset in ${JSON.stringify(answer)}`);
+  ) as OffsetsResponse;
+  const found = response.partitions[0]?.at[0];
+  if (found === undefined) throw new Error(`no offset in ${JSON.stringify(response)}`);
   return found.offset;
 }
 

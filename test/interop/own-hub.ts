@@ -3,7 +3,7 @@ import { createServer } from 'node:net';
 import { describeRunning } from '../helpers/child.ts';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 
-export interface OwnHub {
+export interface DedicatedHub {
   readonly kafkaPort: number;
   readonly mqttPort: number;
   readonly adminPort: number;
@@ -15,9 +15,9 @@ export interface OwnHub {
 }
 
 /** Runs `use` with a temporary hub. On failure, the error includes the output of all running child processes. */
-export async function withOwnHub<Result>(
+export async function withDedicatedHub<Result>(
   extraConfig: string,
-  use: (hub: OwnHub) => Promise<Result>,
+  use: (hub: DedicatedHub) => Promise<Result>,
 ): Promise<Result> {
   const directory = temporaryDirectory();
   const ports = { kafka: await freePort(), mqtt: await freePort(), http: await freePort() };

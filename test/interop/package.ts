@@ -109,12 +109,12 @@ async function npm(workingDirectory: string, ...args: string[]): Promise<string>
 
 async function pack(clone: string): Promise<string> {
   const [{ filename, size, files }] = JSON.parse(await npm(clone, 'pack', '--json')) as [Packed];
-  holdsWhatItShould(files.map(({ path }) => path));
+  checkPackedFiles(files.map(({ path }) => path));
   ok(size < PACKED_BYTES_MAX, `the package has ${size} bytes`);
   return join(clone, filename);
 }
 
-function holdsWhatItShould(paths: readonly string[]): void {
+function checkPackedFiles(paths: readonly string[]): void {
   const needed = [
     ...[
       'dist/command/main.cjs',

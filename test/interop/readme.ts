@@ -1,4 +1,4 @@
-// The try-it of the README, run as it stands: each line is typed, and what the README says it prints must appear.
+// Runs the commands of the README's example and checks their documented output.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child } from '../helpers/child.ts';
@@ -9,33 +9,33 @@ const readme = join(import.meta.dirname, '..', '..', 'README.md');
 
 export interface TryIt {
   readonly command: string;
-  /** Lines that must appear in its output, in order; `…` stands for anything. */
+  /** Lines that must appear in the output. `…` matches any text. */
   readonly prints: readonly string[];
-  /** It goes on until it is stopped: its lines come from what the later commands do. */
-  readonly stays: boolean;
+  /** Keeps running while the later commands execute. */
+  readonly isBackground: boolean;
 }
 
 /**
- * The commands between `<!-- try it -->` and `<!-- /try it -->`: lines of `sh` blocks, each with the `# →` lines below it.
- * The block that starts the hub is the one command not returned: the hub under test is already there.
+ * Extracts the `sh` commands between `<!-- try it -->` and `<!-- /try it -->`, each with its `# →` output lines. Skips
+ * npm commands, because the hub is already running.
  */
 export function tryItOf(markdown: string): TryIt[] {
   const section = /<!-- try it -->([\s\S]*?)<!-- \/try it -->/.exec(markdown)?.[1];
   if (section === undefined) throw new Error('the README has no try-it section');
-  const steps: { command: string; prints: string[]; stays: boolean }[] = [];
+  const steps: { command: string; prints: string[]; isBackground: boolean }[] = [];
   for (const block of section.matchAll(/```sh\n([\s\S]*?)```/g)) {
     for (const line of (block[1] ?? '').split('\n')) {
       const printed = /^# → (.*)$/.exec(line)?.[1];
       if (printed !== undefined) steps.at(-1)?.prints.push(printed);
       else if (line.trim() !== '' && !line.startsWith('#') && !line.startsWith('npm ')) {
-        steps.push({ command: line, prints: [], stays: line.startsWith('mosquitto_sub') });
+        steps.push({ command: line, prints: [], isBackground: line.startsWith('mosquitto_sub') });
       }
     }
   }
   return steps;
 }
 
-/** On the hub under test: its ports instead of the default ones. */
+/** Replaces the default ports with those of the hub under test. */
 function onHub(command: string, hub: HubProcess): string {
   return command
     .replace(/\b(localhost|127\.0\.0\.1):9092\b/g, `$1:${hub.kafkaPort}`)
@@ -49,21 +49,21 @@ function pattern(line: string): RegExp {
 }
 
 export async function runTryIt(steps: readonly TryIt[], hub: HubProcess): Promise<void> {
-  const staying: { child: Child; step: TryIt }[] = [];
+  const background: { child: Child; step: TryIt }[] = [];
   for (const step of steps) {
     const command = onHub(step.command, hub);
-    // Line by line, so that what it prints is seen while it runs.
-    const child = new Child('stdbuf', ['-oL', 'bash', '-c', step.stays ? `${command} -d` : command]);
-    if (step.stays) {
+    // Line-buffer the output so that it is visible while the command runs.
+    const child = new Child('stdbuf', ['-oL', 'bash', '-c', step.isBackground ? `${command} -d` : command]);
+    if (step.isBackground) {
       await child.waitFor(/^Subscribed/m);
-      staying.push({ child, step });
+      background.push({ child, step });
       continue;
     }
     const { code } = await child.finished;
     if (code !== 0) throw new Error(`${step.command}: exit ${code}\n${child.output}`);
     for (const line of step.prints) await child.waitFor(pattern(line));
   }
-  for (const { child, step } of staying) {
+  for (const { child, step } of background) {
     for (const line of step.prints) await child.waitFor(pattern(line));
     child.kill('SIGKILL');
     await child.finished;
@@ -73,7 +73,7 @@ export async function runTryIt(steps: readonly TryIt[], hub: HubProcess): Promis
 const programs: readonly ProgramName[] = ['kcat', 'mosquitto_sub', 'mosquitto_pub', 'curl'];
 
 export const readmeTryIt: InteropCase = {
-  name: 'the README: every line of the try-it prints what it says',
+  name: 'the README example prints its documented output',
   needs: programs,
   async run(hub) {
     const steps = tryItOf(readFileSync(readme, 'utf8'));

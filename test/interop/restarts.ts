@@ -6,7 +6,7 @@ import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { startJava } from './java.ts';
 import { kafkaTool, startKafkaTool } from './kafka-tools.ts';
-import { type OwnHub, withOwnHub } from './own-hub.ts';
+import { type DedicatedHub, withDedicatedHub } from './own-hub.ts';
 
 const TOPICS = 'org.apache.kafka.tools.TopicCommand';
 const VERIFIABLE_PRODUCER = 'org.apache.kafka.tools.VerifiableProducer';
@@ -30,8 +30,8 @@ const idempotent: InteropCase = {
   needs: ['java-clients', 'kafka-tools'],
   timeoutMs: 240_000,
   run: () =>
-    withOwnHub(NO_DELAY, async (hub) => {
-      const topic = await topicOfFour(hub);
+    withDedicatedHub(NO_DELAY, async (hub) => {
+      const topic = await createFourPartitionTopic(hub);
       const args = [`${hub.kafkaPort}`, topic, `${PARTITIONS}`, `${LOAD_RECORDS}`];
       const load = startJava('IdempotentLoad', args, 200_000);
       for (const { percent, kind } of events) {
@@ -65,7 +65,7 @@ async function checkNumbers(raw: RawKafka, topic: string, partition: number): Pr
   equal(next, LOAD_RECORDS / PARTITIONS);
 }
 
-async function topicOfFour(hub: OwnHub): Promise<string> {
+async function createFourPartitionTopic(hub: DedicatedHub): Promise<string> {
   const topic = freshTopic('restarts');
   const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
   await kafkaTool(TOPICS, [...topicArgs, '--create', '--partitions', `${PARTITIONS}`]);
@@ -85,8 +85,8 @@ const verifiable = disruptions.map(
     needs: ['kafka-tools'],
     timeoutMs: 120_000,
     run: () =>
-      withOwnHub(NO_DELAY, async (hub) => {
-        const topic = await topicOfFour(hub);
+      withDedicatedHub(NO_DELAY, async (hub) => {
+        const topic = await createFourPartitionTopic(hub);
         const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
         const group = ['--group-id', `group-of-${topic}`, '--group-protocol', protocol];
         const consumer = startKafkaTool(VERIFIABLE_CONSUMER, [...topicArgs, ...group, '--verbose']);
@@ -127,7 +127,7 @@ const acknowledged = (producer: Child): Map<string, string> =>
   valuesByPosition(producer, 'producer_send_success');
 
 /** Waits until the consumer reaches the end of every partition. */
-async function waitForLogEnd(hub: OwnHub, topic: string, consumer: Child): Promise<void> {
+async function waitForLogEnd(hub: DedicatedHub, topic: string, consumer: Child): Promise<void> {
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (let partition = 0; partition < PARTITIONS; partition++) {
     const { highWatermark } = await raw.fetch(topic, partition, 0);

@@ -1,5 +1,5 @@
-// `npm run test:interop`: starts the built hub and plays each case against it with programs from elsewhere. What
-// cannot run is named with its reason; the last line is `N passed, N failed`, and a run in which nothing passed fails.
+// `npm run test:interop` tests the built hub with third-party clients and tools. Skipped cases are listed with a
+// reason. The last line is `N passed, N failed`; the run fails if no case could run.
 import { describeRunning, endOthers, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { bankTransfer } from './bank.ts';
@@ -28,7 +28,7 @@ import { supervisionCases } from './supervision.ts';
 import { topicTools } from './topic-tools.ts';
 import { transactionCases } from './transactions.ts';
 
-/** The README first: its topics are as fresh to it as to whoever tries it. */
+/** The README case runs first because it needs an empty hub. */
 const cases: readonly InteropCase[] = [
   readmeTryIt,
   ...kafkaToMqtt,
@@ -58,7 +58,7 @@ const cases: readonly InteropCase[] = [
 
 const CASE_MS = 60_000;
 
-/** `npm run test:interop -- TEXT` runs the cases whose names hold it. */
+/** `npm run test:interop -- TEXT` runs the cases whose name contains TEXT. */
 const only = process.argv[2] ?? '';
 
 const directory = temporaryDirectory();
@@ -68,26 +68,28 @@ const notRun: string[] = [];
 let passed = 0;
 let failed = 0;
 
-for (const each of cases.filter(({ name }) => name.includes(only))) {
-  const lacking = each.needs.find((program) => missing.has(program));
+for (const testCase of cases.filter(({ name }) => name.includes(only))) {
+  const lacking = testCase.needs.find((program) => missing.has(program));
   if (lacking !== undefined) {
-    notRun.push(`not run: ${each.name} — ${missing.get(lacking)}`);
+    notRun.push(`not run: ${testCase.name} — ${missing.get(lacking)}`);
     continue;
   }
   const startMs = performance.now();
-  const { problem, did } = await outcomeOf(each);
+  const { problem, summary } = await outcomeOf(testCase);
   const took = `${((performance.now() - startMs) / 1_000).toFixed(1)} s`;
   if (problem === undefined) passed += 1;
   else failed += 1;
   process.stdout.write(
-    problem === undefined ? `ok: ${each.name} (${took})\n${did}` : `FAILED: ${each.name}\n${problem}\n`,
+    problem === undefined
+      ? `ok: ${testCase.name} (${took})\n${summary}`
+      : `FAILED: ${testCase.name}\n${problem}\n`,
   );
 }
 
 const { code } = await hub.stop();
 if (code !== 0) {
   failed += 1;
-  process.stdout.write(`FAILED: the hub stops cleanly: exit ${code}\n`);
+  process.stdout.write(`FAILED: the hub did not stop cleanly: exit ${code}\n`);
 }
 directory.remove();
 if (passed + failed === 0) {
@@ -99,23 +101,23 @@ process.stdout.write(`${passed} passed, ${failed} failed\n`);
 // A failed case may still hold sockets open.
 process.exit(failed === 0 ? 0 : 1);
 
-/** Without a problem the case held; what it did is whole lines. */
-async function outcomeOf(each: InteropCase): Promise<{ problem?: string; did: string }> {
-  const timeoutMs = each.timeoutMs ?? CASE_MS;
+/** Runs a case. `problem` is set if it failed. */
+async function outcomeOf(testCase: InteropCase): Promise<{ problem?: string; summary: string }> {
+  const timeoutMs = testCase.timeoutMs ?? CASE_MS;
   const before = runningChildren();
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_resolve, reject) => {
+  const timeout = new Promise<never>((_resolve, reject) => {
     timer = setTimeout(() => {
-      reject(new Error(`not done within ${timeoutMs / 1_000} s; still running:\n${describeRunning()}`));
+      reject(new Error(`timed out after ${timeoutMs / 1_000} s; still running:\n${describeRunning()}`));
     }, timeoutMs);
   });
   try {
-    const did = await Promise.race([each.run(hub), late]);
-    return { did: typeof did === 'string' ? `    ${did}\n` : '' };
+    const summary = await Promise.race([testCase.run(hub), timeout]);
+    return { summary: typeof summary === 'string' ? `    ${summary}\n` : '' };
   } catch (error) {
     const problem = error instanceof Error ? (error.stack ?? error.message) : String(error);
     await endOthers(before);
-    return { problem, did: '' };
+    return { problem, summary: '' };
   } finally {
     clearTimeout(timer);
   }

@@ -1,7 +1,7 @@
 // A received MQTT message, as reported by a client program.
 
 /** Absent properties are null or empty. */
-export interface SaidMessage {
+export interface ReportedMessage {
   readonly topic: string;
   /** Hex-encoded, like `correlationData`. */
   readonly payload: string;

@@ -7,7 +7,7 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { readRecords } from './committed-view.ts';
 import { startJava } from './java.ts';
-import { withOwnHub } from './own-hub.ts';
+import { withDedicatedHub } from './own-hub.ts';
 
 const LINES = 300;
 const WORDS = ['log', 'topic', 'record', 'offset', 'segment', 'batch', 'hub'];
@@ -134,7 +134,7 @@ export const streamsExactlyOnce: InteropCase = {
   needs: ['java-clients'],
   timeoutMs: 300_000,
   run: () =>
-    withOwnHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', async (hub) => {
+    withDedicatedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', async (hub) => {
       const [input, output] = [freshTopic('lines'), freshTopic('counts')];
       await ensureTopics(hub, input, output);
       const state = join(hub.directory, 'state');

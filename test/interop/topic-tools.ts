@@ -117,10 +117,10 @@ const transactionsTool: InteropCase = {
     await tool(TOPICS, '--create', '--topic', topic);
     const client = await BrokerClient.connect(hub.kafkaPort);
     const request = { transactionalId: id, transactionTimeoutMs: 60_000 };
-    const response = await client.ask('initProducerId', 4, request);
+    const response = await client.call('initProducerId', 4, request);
     if (response === 'closed') throw new Error('the hub closed the connection');
     const { producerId, producerEpoch } = response;
-    await client.ask('addPartitionsToTxn', 3, {
+    await client.call('addPartitionsToTxn', 3, {
       ...{ v3AndBelowTransactionalId: id, v3AndBelowProducerId: producerId },
       ...{ v3AndBelowProducerEpoch: producerEpoch, v3AndBelowTopics: [{ name: topic, partitions: [0] }] },
     });

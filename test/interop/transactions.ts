@@ -119,8 +119,8 @@ const kafkajs: InteropCase = {
     const [producer, other] = [createProducer(), createProducer()];
     await Promise.all([admin.connect(), producer.connect()]);
     const committedOffset = async (): Promise<number> => {
-      const [answer] = await admin.fetchOffsets({ groupId, topics: [`${topic}-in`] });
-      return Number(answer?.partitions[0]?.offset);
+      const [response] = await admin.fetchOffsets({ groupId, topics: [`${topic}-in`] });
+      return Number(response?.partitions[0]?.offset);
     };
     for (let number = 0; number < TRANSACTIONS; number++) {
       const before = await committedOffset();

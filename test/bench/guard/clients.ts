@@ -18,10 +18,10 @@ export async function openPlain(
   port: number,
   mode: PlainMode,
   byteLength: number,
-  isAnswered = false,
+  sendsAcks = false,
 ): Promise<Socket> {
   const socket = await openSocket(port);
-  const head = Buffer.from([mode.charCodeAt(0), isAnswered ? 1 : 0, 0, 0, 0, 0]);
+  const head = Buffer.from([mode.charCodeAt(0), sendsAcks ? 1 : 0, 0, 0, 0, 0]);
   head.writeUInt32BE(byteLength, 2);
   socket.write(head);
   return socket;
@@ -45,10 +45,10 @@ export async function openMqtt(
   return socket;
 }
 
-async function roundTrip(socket: Socket, packet: Packet, answerBytes: number): Promise<void> {
+async function roundTrip(socket: Socket, packet: Packet, responseBytes: number): Promise<void> {
   socket.write(mqttPacket.generate(packet));
   let received = 0;
-  while (received < answerBytes) {
+  while (received < responseBytes) {
     const [chunk] = (await once(socket, 'data')) as [Buffer]; // no encoding is set
     received += chunk.length;
   }

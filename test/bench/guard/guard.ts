@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { Child } from '../../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../../helpers/hub-process.ts';
 import { processCpuSeconds } from '../process-figures.ts';
-import { say } from '../report.ts';
-import { median, shown } from '../statistics.ts';
-import { type GuardRow, guardRows, type Pair, type Surroundings } from './rows.ts';
+import { printLine } from '../report.ts';
+import { formatNumber, median } from '../statistics.ts';
+import { type GuardRow, guardRows, type Pair, type RowContext } from './rows.ts';
 
 /** Lowest passing fraction of the expected ratio. */
 const PASS_FRACTION = 0.5;
@@ -66,12 +66,12 @@ function startPlain(directory: string): Child {
   return new Child(process.execPath, args, { timeoutMs: 600_000 });
 }
 
-async function measureRow(row: GuardRow, surroundings: Surroundings): Promise<GuardResult> {
-  const pair = await row.open(surroundings);
+async function measureRow(row: GuardRow, context: RowContext): Promise<GuardResult> {
+  const pair = await row.open(context);
   try {
     for (let sample = 0; sample < WARM_UP_SAMPLES; sample++) await takeSample(pair);
     const clientBefore = process.cpuUsage();
-    const hubBefore = processCpuSeconds(surroundings.hub.pid);
+    const hubBefore = processCpuSeconds(context.hub.pid);
     const startedMs = performance.now();
     let turns = await takeSamples(pair, SAMPLES);
     let result = resultOf(row, turns);
@@ -79,7 +79,7 @@ async function measureRow(row: GuardRow, surroundings: Surroundings): Promise<Gu
       turns = [...turns, ...(await takeSamples(pair, EXTRA_SAMPLES))];
       result = resultOf(row, turns);
     }
-    printCpuTime(clientBefore, surroundings.hub.pid, hubBefore, startedMs);
+    printCpuTime(clientBefore, context.hub.pid, hubBefore, startedMs);
     return result;
   } finally {
     await pair.close();
@@ -107,10 +107,10 @@ function printResult({ name, unit, expected, turns, ratio, holds }: GuardResult)
     median(turns.map((sample) => sample.hub)),
     median(turns.map((sample) => sample.plain)),
   ];
-  const spread = `${shown(Math.min(...ratios))} – ${shown(Math.max(...ratios))}`;
-  say(`${holds ? 'ok' : 'REGRESSED'}: ${name}`);
-  say(
-    `    hub ${shown(hub)}, plain Node ${shown(plain)} ${unit}; ratio ${shown(ratio)} (${spread}), expected ${expected}, at least ${expected * PASS_FRACTION}`,
+  const spread = `${formatNumber(Math.min(...ratios))} – ${formatNumber(Math.max(...ratios))}`;
+  printLine(`${holds ? 'ok' : 'REGRESSED'}: ${name}`);
+  printLine(
+    `    hub ${formatNumber(hub)}, plain Node ${formatNumber(plain)} ${unit}; ratio ${formatNumber(ratio)} (${spread}), expected ${expected}, at least ${expected * PASS_FRACTION}`,
   );
 }
 
@@ -124,5 +124,7 @@ function printCpuTime(
   const clientSeconds = (clientUsage.user + clientUsage.system) / 1e6;
   const seconds = (performance.now() - startedMs) / 1_000;
   const hubSeconds = processCpuSeconds(hubPid) - hubBefore;
-  say(`    CPU in ${shown(seconds)} s: clients ${shown(clientSeconds)} s, hub ${shown(hubSeconds)} s`);
+  printLine(
+    `    CPU in ${formatNumber(seconds)} s: clients ${formatNumber(clientSeconds)} s, hub ${formatNumber(hubSeconds)} s`,
+  );
 }

@@ -45,24 +45,24 @@ class PlainLog {
 const log = new PlainLog(process.argv[2] ?? 'plain.log');
 let subscriber: Socket | undefined;
 
-function serveAppends(socket: Socket, answer: Buffer): (chunk: Buffer) => void {
+function serveAppends(socket: Socket, response: Buffer): (chunk: Buffer) => void {
   const frames = new FrameCounter();
   return (chunk) => {
     const completed = frames.push(chunk);
     log.append(chunk, () => {
-      if (completed > 0) socket.write(repeated(answer, completed));
+      if (completed > 0) socket.write(repeated(response, completed));
     });
   };
 }
 
-function serveFetches(socket: Socket, answer: Buffer): (chunk: Buffer) => void {
+function serveFetches(socket: Socket, response: Buffer): (chunk: Buffer) => void {
   const frames = new FrameCounter();
   return (chunk) => {
-    for (let completed = frames.push(chunk); completed > 0; completed--) socket.write(answer);
+    for (let completed = frames.push(chunk); completed > 0; completed--) socket.write(response);
   };
 }
 
-function servePublishes(socket: Socket, packetBytes: number, isAnswered: boolean): (chunk: Buffer) => void {
+function servePublishes(socket: Socket, packetBytes: number, sendsAcks: boolean): (chunk: Buffer) => void {
   const acknowledgement = Buffer.from([0x40, 2, 0, 1]);
   let received = 0;
   return (chunk) => {
@@ -71,7 +71,7 @@ function servePublishes(socket: Socket, packetBytes: number, isAnswered: boolean
     const completed = Math.floor(received / packetBytes) - before;
     log.append(chunk, () => {
       subscriber?.write(chunk);
-      if (isAnswered && completed > 0) socket.write(repeated(acknowledgement, completed));
+      if (sendsAcks && completed > 0) socket.write(repeated(acknowledgement, completed));
     });
   };
 }

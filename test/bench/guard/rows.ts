@@ -20,7 +20,7 @@ import {
   RequestLoop,
 } from './clients.ts';
 
-export interface Surroundings {
+export interface RowContext {
   readonly hub: HubProcess;
   readonly plainPort: number;
   /** A directory private to the row. */
@@ -38,14 +38,14 @@ export interface GuardRow {
   readonly name: string;
   readonly expected: number;
   readonly unit: string;
-  open(surroundings: Surroundings): Promise<Pair>;
+  open(context: RowContext): Promise<Pair>;
 }
 
 const PRODUCED = { records: 10, bytes: 100, connections: 4, inFlight: 5 };
 const FETCH_BYTES = 1 << 20;
 const READ_GIB = 1 / 32;
 const APPENDERS = 16;
-const ANSWER_BYTES = 60;
+const RESPONSE_BYTES = 60;
 
 export const guardRows: readonly GuardRow[] = [
   {
@@ -76,17 +76,17 @@ export const guardRows: readonly GuardRow[] = [
     name: 'MQTT QoS 0, 1 → 1, vs. write and forward',
     expected: 0.5,
     unit: 'messages/s',
-    open: (surroundings) => openDelivery(surroundings, 0),
+    open: (context) => openDelivery(context, 0),
   },
   {
     name: 'MQTT QoS 1, 1 → 1, vs. write, forward and acknowledge',
     expected: 0.45,
     unit: 'messages/s',
-    open: (surroundings) => openDelivery(surroundings, 1),
+    open: (context) => openDelivery(context, 1),
   },
 ];
 
-async function openAppends({ directory }: Surroundings): Promise<Pair> {
+async function openAppends({ directory }: RowContext): Promise<Pair> {
   const store = await openBenchStore(directory);
   const log = await store.openPartition(partitionOf(0));
   const file = await open(join(directory, 'plain'), 'w');
@@ -108,7 +108,7 @@ async function openAppends({ directory }: Surroundings): Promise<Pair> {
   };
 }
 
-async function openReads({ directory }: Surroundings): Promise<Pair> {
+async function openReads({ directory }: RowContext): Promise<Pair> {
   const filled = await openBenchStore(directory);
   const size = { gib: READ_GIB, batchRecords: 16 };
   await fill(await filled.openPartition(partitionOf(0)), size, () => undefined);
@@ -144,30 +144,30 @@ const pairOf = (hub: Client, plain: Client): Pair => ({
 const sockets = (count: number, open: () => Promise<Socket>): Promise<Socket[]> =>
   Promise.all(Array.from({ length: count }, open));
 
-async function openProduce({ hub, plainPort }: Surroundings): Promise<Pair> {
+async function openProduce({ hub, plainPort }: RowContext): Promise<Pair> {
   const { records, bytes, connections, inFlight } = PRODUCED;
   const topic = 'guard-produce';
   await createTopic(hub.kafkaPort, topic, 1);
   const request = produceFrame(topic, batchOf(records, 0, bytes));
   const hubSide = await sockets(connections, () => openSocket(hub.kafkaPort));
-  const plainSide = await sockets(connections, () => openPlain(plainPort, 'A', ANSWER_BYTES));
+  const plainSide = await sockets(connections, () => openPlain(plainPort, 'A', RESPONSE_BYTES));
   return pairOf(new RequestLoop(hubSide, request, inFlight), new RequestLoop(plainSide, request, inFlight));
 }
 
-async function openFetch({ hub, plainPort }: Surroundings): Promise<Pair> {
+async function openFetch({ hub, plainPort }: RowContext): Promise<Pair> {
   const topic = 'guard-fetch';
   await createTopic(hub.kafkaPort, topic, 1);
   for (let batch = 0; batch < 200; batch++) await append(hub.kafkaPort, topic, batchOf(100, 0, 100));
   const request = fetchFrame(topic, FETCH_BYTES);
-  const answerBytes = await answerBytesOf(hub.kafkaPort, request);
-  if (answerBytes < FETCH_BYTES / 2) throw new Error(`Fetch response has only ${answerBytes} bytes`);
+  const responseBytes = await responseBytesOf(hub.kafkaPort, request);
+  if (responseBytes < FETCH_BYTES / 2) throw new Error(`Fetch response has only ${responseBytes} bytes`);
   const hubSide = await openSocket(hub.kafkaPort);
-  const plainSide = await openPlain(plainPort, 'F', answerBytes);
+  const plainSide = await openPlain(plainPort, 'F', responseBytes);
   return pairOf(new RequestLoop([hubSide], request, 1), new RequestLoop([plainSide], request, 1));
 }
 
 /** Returns the response size, excluding the length prefix. */
-async function answerBytesOf(port: number, request: Buffer): Promise<number> {
+async function responseBytesOf(port: number, request: Buffer): Promise<number> {
   const socket = await openSocket(port);
   socket.write(request);
   const [first] = (await once(socket, 'data')) as [Buffer]; // no encoding is set
@@ -175,7 +175,7 @@ async function answerBytesOf(port: number, request: Buffer): Promise<number> {
   return first.readUInt32BE(0);
 }
 
-async function openDelivery({ hub, plainPort }: Surroundings, qos: 0 | 1): Promise<Pair> {
+async function openDelivery({ hub, plainPort }: RowContext, qos: 0 | 1): Promise<Pair> {
   const topic = `guard-qos${qos}/device/1/state`;
   const hubSide = {
     subscriber: await openMqtt(hub.mqttPort, `guard-subscriber-${qos}`, topic, qos),

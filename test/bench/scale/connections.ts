@@ -1,7 +1,7 @@
 // Cost by connection count: one active connection among many idle ones, and a fixed load spread over many.
 import { ApiVersionsRequest, ApiVersionsResponse } from '../../../protocols/kafka/messages/api-versions.ts';
 import { batchOf } from '../kafka-batches.ts';
-import { type Curve, count, type Sample, type World } from './curve.ts';
+import { type Curve, count, type Fixture, type Sample } from './curve.ts';
 import { createTopic, KafkaConnection, produce, produceFrame } from './kafka-work.ts';
 import { MeasuredHub } from './measured-hub.ts';
 import { inParallel, MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
@@ -17,13 +17,13 @@ const OPENED_AT_ONCE = 100;
 const MESSAGES = 20_000;
 const MESSAGE_BYTES = 64;
 
-interface MqttWorld extends World {
+interface MqttFixture extends Fixture {
   readonly hub: MeasuredHub;
   readonly publishers: readonly MqttConnection[];
   readonly subscribers: readonly MqttConnection[];
 }
 
-interface KafkaWorld extends World {
+interface KafkaFixture extends Fixture {
   readonly hub: MeasuredHub;
   readonly producers: readonly KafkaConnection[];
 }
@@ -41,13 +41,13 @@ async function openKafka(port: number, connections: number): Promise<KafkaConnec
   const opened: KafkaConnection[] = [];
   await inParallel(connections, OPENED_AT_ONCE, async (index) => {
     const connection = await KafkaConnection.open(port, index);
-    await connection.ask(API_VERSIONS, {});
+    await connection.call(API_VERSIONS, {});
     opened.push(connection);
   });
   return opened;
 }
 
-async function openIdleMqtt(idle: number, directory: string): Promise<MqttWorld> {
+async function openIdleMqtt(idle: number, directory: string): Promise<MqttFixture> {
   const hub = await MeasuredHub.start(directory);
   const idlers = await openMqtt(hub.mqttPort, idle, 'idle');
   const publishers = await openMqtt(hub.mqttPort, 1, 'publisher');
@@ -60,7 +60,7 @@ async function openIdleMqtt(idle: number, directory: string): Promise<MqttWorld>
   return { hub, publishers, subscribers, close };
 }
 
-async function openActiveMqtt(active: number, directory: string): Promise<MqttWorld> {
+async function openActiveMqtt(active: number, directory: string): Promise<MqttFixture> {
   const hub = await MeasuredHub.start(directory);
   const publishers = await openMqtt(hub.mqttPort, active, 'publisher');
   const close = async (): Promise<void> => {
@@ -70,7 +70,7 @@ async function openActiveMqtt(active: number, directory: string): Promise<MqttWo
   return { hub, publishers, subscribers: [], close };
 }
 
-async function openKafkaWorld(idle: number, active: number, directory: string): Promise<KafkaWorld> {
+async function openKafkaFixture(idle: number, active: number, directory: string): Promise<KafkaFixture> {
   const hub = await MeasuredHub.start(directory);
   await createTopic(hub.kafkaPort, TOPIC, 1);
   const idlers = await openKafka(hub.kafkaPort, idle);
@@ -82,14 +82,14 @@ async function openKafkaWorld(idle: number, active: number, directory: string): 
   return { hub, producers, close };
 }
 
-async function publish({ publishers, subscribers }: MqttWorld, inFlight: number): Promise<number> {
+async function publish({ publishers, subscribers }: MqttFixture, inFlight: number): Promise<number> {
   const perPublisher = Math.ceil(MESSAGES / publishers.length);
   const publishes = publishesOf(perPublisher, () => `${TOPIC}/topic`, MESSAGE_BYTES);
   await publishAll({ publishers, subscribers }, publishes, Math.ceil(inFlight / publishers.length));
   return perPublisher * publishers.length;
 }
 
-async function append({ producers }: KafkaWorld, requests: number, inFlight: number): Promise<number> {
+async function append({ producers }: KafkaFixture, requests: number, inFlight: number): Promise<number> {
   const frame = produceFrame(TOPIC, 0, batchOf(1, 0, 100));
   await produce(producers, frame, { requests, inFlight: Math.ceil(inFlight / producers.length) });
   return requests;
@@ -119,14 +119,14 @@ interface ConnectionCurve<W> {
   readonly unit: string;
   readonly open: (connections: number, directory: string) => Promise<W>;
   /** @returns the number of units of work done */
-  readonly work: (world: W, inFlight: number) => Promise<number>;
+  readonly work: (fixture: W, inFlight: number) => Promise<number>;
 }
 
-function curveOf<W extends MqttWorld | KafkaWorld>(
+function curveOf<W extends MqttFixture | KafkaFixture>(
   { points, expectation, inFlight }: ConnectionProfile,
   { name, title, label, figure, unit, work, open }: ConnectionCurve<W>,
 ): Curve<W> {
-  const measure = (world: W): Promise<Sample> => world.hub.sample(() => work(world, inFlight));
+  const measure = (fixture: W): Promise<Sample> => fixture.hub.sample(() => work(fixture, inFlight));
   return {
     ...{ name, title, points, open },
     axis: { label, format: count },
@@ -150,8 +150,8 @@ export const idleKafka = curveOf(IDLE, {
   label: 'idle connections',
   figure: 'append single records',
   unit: 'record',
-  open: (idle, directory) => openKafkaWorld(idle, 1, directory),
-  work: (world, inFlight) => append(world, 5000, inFlight),
+  open: (idle, directory) => openKafkaFixture(idle, 1, directory),
+  work: (fixture, inFlight) => append(fixture, 5000, inFlight),
 });
 
 export const activeMqtt = curveOf(ACTIVE, {
@@ -170,6 +170,6 @@ export const activeKafka = curveOf(ACTIVE, {
   label: 'producing connections',
   figure: 'append single records, 1,000 in flight',
   unit: 'record',
-  open: (active, directory) => openKafkaWorld(0, active, directory),
-  work: (world, inFlight) => append(world, 20_000, inFlight),
+  open: (active, directory) => openKafkaFixture(0, active, directory),
+  work: (fixture, inFlight) => append(fixture, 20_000, inFlight),
 });

@@ -9,11 +9,11 @@ export interface Sample {
 }
 
 /** A running hub populated for one point of a curve. */
-export interface World {
+export interface Fixture {
   close(): Promise<void>;
 }
 
-export interface Figure<W extends World = World> {
+export interface Figure<W extends Fixture = Fixture> {
   readonly name: string;
   /** The unit of work, such as "record". */
   readonly unit: string;
@@ -22,10 +22,10 @@ export interface Figure<W extends World = World> {
   /** Skips warm-up. Used for start-up measurements. */
   readonly isCold?: boolean;
   // Method syntax is bivariant, which lets figures with different fixture types share a list.
-  measure(world: W): Promise<Sample>;
+  measure(fixture: W): Promise<Sample>;
 }
 
-export interface Curve<W extends World = World> {
+export interface Curve<W extends Fixture = Fixture> {
   /** Also the file name of the plot. */
   readonly name: string;
   readonly title: string;

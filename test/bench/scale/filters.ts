@@ -1,6 +1,6 @@
 // Cost by MQTT filter count: publishing to one topic, publishing to unique topics (no match cache hits), and
 // subscribing.
-import { type Curve, count, type World } from './curve.ts';
+import { type Curve, count, type Fixture } from './curve.ts';
 import { MeasuredHub } from './measured-hub.ts';
 import { MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
 
@@ -10,7 +10,7 @@ const MESSAGE_BYTES = 64;
 const IN_FLIGHT = 500;
 const SUBSCRIPTIONS = 1000;
 
-interface FiltersWorld extends World {
+interface FiltersFixture extends Fixture {
   readonly hub: MeasuredHub;
   readonly publisher: MqttConnection;
   readonly subscriber: MqttConnection;
@@ -18,7 +18,7 @@ interface FiltersWorld extends World {
   nextTopic: number;
 }
 
-async function openFilters(filters: number, directory: string): Promise<FiltersWorld> {
+async function openFilters(filters: number, directory: string): Promise<FiltersFixture> {
   const hub = await MeasuredHub.start(directory);
   const port = hub.mqttPort;
   const holders = await Promise.all(
@@ -40,16 +40,16 @@ async function openFilters(filters: number, directory: string): Promise<FiltersW
   return { hub, publisher, subscriber, nextTopic: 0, close };
 }
 
-function publish(world: FiltersWorld, topicOf: (index: number) => string): () => Promise<number> {
+function publish(fixture: FiltersFixture, topicOf: (index: number) => string): () => Promise<number> {
   const publishes = publishesOf(MESSAGES, topicOf, MESSAGE_BYTES);
   return async () => {
-    const clients = { publishers: [world.publisher], subscribers: [world.subscriber] };
+    const clients = { publishers: [fixture.publisher], subscribers: [fixture.subscriber] };
     await publishAll(clients, publishes, IN_FLIGHT);
     return MESSAGES;
   };
 }
 
-async function subscribeAndUnsubscribe({ subscriber }: FiltersWorld): Promise<number> {
+async function subscribeAndUnsubscribe({ subscriber }: FiltersFixture): Promise<number> {
   for (let number = 0; number < SUBSCRIPTIONS; number++) {
     const filter = `plant/${number}/+/of/nobody`;
     await subscriber.subscribe([filter]);
@@ -58,7 +58,7 @@ async function subscribeAndUnsubscribe({ subscriber }: FiltersWorld): Promise<nu
   return SUBSCRIPTIONS;
 }
 
-export const filterCount: Curve<FiltersWorld> = {
+export const filterCount: Curve<FiltersFixture> = {
   name: 'filters',
   title: 'MQTT filters',
   axis: { label: 'filters that do not match', format: count },
@@ -68,17 +68,17 @@ export const filterCount: Curve<FiltersWorld> = {
       name: 'publish and deliver, one topic',
       unit: 'message',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(publish(world, () => 'plant/7/line/of/work')),
+      measure: (fixture) => fixture.hub.sample(publish(fixture, () => 'plant/7/line/of/work')),
     },
     {
       name: 'publish and deliver, unique topics',
       unit: 'message',
       expectation: 'flat',
-      measure: (world) => {
-        const first = world.nextTopic;
-        world.nextTopic += MESSAGES;
-        return world.hub.sample(
-          publish(world, (index) => `plant/${index % 1000}/line/of/work-${first + index}`),
+      measure: (fixture) => {
+        const first = fixture.nextTopic;
+        fixture.nextTopic += MESSAGES;
+        return fixture.hub.sample(
+          publish(fixture, (index) => `plant/${index % 1000}/line/of/work-${first + index}`),
         );
       },
     },
@@ -86,7 +86,7 @@ export const filterCount: Curve<FiltersWorld> = {
       name: 'subscribe and unsubscribe',
       unit: 'pair',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => subscribeAndUnsubscribe(world)),
+      measure: (fixture) => fixture.hub.sample(() => subscribeAndUnsubscribe(fixture)),
     },
   ],
   open: openFilters,

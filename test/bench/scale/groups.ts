@@ -7,13 +7,13 @@ import {
   OffsetCommitResponse,
 } from '../../../protocols/kafka/messages/offset-commit.ts';
 import { SyncGroupRequest, SyncGroupResponse } from '../../../protocols/kafka/messages/sync-group.ts';
-import { type Curve, count, type World } from './curve.ts';
+import { type Curve, count, type Fixture } from './curve.ts';
 import {
-  answerOf,
   createTopic,
+  decodeResponse,
   type KafkaConnection,
   requestFrame,
-  requestInTurns,
+  runClosedLoop,
   withKafka,
 } from './kafka-work.ts';
 import { MeasuredHub } from './measured-hub.ts';
@@ -48,19 +48,19 @@ interface Membership {
   readonly generationId: number;
 }
 
-interface GroupsWorld extends World {
+interface GroupsFixture extends Fixture {
   readonly hub: MeasuredHub;
   readonly first: Membership;
 }
 
-async function openGroups(groups: number, directory: string): Promise<GroupsWorld> {
+async function openGroups(groups: number, directory: string): Promise<GroupsFixture> {
   const hub = await MeasuredHub.start(directory);
   await createTopic(hub.kafkaPort, TOPIC, 1);
   const first = await withKafka(hub.kafkaPort, async (connection) => {
     const members: Membership[] = [];
     for (let index = 0; index < groups; index++) {
       const member = await join(connection, `group-${index}`);
-      await connection.ask(OFFSET_COMMIT, commitOf(member, index));
+      await connection.call(OFFSET_COMMIT, commitOf(member, index));
       members.push(member);
     }
     return members[0]!;
@@ -73,13 +73,13 @@ async function join(connection: KafkaConnection, groupId: string): Promise<Membe
     ...{ groupId, sessionTimeoutMs: SESSION_MS, rebalanceTimeoutMs: SESSION_MS, protocolType: 'consumer' },
     protocols: [{ name: 'range', metadata: Buffer.alloc(64) }],
   };
-  let answer = await connection.ask(JOIN_GROUP, { ...request, memberId: '' });
-  if (answer.errorCode === MEMBER_ID_REQUIRED)
-    answer = await connection.ask(JOIN_GROUP, { ...request, memberId: answer.memberId });
-  const { errorCode, memberId, generationId } = answer;
+  let response = await connection.call(JOIN_GROUP, { ...request, memberId: '' });
+  if (response.errorCode === MEMBER_ID_REQUIRED)
+    response = await connection.call(JOIN_GROUP, { ...request, memberId: response.memberId });
+  const { errorCode, memberId, generationId } = response;
   if (errorCode !== 0) throw new Error(`${groupId}: JoinGroup: error ${errorCode}`);
   const assignments = [{ memberId, assignment: Buffer.alloc(64) }];
-  const synced = await connection.ask(SYNC_GROUP, { groupId, memberId, generationId, assignments });
+  const synced = await connection.call(SYNC_GROUP, { groupId, memberId, generationId, assignments });
   if (synced.errorCode !== 0) throw new Error(`${groupId}: SyncGroup: error ${synced.errorCode}`);
   return { groupId, memberId, generationId };
 }
@@ -94,42 +94,42 @@ function commitOf({ groupId, memberId, generationId }: Membership, committedOffs
   };
 }
 
-async function commit({ hub, first }: GroupsWorld): Promise<number> {
+async function commit({ hub, first }: GroupsFixture): Promise<number> {
   const frame = requestFrame(OFFSET_COMMIT, commitOf(first, 1));
-  const check = (answer: Buffer): void => {
-    const error = answerOf(OFFSET_COMMIT, answer).topics[0]?.partitions[0]?.errorCode;
+  const check = (response: Buffer): void => {
+    const error = decodeResponse(OFFSET_COMMIT, response).topics[0]?.partitions[0]?.errorCode;
     if (error !== 0) throw new Error(`OffsetCommit: error ${error}`);
   };
   await withKafka(hub.kafkaPort, (connection) =>
-    requestInTurns([connection], { requests: COMMITS, inFlight: IN_FLIGHT, request: () => frame, check }),
+    runClosedLoop([connection], { requests: COMMITS, inFlight: IN_FLIGHT, request: () => frame, check }),
   );
   return COMMITS;
 }
 
-async function sendHeartbeats({ hub, first }: GroupsWorld): Promise<number> {
+async function sendHeartbeats({ hub, first }: GroupsFixture): Promise<number> {
   const frame = requestFrame(HEARTBEAT, first);
-  const check = (answer: Buffer): void => {
-    const { errorCode } = answerOf(HEARTBEAT, answer);
+  const check = (response: Buffer): void => {
+    const { errorCode } = decodeResponse(HEARTBEAT, response);
     if (errorCode !== 0) throw new Error(`Heartbeat: error ${errorCode}`);
   };
   await withKafka(hub.kafkaPort, (connection) =>
-    requestInTurns([connection], { requests: HEARTBEATS, inFlight: IN_FLIGHT, request: () => frame, check }),
+    runClosedLoop([connection], { requests: HEARTBEATS, inFlight: IN_FLIGHT, request: () => frame, check }),
   );
   return HEARTBEATS;
 }
 
-async function joinAndLeave({ hub }: GroupsWorld): Promise<number> {
+async function joinAndLeave({ hub }: GroupsFixture): Promise<number> {
   await withKafka(hub.kafkaPort, async (connection) => {
     for (let index = 0; index < JOINS; index++) {
       const { groupId, memberId } = await join(connection, 'another');
-      const left = await connection.ask(LEAVE_GROUP, { groupId, members: [{ memberId }] });
+      const left = await connection.call(LEAVE_GROUP, { groupId, members: [{ memberId }] });
       if (left.errorCode !== 0) throw new Error(`LeaveGroup: error ${left.errorCode}`);
     }
   });
   return JOINS;
 }
 
-export const groupCount: Curve<GroupsWorld> = {
+export const groupCount: Curve<GroupsFixture> = {
   name: 'groups',
   title: 'Consumer groups',
   axis: { label: 'groups with a member and an offset', format: count },
@@ -139,19 +139,19 @@ export const groupCount: Curve<GroupsWorld> = {
       name: 'commit an offset',
       unit: 'commit',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => commit(world)),
+      measure: (fixture) => fixture.hub.sample(() => commit(fixture)),
     },
     {
       name: 'heartbeat',
       unit: 'heartbeat',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => sendHeartbeats(world)),
+      measure: (fixture) => fixture.hub.sample(() => sendHeartbeats(fixture)),
     },
     {
       name: 'join, sync and leave',
       unit: 'member',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => joinAndLeave(world)),
+      measure: (fixture) => fixture.hub.sample(() => joinAndLeave(fixture)),
     },
     {
       name: 'clean restart',

@@ -21,7 +21,7 @@ const CREATE_TOPICS = {
   request: CreateTopicsRequest,
   response: CreateTopicsResponse,
 } as const;
-const ANSWER_BYTES_MAX = 1 << 30;
+const RESPONSE_BYTES_MAX = 1 << 30;
 const ADDRESSES = 8;
 
 /** The request and response schemas of one API version. */
@@ -34,9 +34,9 @@ export interface Api<Req extends Fields, Res extends Fields> {
 
 export class KafkaConnection {
   readonly #socket: Socket;
-  readonly #frames = new FrameReader(ANSWER_BYTES_MAX);
+  readonly #frames = new FrameReader(RESPONSE_BYTES_MAX);
   /** Called for each response in request order. The frame is valid only during the call. */
-  onAnswer: (frame: Buffer) => void = () => undefined;
+  onResponse: (frame: Buffer) => void = () => undefined;
   onLost: (error: Error) => void = () => undefined;
 
   private constructor(socket: Socket) {
@@ -45,7 +45,7 @@ export class KafkaConnection {
       socket.cork();
       this.#frames.push(bytes);
       for (let frame = this.#frames.next(); frame !== undefined; frame = this.#frames.next())
-        this.onAnswer(frame);
+        this.onResponse(frame);
       socket.uncork();
     });
     socket.on('error', () => undefined);
@@ -66,16 +66,16 @@ export class KafkaConnection {
   }
 
   /** Sends one request. Calls must not overlap. */
-  async ask<Req extends Fields, Res extends Fields>(
+  async call<Req extends Fields, Res extends Fields>(
     api: Api<Req, Res>,
     body: StructInput<Req>,
   ): Promise<StructValue<Res>> {
-    const answer = new Promise<StructValue<Res>>((resolve, reject) => {
-      this.onAnswer = (frame) => resolve(answerOf(api, Buffer.from(frame)));
+    const response = new Promise<StructValue<Res>>((resolve, reject) => {
+      this.onResponse = (frame) => resolve(decodeResponse(api, Buffer.from(frame)));
       this.onLost = reject;
     });
     this.send(requestFrame(api, body));
-    return answer;
+    return response;
   }
 
   close(): void {
@@ -102,7 +102,7 @@ export function requestFrame<Req extends Fields, Res extends Fields>(
   return writer.take();
 }
 
-export function answerOf<Req extends Fields, Res extends Fields>(
+export function decodeResponse<Req extends Fields, Res extends Fields>(
   { version, response }: Api<Req, Res>,
   frame: Buffer,
 ): StructValue<Res> {
@@ -128,13 +128,13 @@ export async function withKafka<Result>(
 export async function createTopic(port: number, name: string, numPartitions: number): Promise<void> {
   const topic = { name, numPartitions, replicationFactor: -1, assignments: [], configs: [] };
   const body = { topics: [topic], timeoutMs: 120_000, validateOnly: false };
-  const { topics } = await withKafka(port, (connection) => connection.ask(CREATE_TOPICS, body));
+  const { topics } = await withKafka(port, (connection) => connection.call(CREATE_TOPICS, body));
   const [created] = topics;
   if (created === undefined || created.errorCode !== 0)
     throw new Error(`failed to create topic ${name}: ${created?.errorMessage}`);
 }
 
-export interface RequestsInTurns {
+export interface ClosedLoop {
   readonly requests: number;
   /** Requests in flight per connection. */
   readonly inFlight: number;
@@ -144,9 +144,9 @@ export interface RequestsInTurns {
 }
 
 /** Runs a closed loop: a connection sends its next request when it receives a response. */
-export function requestInTurns(
+export function runClosedLoop(
   connections: readonly KafkaConnection[],
-  { requests, inFlight, request, check }: RequestsInTurns,
+  { requests, inFlight, request, check }: ClosedLoop,
 ): Promise<void> {
   let sent = 0;
   let completed = 0;
@@ -156,7 +156,7 @@ export function requestInTurns(
         if (sent < requests) connection.send(request(sent++));
       };
       connection.onLost = reject;
-      connection.onAnswer = (frame) => {
+      connection.onResponse = (frame) => {
         try {
           check(frame);
         } catch (error) {
@@ -182,7 +182,7 @@ export function produceFrame(topic: string, partition: number, records: Buffer):
 }
 
 export function checkProduced(frame: Buffer): void {
-  const error = answerOf(PRODUCE, frame).responses[0]?.partitionResponses[0]?.errorCode;
+  const error = decodeResponse(PRODUCE, frame).responses[0]?.partitionResponses[0]?.errorCode;
   if (error !== 0) throw new Error(`Produce failed: error ${error}`);
 }
 
@@ -192,10 +192,10 @@ export function produce(
   frame: Buffer,
   { requests, inFlight }: { readonly requests: number; readonly inFlight: number },
 ): Promise<void> {
-  return requestInTurns(connections, { requests, inFlight, request: () => frame, check: checkProduced });
+  return runClosedLoop(connections, { requests, inFlight, request: () => frame, check: checkProduced });
 }
 
-export interface PartitionPlace {
+export interface FetchPosition {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
@@ -216,16 +216,16 @@ export interface Fetched {
 /** Fetches one partition without a session. */
 export async function fetchOnce(
   connection: KafkaConnection,
-  place: PartitionPlace,
+  position: FetchPosition,
   { bytesMax, waitMs = 0 }: FetchLimits,
 ): Promise<Fetched> {
-  return fetchInSession(connection, [place], { bytesMax, waitMs, sessionId: 0, sessionEpoch: -1 });
+  return fetchInSession(connection, [position], { bytesMax, waitMs, sessionId: 0, sessionEpoch: -1 });
 }
 
 /** KIP-227: epoch 0 creates a session for the listed partitions; later epochs list only changes. */
 export async function fetchInSession(
   connection: KafkaConnection,
-  places: readonly PartitionPlace[],
+  positions: readonly FetchPosition[],
   {
     bytesMax,
     waitMs = 0,
@@ -233,13 +233,13 @@ export async function fetchInSession(
     sessionEpoch,
   }: FetchLimits & { readonly sessionId: number; readonly sessionEpoch: number },
 ): Promise<Fetched> {
-  const topic = places[0]?.topic;
-  const partitions = places.map(({ partition, offset }) => ({
+  const topic = positions[0]?.topic;
+  const partitions = positions.map(({ partition, offset }) => ({
     partition,
     fetchOffset: offset,
     partitionMaxBytes: bytesMax,
   }));
-  const answer = await connection.ask(FETCH, {
+  const response = await connection.call(FETCH, {
     ...{
       maxWaitMs: waitMs,
       minBytes: 1,
@@ -250,13 +250,13 @@ export async function fetchInSession(
     },
     topics: topic === undefined ? [] : [{ topic, partitions }],
   });
-  const [first] = answer.responses[0]?.partitions ?? [];
-  const error = answer.errorCode !== 0 ? answer.errorCode : (first?.errorCode ?? 0);
+  const [first] = response.responses[0]?.partitions ?? [];
+  const error = response.errorCode !== 0 ? response.errorCode : (first?.errorCode ?? 0);
   if (error !== 0) throw new Error(`Fetch: error ${error}`);
   return {
-    nextOffset: endOf(first?.records ?? Buffer.alloc(0), places[0]?.offset ?? 0),
+    nextOffset: endOf(first?.records ?? Buffer.alloc(0), positions[0]?.offset ?? 0),
     highWatermark: first?.highWatermark ?? -1,
-    sessionId: answer.sessionId,
+    sessionId: response.sessionId,
   };
 }
 
@@ -272,11 +272,11 @@ function endOf(records: Buffer, offset: number): number {
 
 export async function fetchUntil(
   connection: KafkaConnection,
-  place: PartitionPlace,
+  position: FetchPosition,
   { untilOffset, bytesMax }: { readonly untilOffset: number; readonly bytesMax: number },
 ): Promise<void> {
-  for (let offset = place.offset; offset < untilOffset; ) {
-    const { nextOffset } = await fetchOnce(connection, { ...place, offset }, { bytesMax });
+  for (let offset = position.offset; offset < untilOffset; ) {
+    const { nextOffset } = await fetchOnce(connection, { ...position, offset }, { bytesMax });
     if (nextOffset <= offset) throw new Error(`no records at offset ${offset}`);
     offset = nextOffset;
   }

@@ -1,6 +1,6 @@
 // Cost by log size: appends, tail reads, random reads and restarts. Data stays in the page cache if memory allows.
 import { batchOf } from '../kafka-batches.ts';
-import { byteSize, type Curve, type World } from './curve.ts';
+import { byteSize, type Curve, type Fixture } from './curve.ts';
 import {
   createTopic,
   endOffset,
@@ -24,7 +24,7 @@ const TAIL_READS = 20;
 const TAIL_BYTES_MAX = 1 << 20;
 const RANDOM_READS = 400;
 
-interface LogWorld extends World {
+interface LogFixture extends Fixture {
   readonly hub: MeasuredHub;
   /** End offset of the initial 64 kB batches. */
   readonly filledEnd: number;
@@ -33,7 +33,7 @@ interface LogWorld extends World {
 const smallFrame = (topic: string): Buffer =>
   produceFrame(topic, 0, batchOf(SMALL.records, 0, SMALL.valueBytes));
 
-async function openLog(point: number, directory: string): Promise<LogWorld> {
+async function openLog(point: number, directory: string): Promise<LogFixture> {
   const hub = await MeasuredHub.start(directory);
   const port = hub.kafkaPort;
   await createTopic(port, TOPIC, 1);
@@ -65,8 +65,8 @@ async function readTail(port: number): Promise<number> {
   return withKafka(port, async (connection) => {
     const end = await endOffset(connection, TOPIC);
     for (let read = 0; read < TAIL_READS; read++) {
-      const place = { topic: TOPIC, partition: 0, offset: end - TAIL_RECORDS };
-      await fetchUntil(connection, place, { untilOffset: end, bytesMax: TAIL_BYTES_MAX });
+      const position = { topic: TOPIC, partition: 0, offset: end - TAIL_RECORDS };
+      await fetchUntil(connection, position, { untilOffset: end, bytesMax: TAIL_BYTES_MAX });
     }
     return TAIL_READS * TAIL_RECORDS;
   });
@@ -82,7 +82,7 @@ async function readRandom(port: number, filledEnd: number): Promise<number> {
   });
 }
 
-export const logSize: Curve<LogWorld> = {
+export const logSize: Curve<LogFixture> = {
   name: 'log-size',
   title: 'Log size',
   axis: { label: 'bytes in the partition', format: byteSize },

@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { endOthers, runningChildren } from '../../helpers/child.ts';
 import { median } from '../statistics.ts';
-import type { Curve, Figure, Sample, World } from './curve.ts';
+import type { Curve, Figure, Fixture, Sample } from './curve.ts';
 
 const WARM_UPS = 2;
 
@@ -43,7 +43,7 @@ export interface CurveOptions {
   readonly pointMax: number;
   /** Holds the hubs' data, and is emptied afterwards. */
   readonly directory: string;
-  readonly say: (line: string) => void;
+  readonly printLine: (line: string) => void;
 }
 
 export async function measureCurve(curve: Curve, options: CurveOptions): Promise<MeasuredCurve> {
@@ -55,12 +55,12 @@ export async function measureCurve(curve: Curve, options: CurveOptions): Promise
     try {
       await measurePoint(curve, point, options, (index, result) => measured[index]?.points.push(result));
       const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
-      options.say(`  ${curve.axis.format(point)}: measured in ${seconds} s`);
+      options.printLine(`  ${curve.axis.format(point)}: measured in ${seconds} s`);
     } catch (error) {
       // Continue with the remaining points.
       const message = error instanceof Error ? error.message : String(error);
       failed.push({ point, message });
-      options.say(`  ${curve.axis.format(point)}: FAILED: ${message}`);
+      options.printLine(`  ${curve.axis.format(point)}: FAILED: ${message}`);
     }
   }
   return {
@@ -82,18 +82,18 @@ async function measurePoint(
   onMeasured: (figure: number, result: MeasuredPoint) => void,
 ): Promise<void> {
   const [smallest = point] = curve.points;
-  const worlds: World[] = [];
+  const fixtures: Fixture[] = [];
   const before = runningChildren();
   try {
     for (const [name, size] of [
       ['smallest', smallest],
       ['measured', point],
     ] as const)
-      worlds.push(await curve.open(size, join(directory, name)));
+      fixtures.push(await curve.open(size, join(directory, name)));
     for (const [index, figure] of curve.figures.entries())
-      onMeasured(index, await measureFigure(figure, worlds, point, rounds));
+      onMeasured(index, await measureFigure(figure, fixtures, point, rounds));
   } finally {
-    for (const world of worlds) await world.close();
+    for (const fixture of fixtures) await fixture.close();
     // A fixture whose setup failed leaves its hub running.
     await endOthers(before);
     for (const name of ['smallest', 'measured'])
@@ -103,7 +103,7 @@ async function measurePoint(
 
 async function measureFigure(
   figure: Figure,
-  [smallest, measured]: readonly World[],
+  [smallest, measured]: readonly Fixture[],
   point: number,
   rounds: number,
 ): Promise<MeasuredPoint> {
@@ -111,7 +111,7 @@ async function measureFigure(
   // A single round is a smoke test and needs no warm-up.
   const warmUps = figure.isCold === true ? 0 : Math.min(WARM_UPS, rounds - 1);
   for (let round = 0; round < warmUps; round++)
-    for (const world of [smallest, measured]) await figure.measure(world);
+    for (const fixture of [smallest, measured]) await figure.measure(fixture);
   const pairs: { readonly base: Sample; readonly sample: Sample }[] = [];
   for (let round = 0; round < rounds; round++) {
     // Alternate the order to cancel its effect.

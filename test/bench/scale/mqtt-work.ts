@@ -14,7 +14,7 @@ export interface MqttClientOptions {
   /** Session Expiry Interval. Defaults to 0. */
   readonly expirySeconds?: number;
   /** Connects with Clean Start = 0. */
-  readonly isBack?: boolean;
+  readonly resumesSession?: boolean;
   /** Selects a loopback source address, to avoid exhausting ephemeral ports. */
   readonly number?: number;
 }
@@ -47,7 +47,7 @@ export class MqttConnection {
     const connection = new MqttConnection(socket);
     await connection.#request({
       ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, keepalive: 0 },
-      ...{ clientId: options.clientId, clean: options.isBack !== true },
+      ...{ clientId: options.clientId, clean: options.resumesSession !== true },
       properties: { sessionExpiryInterval: options.expirySeconds ?? 0 },
     });
     return connection;

@@ -1,7 +1,7 @@
 // Cost by partition count: using one partition, appending to all, long-polling all, and restarting.
 import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
 import { batchOf } from '../kafka-batches.ts';
-import { type Curve, count, type World } from './curve.ts';
+import { type Curve, count, type Fixture } from './curve.ts';
 import {
   checkProduced,
   createTopic,
@@ -10,7 +10,7 @@ import {
   KafkaConnection,
   produce,
   produceFrame,
-  requestInTurns,
+  runClosedLoop,
   withKafka,
 } from './kafka-work.ts';
 import { MeasuredHub } from './measured-hub.ts';
@@ -35,24 +35,24 @@ const SPREAD_APPENDS = 3000;
 const WAITS = 200;
 const WAIT_MS = 30_000;
 
-interface PartitionsWorld extends World {
+interface PartitionsFixture extends Fixture {
   readonly hub: MeasuredHub;
   readonly partitions: number;
   /** One Produce frame per partition. */
   readonly frames: readonly Buffer[];
 }
 
-async function openPartitions(partitions: number, directory: string): Promise<PartitionsWorld> {
+async function openPartitions(partitions: number, directory: string): Promise<PartitionsFixture> {
   const hub = await MeasuredHub.start(directory);
   const port = hub.kafkaPort;
   await createTopic(port, ALONE, 1);
   await createTopic(port, MANY, partitions);
   const batch = batchOf(BATCH.records, 0, BATCH.valueBytes);
   const frames = Array.from({ length: partitions }, (_, index) => produceFrame(MANY, index, batch));
-  const world = { hub, partitions, frames, close: () => hub.close() };
-  await appendRoundRobin(world, Math.max(partitions, SPREAD_APPENDS));
+  const fixture = { hub, partitions, frames, close: () => hub.close() };
+  await appendRoundRobin(fixture, Math.max(partitions, SPREAD_APPENDS));
   await appendAlone(hub, Math.ceil(READ_RECORDS / BATCH.records));
-  return world;
+  return fixture;
 }
 
 async function appendAlone(hub: MeasuredHub, appends: number): Promise<number> {
@@ -75,10 +75,10 @@ async function readAlone(hub: MeasuredHub): Promise<number> {
 }
 
 /** Appends batches to all partitions round-robin. */
-async function appendRoundRobin({ hub, frames }: PartitionsWorld, appends: number): Promise<number> {
+async function appendRoundRobin({ hub, frames }: PartitionsFixture, appends: number): Promise<number> {
   const request = (index: number): Buffer => frames[index % frames.length]!;
   await withKafka(hub.kafkaPort, (connection) =>
-    requestInTurns([connection], {
+    runClosedLoop([connection], {
       requests: appends,
       inFlight: SPREAD_IN_FLIGHT,
       request,
@@ -89,31 +89,31 @@ async function appendRoundRobin({ hub, frames }: PartitionsWorld, appends: numbe
 }
 
 /** A consumer long-polls all partitions while a producer appends to one at a time. */
-async function waitForAll({ hub, partitions, frames }: PartitionsWorld): Promise<() => Promise<number>> {
+async function waitForAll({ hub, partitions, frames }: PartitionsFixture): Promise<() => Promise<number>> {
   const consumer = await KafkaConnection.open(hub.kafkaPort);
   const producer = await KafkaConnection.open(hub.kafkaPort);
   // Start at the end offsets; otherwise the fetch would return immediately.
-  const places = (await endsOf(consumer, partitions)).map((offset, partition) => ({
+  const positions = (await endsOf(consumer, partitions)).map((offset, partition) => ({
     topic: MANY,
     partition,
     offset,
   }));
-  const { sessionId } = await fetchInSession(consumer, places, {
+  const { sessionId } = await fetchInSession(consumer, positions, {
     ...{ bytesMax: READ_BYTES_MAX, waitMs: 0, sessionId: 0, sessionEpoch: 0 },
   });
   return async () => {
-    let changed: (typeof places)[number][] = [];
+    let changed: (typeof positions)[number][] = [];
     for (let round = 0; round < WAITS; round++) {
-      const place = places[partitionForRound(round, partitions)]!;
+      const position = positions[partitionForRound(round, partitions)]!;
       const waiting = fetchInSession(consumer, changed, {
         ...{ bytesMax: READ_BYTES_MAX, waitMs: WAIT_MS, sessionId, sessionEpoch: round + 1 },
       });
-      await produce([producer], frames[place.partition]!, { requests: 1, inFlight: 1 });
-      place.offset += BATCH.records;
-      changed = [place];
+      await produce([producer], frames[position.partition]!, { requests: 1, inFlight: 1 });
+      position.offset += BATCH.records;
+      changed = [position];
       const { highWatermark } = await waiting;
-      if (highWatermark !== place.offset)
-        throw new Error(`expected high watermark ${place.offset}, got ${highWatermark}`);
+      if (highWatermark !== position.offset)
+        throw new Error(`expected high watermark ${position.offset}, got ${highWatermark}`);
     }
     consumer.close();
     producer.close();
@@ -122,13 +122,13 @@ async function waitForAll({ hub, partitions, frames }: PartitionsWorld): Promise
 }
 
 async function endsOf(connection: KafkaConnection, partitions: number): Promise<number[]> {
-  const asked = Array.from({ length: partitions }, (_, partitionIndex) => ({
+  const requested = Array.from({ length: partitions }, (_, partitionIndex) => ({
     partitionIndex,
     timestamp: LATEST,
   }));
-  const { topics } = await connection.ask(LIST_OFFSETS, {
+  const { topics } = await connection.call(LIST_OFFSETS, {
     ...{ replicaId: -1, isolationLevel: 0 },
-    topics: [{ name: MANY, partitions: asked }],
+    topics: [{ name: MANY, partitions: requested }],
   });
   const ends = new Array<number>(partitions).fill(0);
   for (const { partitionIndex, offset } of topics[0]?.partitions ?? []) ends[partitionIndex] = offset;
@@ -140,7 +140,7 @@ function partitionForRound(round: number, partitions: number): number {
   return Math.floor((round * partitions) / WAITS) % partitions;
 }
 
-export const partitionCount: Curve<PartitionsWorld> = {
+export const partitionCount: Curve<PartitionsFixture> = {
   name: 'partitions',
   title: 'Partitions',
   axis: { label: 'partitions of a topic', format: count },
@@ -162,15 +162,15 @@ export const partitionCount: Curve<PartitionsWorld> = {
       name: 'append to all, round-robin',
       unit: 'record',
       expectation: 'partitions do not share flushes, and files are reopened above the open-file limit',
-      measure: (world) => world.hub.sample(() => appendRoundRobin(world, SPREAD_APPENDS)),
+      measure: (fixture) => fixture.hub.sample(() => appendRoundRobin(fixture, SPREAD_APPENDS)),
     },
     {
       name: 'long-poll all, append to one',
       unit: 'batch',
       expectation: 'a fetch session tracks each of its partitions',
-      measure: async (world) => {
-        const wait = await waitForAll(world);
-        return world.hub.sample(wait);
+      measure: async (fixture) => {
+        const wait = await waitForAll(fixture);
+        return fixture.hub.sample(wait);
       },
     },
     {

@@ -1,6 +1,6 @@
 // Cost by record size, per record and per megabyte.
 import { batchOf } from '../kafka-batches.ts';
-import { byteSize, type Curve, type World } from './curve.ts';
+import { byteSize, type Curve, type Fixture } from './curve.ts';
 import { createTopic, fetchUntil, produce, produceFrame, withKafka } from './kafka-work.ts';
 import { MeasuredHub } from './measured-hub.ts';
 import { MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
@@ -16,14 +16,14 @@ const IN_FLIGHT_BYTES = 4_000_000;
 const FETCH_BYTES_MAX = 4 << 20;
 const MEGABYTE = 1e6;
 
-interface SizeWorld extends World {
+interface SizeFixture extends Fixture {
   readonly hub: MeasuredHub;
   readonly valueBytes: number;
   readonly publisher: MqttConnection;
   readonly subscriber: MqttConnection;
 }
 
-async function openSize(valueBytes: number, directory: string): Promise<SizeWorld> {
+async function openSize(valueBytes: number, directory: string): Promise<SizeFixture> {
   const hub = await MeasuredHub.start(directory);
   await createTopic(hub.kafkaPort, TOPIC, 1);
   const publisher = await MqttConnection.open(hub.mqttPort, { clientId: 'publisher' });
@@ -42,7 +42,7 @@ const recordsOf = (valueBytes: number): number =>
 const windowOf = (valueBytes: number): number =>
   Math.max(1, Math.min(500, Math.floor(IN_FLIGHT_BYTES / valueBytes)));
 
-async function append({ hub, valueBytes }: SizeWorld): Promise<number> {
+async function append({ hub, valueBytes }: SizeFixture): Promise<number> {
   const batchRecords = Math.max(1, Math.floor(BATCH_BYTES / valueBytes));
   const frame = produceFrame(TOPIC, 0, batchOf(batchRecords, 0, valueBytes));
   const requests = Math.max(1, Math.round(recordsOf(valueBytes) / batchRecords));
@@ -52,16 +52,16 @@ async function append({ hub, valueBytes }: SizeWorld): Promise<number> {
 }
 
 /** Reads the records that the preceding append samples wrote. */
-async function read({ hub, valueBytes }: SizeWorld): Promise<number> {
+async function read({ hub, valueBytes }: SizeFixture): Promise<number> {
   const untilOffset = Math.floor(recordsOf(valueBytes) * 0.9);
-  const place = { topic: TOPIC, partition: 0, offset: 0 };
+  const position = { topic: TOPIC, partition: 0, offset: 0 };
   await withKafka(hub.kafkaPort, (connection) =>
-    fetchUntil(connection, place, { untilOffset, bytesMax: FETCH_BYTES_MAX }),
+    fetchUntil(connection, position, { untilOffset, bytesMax: FETCH_BYTES_MAX }),
   );
   return untilOffset;
 }
 
-function publish({ publisher, subscriber, valueBytes }: SizeWorld): () => Promise<number> {
+function publish({ publisher, subscriber, valueBytes }: SizeFixture): () => Promise<number> {
   const messages = Math.min(MESSAGES_MAX, recordsOf(valueBytes));
   const publishes = publishesOf(messages, () => 'messages', valueBytes);
   return async () => {
@@ -72,7 +72,7 @@ function publish({ publisher, subscriber, valueBytes }: SizeWorld): () => Promis
 
 const PER_BYTE_COST = 'copying and checksums dominate above 1 kB';
 
-export const recordSize: Curve<SizeWorld> = {
+export const recordSize: Curve<SizeFixture> = {
   name: 'record-size',
   title: 'Record size',
   axis: { label: 'value size', format: byteSize },
@@ -82,19 +82,19 @@ export const recordSize: Curve<SizeWorld> = {
       name: 'append, batches of 16 kB or more',
       unit: 'record',
       expectation: PER_BYTE_COST,
-      measure: (world) => world.hub.sample(() => append(world)),
+      measure: (fixture) => fixture.hub.sample(() => append(fixture)),
     },
     {
       name: 'read',
       unit: 'record',
       expectation: PER_BYTE_COST,
-      measure: (world) => world.hub.sample(() => read(world)),
+      measure: (fixture) => fixture.hub.sample(() => read(fixture)),
     },
     {
       name: 'publish and deliver, QoS 1',
       unit: 'message',
       expectation: PER_BYTE_COST,
-      measure: (world) => world.hub.sample(publish(world)),
+      measure: (fixture) => fixture.hub.sample(publish(fixture)),
     },
   ],
   alsoPer: { unit: 'MB', perUnit: (valueBytes) => valueBytes / MEGABYTE },

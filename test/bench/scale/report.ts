@@ -96,13 +96,8 @@ function wallOf(points: readonly MeasuredPoint[]): string {
 }
 
 function markdown(rows: readonly (readonly string[])[]): string {
-  const widths = (rows[0] ?? []).map((_, column) =>
-    Math.max(3, ...rows.map((row) => (row[column] ?? '').length)),
-  );
-  const lineOf = (row: readonly string[]): string =>
-    `| ${row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join(' | ')} |`;
   const [head = [], ...body] = rows;
-  return [lineOf(head), lineOf(widths.map((width) => '-'.repeat(width))), ...body.map(lineOf)].join('\n');
+  return [head, head.map(() => '---'), ...body].map((row) => `| ${row.join(' | ')} |`).join('\n');
 }
 
 export function shortTime(microseconds: number): string {
@@ -117,6 +112,23 @@ export function shortTime(microseconds: number): string {
   return `${Number(value.toPrecision(3))} ${unit}`;
 }
 
+/** One row per operation with its cost at the first and last point. The linked plots show the other points. */
+function summaryRows(curve: Curve, measured: MeasuredCurve): string[][] {
+  const links = plotsOf(curve, measured).map(
+    ({ file }, index) => `[${index === 0 ? curve.title : `per ${curve.alsoPer?.unit}`}](images/${file})`,
+  );
+  return measured.figures.map((figure, index) => {
+    const ends = [...figure.points.slice(0, 1), ...figure.points.slice(-1)];
+    const range = ends.map(({ point }) => curve.axis.format(point)).join(' → ');
+    return [
+      index === 0 ? `${links.join(', ')}: ${range}` : '',
+      figure.name,
+      `${ends.map(({ cpu }) => shortTime(cpu.median)).join(' → ')}/${figure.unit}`,
+      isFlat(figure) || figure.expectation === 'flat' ? trendOf(figure) : figure.expectation,
+    ];
+  });
+}
+
 const MARKED = /<!-- scale -->\n[\s\S]*?<!-- \/scale -->/;
 
 /** Replaces the summary table between the scale markers of `document`. */
@@ -127,15 +139,12 @@ export function withScale(
   machine: string,
 ): string {
   if (!MARKED.test(document)) throw new Error('markers <!-- scale --> and <!-- /scale --> not found');
-  const parts = curves.flatMap((curve) => {
+  const rows = curves.flatMap((curve) => {
     const found = measured.find(({ name }) => name === curve.name);
-    if (found === undefined) return [];
-    const plots = plotsOf(curve, found).map(({ file }) => `![${curve.title}](scale/plots/${file})`);
-    return [`### ${curve.title}`, tableOf(curve, found), reasonsOf(found), ...plots].filter(
-      (part) => part !== '',
-    );
+    return found === undefined ? [] : summaryRows(curve, found);
   });
-  const text = ['<!-- scale -->', machine, ...parts, '<!-- /scale -->'].join('\n\n');
+  const table = markdown([['Dimension', 'Operation', 'CPU time', 'Trend'], ...rows]);
+  const text = ['<!-- scale -->', machine, table, '<!-- /scale -->'].join('\n\n');
   // A replacer function prevents `$` from being interpreted.
   return document.replace(MARKED, () => text);
 }

@@ -41,7 +41,7 @@ export interface ScaleOptions {
   /** Larger points are skipped. */
   readonly pointMax?: number;
   readonly rounds?: number;
-  readonly isWritten?: boolean;
+  readonly savesResults?: boolean;
 }
 
 export interface ScaleResult {
@@ -55,20 +55,20 @@ export async function measureScale(options: ScaleOptions = {}): Promise<ScaleRes
   const machine = describeMachine();
   const measured: MeasuredCurve[] = [];
   for (const curve of CURVES.filter(({ name }) => name.includes(only))) {
-    say(`${curve.title}`);
+    printLine(`${curve.title}`);
     const directory = temporaryDirectory();
     const startMs = performance.now();
     try {
-      const result = await measureCurve(curve, { rounds, pointMax, directory: directory.path, say });
+      const result = await measureCurve(curve, { rounds, pointMax, directory: directory.path, printLine });
       measured.push(result);
-      say(
+      printLine(
         `\n${tableOf(curve, result)}\n${reasonsOf(result)}\nin ${((performance.now() - startMs) / 1000).toFixed(0)} s\n`,
       );
     } finally {
       directory.remove();
     }
     // Save after each curve so that an interrupted run keeps its results.
-    if (options.isWritten === true) write({ machine, rounds, curves: measured });
+    if (options.savesResults === true) write({ machine, rounds, curves: measured });
   }
   return { machine, rounds, curves: measured };
 }
@@ -97,7 +97,7 @@ function render({ machine, rounds, curves }: ScaleResult): void {
   writeFileSync(DOCUMENT, withScale(readFileSync(DOCUMENT, 'utf8'), CURVES, curves, caption));
 }
 
-function say(line: string): void {
+function printLine(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
@@ -112,7 +112,7 @@ export async function runScale({ json, ...options }: ScaleCommand): Promise<void
   if (json === undefined) process.stdout.write(text);
   else writeFileSync(json, text);
   if (result.curves.length === 0)
-    say(`no curve matches "${options.only}"; available: ${CURVES.map(({ name }) => name).join(', ')}`);
+    printLine(`no curve matches "${options.only}"; available: ${CURVES.map(({ name }) => name).join(', ')}`);
   if (result.curves.some(({ failed }) => failed.length > 0)) process.exitCode = 1;
 }
 
@@ -133,7 +133,7 @@ async function main(): Promise<void> {
   }
   await runScale({
     ...{ only: values.only, pointMax: Number(values.to), rounds: Number(values.rounds) },
-    ...{ isWritten: values.write, json: values.json },
+    ...{ savesResults: values.write, json: values.json },
   });
 }
 

@@ -1,5 +1,5 @@
 // Cost by the number of offline MQTT sessions: publishing, resuming a session, and restarting.
-import { type Curve, count, type World } from './curve.ts';
+import { type Curve, count, type Fixture } from './curve.ts';
 import { MeasuredHub } from './measured-hub.ts';
 import { inParallel, MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
 
@@ -13,11 +13,11 @@ const MESSAGES = 20_000;
 const MESSAGE_BYTES = 64;
 const IN_FLIGHT = 500;
 
-interface SessionsWorld extends World {
+interface SessionsFixture extends Fixture {
   readonly hub: MeasuredHub;
 }
 
-async function openSessions(sessions: number, directory: string): Promise<SessionsWorld> {
+async function openSessions(sessions: number, directory: string): Promise<SessionsFixture> {
   const hub = await MeasuredHub.start(directory);
   await inParallel(sessions, STORED_AT_ONCE, (index) =>
     storeSession(hub.mqttPort, `stored-${index}`, index, [`commands/${index}/#`, 'fleet/#']),
@@ -39,7 +39,7 @@ async function storeSession(
   await connection.disconnect();
 }
 
-async function publish({ hub }: SessionsWorld, topic: string): Promise<() => Promise<number>> {
+async function publish({ hub }: SessionsFixture, topic: string): Promise<() => Promise<number>> {
   const publisher = await MqttConnection.open(hub.mqttPort, { clientId: 'publisher' });
   const subscriber = await MqttConnection.open(hub.mqttPort, { clientId: 'subscriber' });
   await subscriber.subscribe([topic]);
@@ -52,18 +52,18 @@ async function publish({ hub }: SessionsWorld, topic: string): Promise<() => Pro
   };
 }
 
-async function reconnect({ hub }: SessionsWorld): Promise<number> {
+async function reconnect({ hub }: SessionsFixture): Promise<number> {
   await inParallel(RECONNECTS, RECONNECT_CONCURRENCY, async (index) => {
     const connection = await MqttConnection.open(hub.mqttPort, {
       ...{ clientId: `returning-${index % RETURNING}`, number: index },
-      ...{ isBack: true, expirySeconds: EXPIRY_SECONDS },
+      ...{ resumesSession: true, expirySeconds: EXPIRY_SECONDS },
     });
     await connection.disconnect();
   });
   return RECONNECTS;
 }
 
-export const storedSessions: Curve<SessionsWorld> = {
+export const storedSessions: Curve<SessionsFixture> = {
   name: 'sessions',
   title: 'Stored MQTT sessions',
   axis: { label: 'offline sessions', format: count },
@@ -73,19 +73,19 @@ export const storedSessions: Curve<SessionsWorld> = {
       name: 'publish, no offline subscriber',
       unit: 'message',
       expectation: 'flat',
-      measure: async (world) => world.hub.sample(await publish(world, 'live/topic')),
+      measure: async (fixture) => fixture.hub.sample(await publish(fixture, 'live/topic')),
     },
     {
       name: 'resume and disconnect',
       unit: 'reconnect',
       expectation: 'flat',
-      measure: (world) => world.hub.sample(() => reconnect(world)),
+      measure: (fixture) => fixture.hub.sample(() => reconnect(fixture)),
     },
     {
       name: 'publish, all sessions subscribed',
       unit: 'message',
       expectation: 'flat',
-      measure: async (world) => world.hub.sample(await publish(world, 'fleet/topic')),
+      measure: async (fixture) => fixture.hub.sample(await publish(fixture, 'fleet/topic')),
     },
     {
       name: 'clean restart',

@@ -17,14 +17,14 @@ interface Connected {
   next(): Promise<IPublishPacket>;
 }
 
-async function open(name: string, persistent = false, more: IClientOptions = {}): Promise<Connected> {
+async function open(name: string, persistent = false, overrides: IClientOptions = {}): Promise<Connected> {
   const client = connect(`mqtt://127.0.0.1:${port}`, {
     protocolVersion: version,
     clientId: `${topic}-${name}`,
     clean: !persistent,
     reconnectPeriod: 0,
     ...(version === 5 && persistent ? { properties: { sessionExpiryInterval: 600 } } : {}),
-    ...more,
+    ...overrides,
   });
   const messages = new Queue<IPublishPacket>();
   client.on('message', (_topic, _payload, packet) => messages.push(packet));

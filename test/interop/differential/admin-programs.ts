@@ -187,7 +187,7 @@ const partitions: Program = {
     extend([]),
     ...[0, 1, 2].map((version) => extend([partitionsOf('grown', 3)], true, version)),
     extend([partitionsOf('grown', 3)], false),
-    send('describeTopicPartitions', 0, { topics: [{ name: 'grown' }] }, { patient: true }),
+    send('describeTopicPartitions', 0, { topics: [{ name: 'grown' }] }, { retryUntilReady: true }),
     extend([partitionsOf('grown', 3)], false),
   ],
 };
@@ -304,7 +304,12 @@ const describeApis: Program = {
         }),
       ),
     ),
-    send('initProducerId', 4, { transactionalId: null, transactionTimeoutMs: 1_000 }, { patient: true }),
+    send(
+      'initProducerId',
+      4,
+      { transactionalId: null, transactionTimeoutMs: 1_000 },
+      { retryUntilReady: true },
+    ),
     send('initProducerId', 4, {
       transactionalId: null,
       transactionTimeoutMs: 1_000,

@@ -11,15 +11,15 @@ import { api } from '../../protocols/kafka/kafka-requests.ts';
 
 export type ApiName = Exclude<keyof typeof api, 'legacyProduce'>;
 
-const ANSWER_MS = 20_000;
-const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+const RESPONSE_TIMEOUT_MS = 20_000;
+const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
 
 /** A decoded response, or 'closed' if the broker closed the connection. */
-export type Answer = Readonly<Record<string, unknown>> | 'closed';
+export type BrokerResponse = Readonly<Record<string, unknown>> | 'closed';
 
 export class BrokerClient {
   readonly #socket: Socket;
-  readonly #frames = new FrameReader(ANSWER_BYTES_MAX);
+  readonly #frames = new FrameReader(RESPONSE_BYTES_MAX);
   readonly #waiting: ((frame: Buffer | undefined) => void)[] = [];
   readonly #writer = new WireWriter();
   #closed = false;
@@ -51,17 +51,21 @@ export class BrokerClient {
     return this.#closed;
   }
 
-  async ask(name: ApiName, version: number, request: Readonly<Record<string, unknown>>): Promise<Answer> {
+  async call(
+    name: ApiName,
+    version: number,
+    request: Readonly<Record<string, unknown>>,
+  ): Promise<BrokerResponse> {
     const { key } = api[name];
     // Requests are untyped; the writer rejects values that do not fit the schema.
     const messages = api[name] as unknown as { request: Message<Fields>; response: Message<Fields> };
     const header = { apiKey: key, apiVersion: version, correlationId: 1, clientId: 'differential' };
     writeRequestFrame(this.#writer, header, messages.request, request);
     const frame = await new Promise<Buffer | undefined>((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`${name} v${version} timed out`)), ANSWER_MS);
-      this.#waiting.push((answer) => {
+      const timer = setTimeout(() => reject(new Error(`${name} v${version} timed out`)), RESPONSE_TIMEOUT_MS);
+      this.#waiting.push((response) => {
         clearTimeout(timer);
-        resolve(answer);
+        resolve(response);
       });
       this.#socket.write(this.#writer.take());
     });

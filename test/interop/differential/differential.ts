@@ -2,12 +2,12 @@
 // exceptions both fail.
 import type { InteropCase } from '../case.ts';
 import { startKafkaBroker } from '../kafka-broker.ts';
-import { withOwnHub } from '../own-hub.ts';
+import { withDedicatedHub } from '../own-hub.ts';
 import { adminPrograms } from './admin-programs.ts';
 import { type Difference, differences, Normalizer } from './comparison.ts';
 import { EXCEPTIONS, type Exception } from './exceptions.ts';
 import { groupPrograms } from './group-programs.ts';
-import { type Program, play } from './program.ts';
+import { type Program, runProgram } from './program.ts';
 import { transactionPrograms } from './transaction-programs.ts';
 
 /** Makes Kafka load its state topics quickly and compute assignments immediately. */
@@ -31,7 +31,7 @@ export const differential: readonly InteropCase[] = [
 async function compareAll(programs: readonly Program[]): Promise<string> {
   const kafka = await startKafkaBroker(KAFKA_SETTINGS);
   try {
-    return await withOwnHub(HUB_SETTINGS, async (hub) => {
+    return await withDedicatedHub(HUB_SETTINGS, async (hub) => {
       let requestCount = 0;
       const found: Difference[] = [];
       for (const program of programs) {
@@ -39,7 +39,7 @@ async function compareAll(programs: readonly Program[]): Promise<string> {
         requestCount += compared.requestCount;
         found.push(...compared.differences);
       }
-      return judge(programs.length, requestCount, found);
+      return checkDifferences(programs.length, requestCount, found);
     });
   } finally {
     await kafka.stop();
@@ -47,30 +47,28 @@ async function compareAll(programs: readonly Program[]): Promise<string> {
 }
 
 async function compare(program: Program, kafkaPort: number, hubPort: number) {
-  const [kafka, hub] = await Promise.all([play(program, kafkaPort), play(program, hubPort)]);
+  const [kafka, hub] = await Promise.all([runProgram(program, kafkaPort), runProgram(program, hubPort)]);
   const [kafkaNormalizer, hubNormalizer] = [new Normalizer(), new Normalizer()];
-  const found = kafka.flatMap(({ label, answer }, index) =>
-    differences(label, kafkaNormalizer.normalize(answer), hubNormalizer.normalize(hub[index]?.answer)),
+  const found = kafka.flatMap(({ label, response }, index) =>
+    differences(label, kafkaNormalizer.normalize(response), hubNormalizer.normalize(hub[index]?.response)),
   );
   return { requestCount: kafka.length, differences: found };
 }
 
 /** Throws unless every difference has an exception and every exception is used. */
-function judge(programCount: number, requestCount: number, found: readonly Difference[]): string {
+function checkDifferences(programCount: number, requestCount: number, found: readonly Difference[]): string {
   const allows = ({ request, path }: Exception, difference: Difference): boolean =>
     request.test(difference.label) && path.test(difference.path);
   const unlisted = found.filter(
     (difference) => !EXCEPTIONS.some((exception) => allows(exception, difference)),
   );
-  const needless = EXCEPTIONS.filter(
-    (exception) => !found.some((difference) => allows(exception, difference)),
-  );
+  const unused = EXCEPTIONS.filter((exception) => !found.some((difference) => allows(exception, difference)));
   const problems = [
     ...unlisted.map(
       ({ label, path, kafka, hub }) =>
         `${label}: ${path}: Kafka ${JSON.stringify(kafka)}, the hub ${JSON.stringify(hub)}`,
     ),
-    ...needless.map(({ reason }) => `unused exception: ${reason}`),
+    ...unused.map(({ reason }) => `unused exception: ${reason}`),
   ];
   if (problems.length > 0) throw new Error(`${requestCount} requests compared\n${problems.join('\n')}`);
   return (

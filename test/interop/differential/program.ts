@@ -1,6 +1,6 @@
 // A program is a declarative list of requests. In a request, `$name` is replaced by a value saved from an earlier
 // response, and `$id:TOPIC` by the topic ID.
-import type { Answer, ApiName } from './broker-client.ts';
+import type { ApiName, BrokerResponse } from './broker-client.ts';
 import { BrokerClient } from './broker-client.ts';
 
 export interface Request {
@@ -10,13 +10,13 @@ export interface Request {
   /** Connection name. A request that blocks needs its own connection. */
   readonly on?: string;
   /** Saves response fields for later requests. Maps a variable name to a path such as `members.0.memberId`. */
-  readonly keep?: Readonly<Record<string, string>>;
+  readonly save?: Readonly<Record<string, string>>;
   /** Defers the response until an `await` step with this name. */
-  readonly later?: string;
+  readonly deferAs?: string;
   /** Retries while the response contains a NOT_READY error code. */
-  readonly patient?: true;
+  readonly retryUntilReady?: true;
   /** Marks a setup request whose response is not compared. */
-  readonly uncompared?: true;
+  readonly setupOnly?: true;
   /** Retries until the response field has this value, because Kafka applies changes asynchronously. */
   readonly until?: readonly [path: string, value: unknown];
 }
@@ -28,10 +28,10 @@ export interface Program {
   readonly steps: readonly Step[];
 }
 
-export interface Played {
+export interface StepResult {
   /** Program name, step number, API and version. */
   readonly label: string;
-  readonly answer: Answer;
+  readonly response: BrokerResponse;
 }
 
 /** Transient errors returned while a coordinator loads or a new topic propagates. */
@@ -39,24 +39,24 @@ const NOT_READY: ReadonlySet<unknown> = new Set([3, 5, 6, 14, 15, 16, 41, 100]);
 const ATTEMPTS = 200;
 const PAUSE_MS = 50;
 
-export async function play(program: Program, port: number): Promise<Played[]> {
+export async function runProgram(program: Program, port: number): Promise<StepResult[]> {
   const clients = new Map<string, BrokerClient>();
   const variables = new Map<string, unknown>();
-  const pending = new Map<string, { label: string; step: Request; answer: Promise<Answer> }>();
-  const results: Played[] = [];
+  const pending = new Map<string, { label: string; step: Request; response: Promise<BrokerResponse> }>();
+  const results: StepResult[] = [];
 
-  const record = (label: string, { keep = {}, uncompared }: Request, answer: Answer): void => {
-    for (const [name, path] of Object.entries(keep)) variables.set(name, fieldAt(answer, path));
-    if (uncompared !== true) results.push({ label, answer });
+  const record = (label: string, { save = {}, setupOnly }: Request, response: BrokerResponse): void => {
+    for (const [name, path] of Object.entries(save)) variables.set(name, fieldAt(response, path));
+    if (setupOnly !== true) results.push({ label, response });
   };
-  const sendStep = async (step: Request): Promise<Answer> => {
+  const sendStep = async (step: Request): Promise<BrokerResponse> => {
     const name = step.on ?? 'first';
     let client = clients.get(name);
     if (client === undefined || client.closed) {
       client = await BrokerClient.connect(port);
       clients.set(name, client);
     }
-    return client.ask(step.api, step.version, substitute(step.send, variables) as Request['send']);
+    return client.call(step.api, step.version, substitute(step.send, variables) as Request['send']);
   };
 
   try {
@@ -66,13 +66,13 @@ export async function play(program: Program, port: number): Promise<Played[]> {
         if (waited === undefined)
           throw new Error(`${program.name}: no deferred request named "${step.await}"`);
         pending.delete(step.await);
-        record(waited.label, waited.step, await waited.answer);
+        record(waited.label, waited.step, await waited.response);
         continue;
       }
       const label = `${program.name} #${index} ${step.api} v${step.version}`;
       const pendingResponse = sendWithRetry(step, () => sendStep(step));
-      if (step.later === undefined) record(label, step, await pendingResponse);
-      else pending.set(step.later, { label, step, answer: pendingResponse });
+      if (step.deferAs === undefined) record(label, step, await pendingResponse);
+      else pending.set(step.deferAs, { label, step, response: pendingResponse });
     }
     if (pending.size > 0) throw new Error(`${program.name}: ${[...pending.keys()]} is never awaited`);
     return results;
@@ -81,12 +81,15 @@ export async function play(program: Program, port: number): Promise<Played[]> {
   }
 }
 
-async function sendWithRetry({ patient, until }: Request, sendStep: () => Promise<Answer>): Promise<Answer> {
+async function sendWithRetry(
+  { retryUntilReady, until }: Request,
+  sendStep: () => Promise<BrokerResponse>,
+): Promise<BrokerResponse> {
   for (let attempt = 1; ; attempt++) {
-    const answer = await sendStep();
-    const isReady = patient !== true || !hasNotReadyError(answer);
-    const isSeen = until === undefined || fieldAt(answer, until[0]) === until[1];
-    if (attempt === ATTEMPTS || (isReady && isSeen)) return answer;
+    const response = await sendStep();
+    const isReady = retryUntilReady !== true || !hasNotReadyError(response);
+    const isSeen = until === undefined || fieldAt(response, until[0]) === until[1];
+    if (attempt === ATTEMPTS || (isReady && isSeen)) return response;
     await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
   }
 }
@@ -98,8 +101,8 @@ function hasNotReadyError(value: unknown): boolean {
   );
 }
 
-function fieldAt(answer: Answer, path: string): unknown {
-  let field: unknown = answer;
+function fieldAt(response: BrokerResponse, path: string): unknown {
+  let field: unknown = response;
   for (const name of path.split('.')) {
     if (typeof field !== 'object' || field === null) return undefined;
     field = (field as Readonly<Record<string, unknown>>)[name];

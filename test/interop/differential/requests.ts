@@ -28,15 +28,15 @@ export function topic(
       'metadata',
       12,
       { topics: [{ name }], allowAutoTopicCreation: false },
-      { patient: true, keep: { [`id:${name}`]: 'topics.0.topicId' } },
+      { retryUntilReady: true, save: { [`id:${name}`]: 'topics.0.topicId' } },
     ),
   ];
 }
 
 /** Waits until the group's coordinator has loaded. */
 export const ready = (group: string): Step[] => [
-  send('findCoordinator', 4, { keyType: 0, coordinatorKeys: [group] }, { patient: true }),
-  send('offsetFetch', 8, { groups: [{ groupId: group, topics: [] }] }, { patient: true }),
+  send('findCoordinator', 4, { keyType: 0, coordinatorKeys: [group] }, { retryUntilReady: true }),
+  send('offsetFetch', 8, { groups: [{ groupId: group, topics: [] }] }, { retryUntilReady: true }),
 ];
 
 /** Creates a topic and waits until the group coordinator sees it, which in Kafka happens after Metadata does. */
@@ -46,7 +46,7 @@ export const topicForGroups = (name: string, partitions = 1): Step[] => [
     'consumerGroupHeartbeat',
     1,
     { groupId: `watch-${name}`, memberId: 'watch', ...joining(name) },
-    { uncompared: true, until: ['assignment.topicPartitions.length', 1] },
+    { setupOnly: true, until: ['assignment.topicPartitions.length', 1] },
   ),
 ];
 
@@ -86,7 +86,7 @@ export const join = (version: number, fields: Fields, extra: Extra = {}): Reques
 export const sync = (version: number, fields: Fields, extra: Extra = {}): Request =>
   send('syncGroup', version, { assignments: [], ...fields }, extra);
 
-export const beat = (version: number, fields: Fields): Request => send('heartbeat', version, fields);
+export const heartbeat = (version: number, fields: Fields): Request => send('heartbeat', version, fields);
 
 export const commit = (
   version: number,

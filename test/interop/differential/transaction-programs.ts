@@ -8,7 +8,7 @@ const init = (version: number, id: string | null, fields: Fields = {}, extra: Ex
   send('initProducerId', version, { transactionalId: id, transactionTimeoutMs: 60_000, ...fields }, extra);
 
 /** Saves the producer ID and epoch for later requests. */
-const keep = { producer: 'producerId', epoch: 'producerEpoch' };
+const save = { producer: 'producerId', epoch: 'producerEpoch' };
 const savedProducer = { producerId: '$producer', producerEpoch: '$epoch' };
 const unknownProducer = { producerId: 987_654, producerEpoch: 0 };
 
@@ -57,19 +57,21 @@ const describe = (...transactionalIds: readonly string[]) =>
   send('describeTransactions', 0, { transactionalIds });
 
 const readyFor = (id: string) =>
-  send('findCoordinator', 4, { keyType: 1, coordinatorKeys: [id] }, { patient: true });
+  send('findCoordinator', 4, { keyType: 1, coordinatorKeys: [id] }, { retryUntilReady: true });
 
 const producers: Program = {
   name: 'producers of transactions',
   steps: [
     readyFor('first'),
-    init(4, 'first', {}, { patient: true, keep }),
-    ...[0, 1, 2, 3, 4, 5].map((version) => init(version, `of version ${version}`, {}, { patient: true })),
+    init(4, 'first', {}, { retryUntilReady: true, save }),
+    ...[0, 1, 2, 3, 4, 5].map((version) =>
+      init(version, `of version ${version}`, {}, { retryUntilReady: true }),
+    ),
     init(4, 'first', { transactionTimeoutMs: 0 }),
     init(4, 'first', { transactionTimeoutMs: -1 }),
     init(4, 'first', { transactionTimeoutMs: 900_001 }),
     init(4, ''),
-    init(4, 'first', savedProducer, { patient: true, keep }),
+    init(4, 'first', savedProducer, { retryUntilReady: true, save }),
     init(4, 'first', { producerId: 987_654, producerEpoch: 1 }),
     init(4, 'first', { producerId: '$producer', producerEpoch: 9_000 }),
     init(4, 'never seen', { producerId: 5, producerEpoch: 5 }),
@@ -93,7 +95,7 @@ const transactionsV1: Program = {
   steps: [
     ...topic('spent', 2),
     readyFor('older'),
-    init(4, 'older', {}, { patient: true, keep }),
+    init(4, 'older', {}, { retryUntilReady: true, save }),
     end(3, 'older', true),
     add(3, 'older', topicPartitions(['spent', [0, 1]])),
     ...[0, 1, 2].map((version) => add(version, 'older', topicPartitions(['spent', [0]]))),
@@ -116,7 +118,7 @@ const transactionsV1: Program = {
     { ...end(1, 'older', false), until: ['errorCode', 0] },
     { ...end(2, 'older', true), until: ['errorCode', 48] },
     addWhenDone(3, 'older', topicPartitions(['spent', [0]])),
-    init(4, 'older', {}, { patient: true, keep: { second: 'producerEpoch' } }),
+    init(4, 'older', {}, { retryUntilReady: true, save: { second: 'producerEpoch' } }),
     end(3, 'older', true),
     {
       ...add(3, 'older', topicPartitions(['spent', [0]])),
@@ -137,10 +139,10 @@ const transactionsV2: Program = {
   steps: [
     ...topic('spent', 2),
     readyFor('newer'),
-    init(5, 'newer', {}, { patient: true, keep }),
+    init(5, 'newer', {}, { retryUntilReady: true, save }),
     // The hub first returns a retriable error, because the transaction's records may still be in flight.
     { ...end(5, 'newer', true), until: ['errorCode', 48] },
-    end(5, 'newer', false, savedProducer, { patient: true, keep }),
+    end(5, 'newer', false, savedProducer, { retryUntilReady: true, save }),
     { ...end(5, 'newer', false, unknownProducer), until: ['errorCode', 49] },
     end(5, 'never', false),
     end(5, '', false),
@@ -155,7 +157,7 @@ const offsets: Program = {
     ...topic('spent', 2),
     ...ready('spenders'),
     readyFor('payer'),
-    init(4, 'payer', {}, { patient: true, keep }),
+    init(4, 'payer', {}, { retryUntilReady: true, save }),
     addOffsets(3, 'never', 'spenders'),
     addOffsets(3, '', 'spenders'),
     addOffsets(3, 'payer', 'spenders', unknownProducer),
@@ -204,7 +206,7 @@ const completed: Program = {
     ...topic('spent', 2),
     ...ready('savers'),
     readyFor('saver'),
-    init(4, 'saver', {}, { patient: true, keep }),
+    init(4, 'saver', {}, { retryUntilReady: true, save }),
     addOffsets(3, 'saver', 'savers'),
     commitIn(3, 'saver', 'savers'),
     send('offsetFetch', 7, { groupId: 'savers', topics: null, requireStable: true }),
@@ -216,7 +218,7 @@ const completed: Program = {
       }),
       until: ['topics.0.partitions.0.committedOffset', 7],
     },
-    join(3, { groupId: 'savers' }, { keep: { member: 'memberId' } }),
+    join(3, { groupId: 'savers' }, { save: { member: 'memberId' } }),
     { ...addOffsets(3, 'saver', 'savers'), until: ['errorCode', 0] },
     commitIn(3, 'saver', 'savers', { memberId: '$member', generationIdOrMemberEpoch: 9 }),
     commitIn(3, 'saver', 'savers', { memberId: '$member', generationIdOrMemberEpoch: 1 }),

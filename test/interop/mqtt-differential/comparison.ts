@@ -1,49 +1,49 @@
 // Compares two brokers' transcripts of a scenario.
-import type { Played } from './play.ts';
+import type { ScenarioResult } from './play.ts';
 import type { Scenario } from './scenario.ts';
 
 export interface Difference {
   /** `<version> <scenario>` */
   readonly scenario: string;
   /** `<client> <nth connection> <kind of packet, or topic>`, or `members <topic>` */
-  readonly place: string;
+  readonly location: string;
   readonly peer: string;
   readonly hub: string;
 }
 
 export function differences(
   { version, name, members = [] }: Scenario,
-  peer: Played,
-  hub: Played,
+  peer: ScenarioResult,
+  hub: ScenarioResult,
 ): Difference[] {
   const [peerPackets, hubPackets] = [flatten(peer, members), flatten(hub, members)];
   return [...new Set([...peerPackets.keys(), ...hubPackets.keys()])]
-    .filter((place) => peerPackets.get(place) !== hubPackets.get(place))
-    .map((place) => ({
+    .filter((location) => peerPackets.get(location) !== hubPackets.get(location))
+    .map((location) => ({
       scenario: `${version} ${name}`,
-      place,
-      peer: peerPackets.get(place) ?? 'nothing',
-      hub: hubPackets.get(place) ?? 'nothing',
+      location,
+      peer: peerPackets.get(location) ?? 'nothing',
+      hub: hubPackets.get(location) ?? 'nothing',
     }));
 }
 
 /** Flattens the transcripts into one string per `Difference.location`. */
-function flatten({ transcripts }: Played, members: readonly string[]): Map<string, string> {
-  const places = new Map<string, string>();
+function flatten({ transcripts }: ScenarioResult, members: readonly string[]): Map<string, string> {
+  const locations = new Map<string, string>();
   const shared = new Map<string, string[]>();
-  for (const [connection, { answers, deliveries }] of transcripts) {
+  for (const [connection, { responses, deliveries }] of transcripts) {
     const isMember = members.includes(connection.split(' ')[0] ?? '');
-    for (const [kind, packets] of Object.entries(answers)) {
+    for (const [kind, packets] of Object.entries(responses)) {
       // A member's PUBREL count depends on how the broker distributes messages.
-      if (!(isMember && kind === 'pubrel')) places.set(`${connection} ${kind}`, packets.join(' '));
+      if (!(isMember && kind === 'pubrel')) locations.set(`${connection} ${kind}`, packets.join(' '));
     }
     for (const [topic, packets] of Object.entries(deliveries)) {
       if (isMember) shared.set(topic, [...(shared.get(topic) ?? []), ...packets.map(withoutIdentifier)]);
-      else places.set(`${connection} ${topic}`, packets.join(' '));
+      else locations.set(`${connection} ${topic}`, packets.join(' '));
     }
   }
-  for (const [topic, packets] of shared) places.set(`members ${topic}`, packets.sort().join(' '));
-  return places;
+  for (const [topic, packets] of shared) locations.set(`members ${topic}`, packets.sort().join(' '));
+  return locations;
 }
 
 const withoutIdentifier = (delivery: string): string => delivery.replace(/,"identifier":\d+/, '');

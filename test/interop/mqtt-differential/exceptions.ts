@@ -3,14 +3,14 @@ import type { Difference } from './comparison.ts';
 
 export interface Exception {
   readonly scenario: RegExp;
-  readonly place: RegExp;
+  readonly location: RegExp;
   /** Converts the peer's transcript into the one expected from the hub. */
   readonly translated?: (peer: string) => string;
   /** Patterns for both transcripts, used if `translated` is absent. */
   readonly peer?: RegExp;
   readonly hub?: RegExp;
   /** The hub sends fewer packets than the peer, so wait only briefly for the missing ones. */
-  readonly hubBringsLess?: true;
+  readonly hubSendsFewer?: true;
   readonly reason: string;
 }
 
@@ -18,8 +18,8 @@ const ANYTHING = /^/;
 const NOTHING = /^nothing$/;
 
 export function allows(exception: Exception, difference: Difference): boolean {
-  const { scenario, place, translated, peer = ANYTHING, hub = ANYTHING } = exception;
-  if (!scenario.test(difference.scenario) || !place.test(difference.place)) return false;
+  const { scenario, location, translated, peer = ANYTHING, hub = ANYTHING } = exception;
+  if (!scenario.test(difference.scenario) || !location.test(difference.location)) return false;
   if (translated !== undefined) return translated(difference.peer) === difference.hub;
   return peer.test(difference.peer) && hub.test(difference.hub);
 }
@@ -44,55 +44,55 @@ const payloadOf = (packet: string): string => /"payload":"[^"]*"/.exec(packet)?.
 export const MOSQUITTO: readonly Exception[] = [
   {
     scenario: /^5 /,
-    place: / puback$/,
+    location: / puback$/,
     translated: (peer) => peer.replaceAll('"reasonCode":16', '"reasonCode":0'),
     reason:
       'the hub does not send the optional reason code 0x10, "No matching subscribers" (section 3.4.2.1)',
   },
   {
     scenario: /^5 flow: (PUBREL|PUBREC) with an unknown identifier$/,
-    place: /^a 1 (pubcomp|pubrel)$/,
+    location: /^a 1 (pubcomp|pubrel)$/,
     translated: (peer) => peer.replace('"reasonCode":0', '"reasonCode":146'),
     reason: 'an unknown packet identifier returns 0x92 (sections 3.6.2.1 and 3.7.2.1)',
   },
   {
     scenario: /^5 invalid filter: [^$]/,
-    place: /^a 1 disconnect$/,
+    location: /^a 1 disconnect$/,
     translated: (peer) => peer.replace('129', '143'),
     reason: 'an invalid filter returns "Topic Filter invalid" (0x8F) rather than "Malformed Packet"',
   },
   {
     scenario: /^[45] invalid filter: \$share/,
-    place: /^a 1 (suback|pingresp)$/,
+    location: /^a 1 (suback|pingresp)$/,
     peer: /^(\{\}|\{"identifier":10,"granted":\[1\]\})$/,
     hub: NOTHING,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason: 'a `$share` filter without a share name or topic filter is rejected; mosquitto accepts it',
   },
   {
     scenario: /^[45] invalid filter: \$share/,
-    place: /^a 1 (disconnect|end)$/,
+    location: /^a 1 (disconnect|end)$/,
     peer: NOTHING,
     hub: /^(end|\{"reasonCode":143\})$/,
     reason: 'a share name must be non-empty and followed by a filter [MQTT-4.8.2-1]',
   },
   {
     scenario: /retained: .*not for a shared subscription/,
-    place: /^a 1 ~\/t$/,
+    location: /^a 1 ~\/t$/,
     translated: dropFirstDelivery,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason: 'a shared subscription receives no retained messages (section 4.8.2)',
   },
   {
     scenario: /^5 no local: not with a shared subscription/,
-    place: /^a 1 (suback|disconnect|end)$/,
+    location: /^a 1 (suback|disconnect|end)$/,
     peer: /^(nothing|\{"identifier":10,"granted":\[1\]\})$/,
     hub: /^(nothing|end|\{"reasonCode":130\})$/,
     reason: 'No Local with a shared subscription is a protocol error [MQTT-3.8.3-4]',
   },
   {
     scenario: /^4 overlap: .*at different QoS/,
-    place: /^a 1 (~\/t|pubrel)$/,
+    location: /^a 1 (~\/t|pubrel)$/,
     peer: /^(nothing|\{"payload":"x","qos":0,"dup":false,"retain":false\})$/,
     hub: /^(\{"identifier":"server-assigned"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
     reason:
@@ -100,16 +100,16 @@ export const MOSQUITTO: readonly Exception[] = [
   },
   {
     scenario: /^5 overlap: /,
-    place: /^\w+ 1 (~\/t|pubrel)$/,
+    location: /^\w+ 1 (~\/t|pubrel)$/,
     peer: /^(\{"payload":"x","qos":\d,[^ ]*\}\}?( |$)){2,}$|^(\{"identifier":"server-assigned"[^ ]*( |$)){2,}$/,
     hub: /^\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1[^ ]*\}$|^\{"identifier":"server-assigned"[^ ]*\}$/,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason:
       'in MQTT 5, overlapping subscriptions receive one copy at the highest QoS with all identifiers [MQTT-3.3.4-2]; mosquitto sends one per filter',
   },
   {
     scenario: /^5 (.*taken over|takeover: )/,
-    place: /^\w+ \d disconnect$/,
+    location: /^\w+ \d disconnect$/,
     peer: NOTHING,
     hub: /^\{"reasonCode":142\}$/,
     reason: 'a session takeover sends DISCONNECT 0x8E to the old connection [MQTT-3.1.4-3]',
@@ -117,7 +117,7 @@ export const MOSQUITTO: readonly Exception[] = [
   {
     scenario:
       /^5 (will: .*breaks the protocol|bad: (AUTH without a method|a property twice)|limits: Receive Maximum of 0)$/,
-    place: / (disconnect|connack)$/,
+    location: / (disconnect|connack)$/,
     peer: NOTHING,
     hub: /^\{("code"|"reasonCode"):(129|130)[,}]/,
     reason:
@@ -125,7 +125,7 @@ export const MOSQUITTO: readonly Exception[] = [
   },
   {
     scenario: /^5 bad: a payload format of 2$/,
-    place: /^a 1 (disconnect|end)$/,
+    location: /^a 1 (disconnect|end)$/,
     peer: NOTHING,
     hub: /^(end|\{"reasonCode":130\})$/,
     reason:
@@ -133,25 +133,25 @@ export const MOSQUITTO: readonly Exception[] = [
   },
   {
     scenario: /^5 bad: (Retain Handling 3|a Subscription Identifier of 0)$/,
-    place: /^a 1 disconnect$/,
+    location: /^a 1 disconnect$/,
     translated: (peer) => peer.replace('129', '130'),
     reason:
       'Retain Handling 3 and Subscription Identifier 0 are protocol errors (0x82); mosquitto reports a malformed packet (sections 3.8.3.1 and 3.8.2.1.2)',
   },
   {
     scenario: /^4 bad: (SUBACK|UNSUBACK|PINGRESP|PINGREQ with|PUBACK with flags)/,
-    place: /^a 1 (end|pingresp)$/,
+    location: /^a 1 (end|pingresp)$/,
     peer: /^(nothing|\{\})$/,
     hub: /^(nothing|end)$/,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason:
       'a server-only packet, invalid flags or an unexpected body closes the connection [MQTT-2.2.2-2] [MQTT-4.8.0-1]',
   },
   {
     scenario: /^5 limits: Receive Maximum of 2/,
-    place: /^a 1 ~\/t$/,
+    location: /^a 1 ~\/t$/,
     translated: (peer) => peer.replace(/ \{"payload":"zero","qos":0,.*\}$/, ''),
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason: 'QoS 0 messages also wait while the send quota is zero (section 4.9)',
   },
 ];
@@ -160,90 +160,90 @@ export const MOSQUITTO: readonly Exception[] = [
 export const AEDES: readonly Exception[] = [
   {
     scenario: /flow: (DUP of the publisher|a QoS 2 publish sent twice)/,
-    place: /^a 1 (~\/t|pubrel)$/,
+    location: /^a 1 (~\/t|pubrel)$/,
     translated: (peer) => withoutRepeats(peer).replace('"dup":true', '"dup":false'),
     reason:
       "propagates the publisher's DUP flag [MQTT-3.3.1-3] and sometimes delivers a QoS 2 message twice [MQTT-4.3.3-2]",
   },
   {
     scenario: /(flow: many in a row|retained: at QoS 2|qos: published at 2, subscribed at 1|mixed)/,
-    place: / ~\/[^ ]*$/,
+    location: / ~\/[^ ]*$/,
     translated: (peer) => peer.replaceAll('"qos":2', '"qos":1'),
     reason: 'does not downgrade to the QoS of the subscription [MQTT-3.8.4-6]',
   },
   {
     scenario: /(flow: many in a row|retained: at QoS 2|qos: published at 2, subscribed at 1|mixed)/,
-    place: / pubrel$/,
+    location: / pubrel$/,
     peer: /^(\{"identifier":"server-assigned"\}( |$))+$/,
     hub: NOTHING,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason: 'sends PUBREL for messages that it should have downgraded from QoS 2',
   },
   {
     scenario: / overlap: /,
-    place: /^\w+ 1 (~\/t|pubrel)$/,
+    location: /^\w+ 1 (~\/t|pubrel)$/,
     peer: /^(nothing|\{"payload":"x","qos":[01],"dup":false,"retain":false(,"identifier":1)?\})$/,
     hub: /^(\{"identifier":"server-assigned"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
     reason: 'does not use the highest QoS of the matching filters [MQTT-3.3.5-1]',
   },
   {
     scenario: /session: (Session Present|a QoS 2 publish completes)/,
-    place: / connack$/,
+    location: / connack$/,
     translated: (peer) => peer.replace('"sessionPresent":false', '"sessionPresent":true'),
     reason: 'clears Session Present if the session has no subscriptions [MQTT-3.2.2-2]',
   },
   {
     scenario: /session: unacknowledged/,
-    place: /^a 2 ~\/t$/,
+    location: /^a 2 ~\/t$/,
     translated: (peer) => peer.replace(/("payload":"(?:one|two)","qos":\d,"dup":)false/g, '$1true'),
     reason: 'redelivers without DUP [MQTT-3.3.1-1]',
   },
   {
     scenario: /session: PUBREL is resent/,
-    place: /^a (1 end|1 pubrel|2 ~\/t)$/,
-    hubBringsLess: true,
+    location: /^a (1 end|1 pubrel|2 ~\/t)$/,
+    hubSendsFewer: true,
     reason: 'does not recognise the PUBREC and resends the message [MQTT-4.4.0-1]',
   },
   {
     scenario: /session: retained messages queued/,
-    place: /^a 2 ~\/t$/,
+    location: /^a 2 ~\/t$/,
     translated: (peer) => peer.replace('"retain":true', '"retain":false'),
     reason: 'sets RETAIN on messages queued for an existing subscription [MQTT-3.3.1-9]',
   },
   {
     scenario: /limits: no client identifier and a persistent session/,
-    place: /^a 1 (connack|end)$/,
+    location: /^a 1 (connack|end)$/,
     peer: /^(nothing|\{"code":0,.*)$/,
     hub: /^(end|\{"code":2,.*)$/,
     reason: 'accepts an empty client identifier with a persistent session [MQTT-3.1.3-8]',
   },
   {
     scenario: /( shared: |retained: .*not for a shared|to the members of a group)/,
-    place: / ~\/[^ ]*$/,
+    location: / ~\/[^ ]*$/,
     peer: NOTHING,
     hub: /^\{"payload":/,
     reason: 'has no shared subscriptions, which are not part of 3.1.1',
   },
   {
     scenario: /invalid filter: \$share/,
-    place: /^a 1 (suback|pingresp|end)$/,
+    location: /^a 1 (suback|pingresp|end)$/,
     peer: /^(nothing|\{\}|\{"identifier":10,"granted":\[1\]\})$/,
     hub: /^(nothing|end)$/,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason: 'treats an incomplete $share filter as an ordinary filter',
   },
   {
     scenario:
       /bad: (PINGREQ with a body|PUBLISH with identifier 0|PUBLISH to a topic (that|with U)|PUBACK without|SUBSCRIBE with identifier 0|UNSUBSCRIBE without filters|a will at QoS 3|a password without)/,
-    place: /^a 1 (connack|puback|suback|unsuback|pingresp|end)$/,
+    location: /^a 1 (connack|puback|suback|unsuback|pingresp|end)$/,
     peer: /^(nothing|\{.*\})$/,
     hub: /^(nothing|end)$/,
-    hubBringsLess: true,
+    hubSendsFewer: true,
     reason: 'keeps the connection open after a malformed packet [MQTT-4.8.0-1]',
   },
   {
     scenario: /bad: an unsupported version/,
-    place: /^a 1 connack$/,
+    location: /^a 1 connack$/,
     peer: NOTHING,
     hub: /^\{"code":1,/,
     reason: 'ends the connection without CONNACK 0x01 [MQTT-3.1.2-2]',

@@ -7,10 +7,10 @@ import { Aedes } from 'aedes';
 import { Child } from '../../helpers/child.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { InteropCase } from '../case.ts';
-import { freePort, withOwnHub } from '../own-hub.ts';
+import { freePort, withDedicatedHub } from '../own-hub.ts';
 import { type Difference, differences } from './comparison.ts';
 import { AEDES, allows, type Exception, MOSQUITTO } from './exceptions.ts';
-import { play } from './play.ts';
+import { runScenario } from './play.ts';
 import type { Scenario } from './scenario.ts';
 import { scenarios } from './scenarios.ts';
 
@@ -46,7 +46,7 @@ async function compareAll(
   peerPort: number,
   exceptions: readonly Exception[],
 ): Promise<string> {
-  return await withOwnHub('', async (hub) => {
+  return await withDedicatedHub('', async (hub) => {
     const found: Difference[] = [];
     const queue = [...all.entries()];
     let packetCount = 0;
@@ -56,21 +56,26 @@ async function compareAll(
         // Map all scenarios to one Kafka topic; creating hundreds would dominate the run time.
         const prefix = `scenario/${index}`;
         const title = `${scenario.version} ${scenario.name}`;
-        const peer = await play(scenario, { port: peerPort, prefix });
-        const bringsLess = exceptions.some(
-          (exception) => exception.hubBringsLess === true && exception.scenario.test(title),
+        const peer = await runScenario(scenario, { port: peerPort, prefix });
+        const sendsFewer = exceptions.some(
+          (exception) => exception.hubSendsFewer === true && exception.scenario.test(title),
         );
-        const hubResult = await play(scenario, { port: hub.mqttPort, prefix, learned: peer, bringsLess });
+        const hubResult = await runScenario(scenario, {
+          port: hub.mqttPort,
+          prefix,
+          reference: peer,
+          sendsFewer,
+        });
         found.push(...differences(scenario, peer, hubResult));
         packetCount += [...(peer.counts.at(-1)?.values() ?? [])].reduce((sum, count) => sum + count, 0);
       }
     };
     await Promise.all(Array.from({ length: CONCURRENCY }, work));
-    return judge(all.length, packetCount, found, exceptions);
+    return checkDifferences(all.length, packetCount, found, exceptions);
   });
 }
 
-function judge(
+function checkDifferences(
   scenarioCount: number,
   packetCount: number,
   found: readonly Difference[],
@@ -79,14 +84,12 @@ function judge(
   const unlisted = found.filter(
     (difference) => !exceptions.some((exception) => allows(exception, difference)),
   );
-  const needless = exceptions.filter(
-    (exception) => !found.some((difference) => allows(exception, difference)),
-  );
+  const unused = exceptions.filter((exception) => !found.some((difference) => allows(exception, difference)));
   const problems = [
     ...unlisted.map(
-      ({ scenario, place, peer, hub }) => `${scenario}: ${place}:\n  peer ${peer}\n  hub  ${hub}`,
+      ({ scenario, location, peer, hub }) => `${scenario}: ${location}:\n  peer ${peer}\n  hub  ${hub}`,
     ),
-    ...needless.map(({ reason }) => `unused exception: ${reason}`),
+    ...unused.map(({ reason }) => `unused exception: ${reason}`),
   ];
   if (problems.length > 0) throw new Error(`${scenarioCount} scenarios compared\n${problems.join('\n')}`);
   const different = new Set(found.map(({ scenario }) => scenario)).size;

@@ -5,7 +5,7 @@
 // - The second broker is given time to send as many packets as the reference broker did.
 import { setTimeout as delay } from 'node:timers/promises';
 import type { IConnectPacket, Packet } from 'mqtt-packet';
-import { PlayedClient, type Transcript } from './played-client.ts';
+import { ScenarioClient, type Transcript } from './played-client.ts';
 import type { Connect, Scenario, Step, Version } from './scenario.ts';
 
 /** Consecutive idle ping rounds that end a step. A broker may notice a dropped connection only between rounds. */
@@ -14,9 +14,9 @@ const QUIET_ROUNDS = 3;
 const TIMEOUT_MS = 10_000;
 const SHORT_TIMEOUT_MS = 500;
 /** The observer's topic. Only scenario filters ending in `#` match it. */
-const WITNESS_TOPIC = 'witness/of/all/that/was/published';
+const SENTINEL_TOPIC = 'witness/of/all/that/was/published';
 
-export interface Played {
+export interface ScenarioResult {
   /** Keyed by `<client> <connection number>`. */
   readonly transcripts: ReadonlyMap<string, Transcript>;
   /** Cumulative packet counts after each step; see `ScenarioRun.counts`. */
@@ -25,34 +25,34 @@ export interface Played {
 
 /** The connections of one scenario to one server. */
 class ScenarioRun {
-  readonly connections = new Map<string, PlayedClient>();
-  readonly current = new Map<string, PlayedClient>();
+  readonly connections = new Map<string, ScenarioClient>();
+  readonly current = new Map<string, ScenarioClient>();
   readonly #port: number;
   readonly #prefix: string;
   /** Each connection's packet deficit relative to the reference broker. */
   readonly #missing = new Map<string, number>();
   readonly #timeoutMs: number;
-  #observer: PlayedClient | undefined;
+  #observer: ScenarioClient | undefined;
   #wake: () => void = () => undefined;
 
   readonly #members: readonly string[];
 
-  constructor({ members = [] }: Scenario, { port, prefix, bringsLess = false }: PlayOptions) {
+  constructor({ members = [] }: Scenario, { port, prefix, sendsFewer = false }: RunOptions) {
     this.#members = members;
     this.#port = port;
     this.#prefix = prefix;
-    this.#timeoutMs = bringsLess ? SHORT_TIMEOUT_MS : TIMEOUT_MS;
+    this.#timeoutMs = sendsFewer ? SHORT_TIMEOUT_MS : TIMEOUT_MS;
   }
 
-  async open(version: Version, silent: boolean): Promise<PlayedClient> {
-    const witnessTopic = `${this.#prefix}/${WITNESS_TOPIC}`;
+  async open(version: Version, silent: boolean): Promise<ScenarioClient> {
+    const sentinelTopic = `${this.#prefix}/${SENTINEL_TOPIC}`;
     const onEvent = (): void => this.#wake();
-    return await PlayedClient.open({
+    return await ScenarioClient.open({
       port: this.#port,
       version,
       silent,
       prefix: this.#prefix,
-      witnessTopic,
+      sentinelTopic,
       onEvent,
     });
   }
@@ -61,14 +61,14 @@ class ScenarioRun {
     const observer = await this.open(4, false);
     this.#observer = observer;
     observer.send(withPrefix(connectPacket('observer', {}, 4), this.#prefix));
-    const subscriptions = [{ topic: `${this.#prefix}/${WITNESS_TOPIC}`, qos: 0 as const }];
+    const subscriptions = [{ topic: `${this.#prefix}/${SENTINEL_TOPIC}`, qos: 0 as const }];
     observer.send({ cmd: 'subscribe', messageId: 1, subscriptions });
     await this.#waitOrThrow(() => observer.isSettled, 'the observer failed to connect');
   }
 
   /** Waits for all acknowledgements and expected packets, then until no more arrive. */
   async settle(
-    actor: PlayedClient | undefined,
+    actor: ScenarioClient | undefined,
     expected: ReadonlyMap<string, number> | undefined,
   ): Promise<void> {
     const deficits = (): [name: string, count: number][] => {
@@ -111,8 +111,8 @@ class ScenarioRun {
   counts(): ReadonlyMap<string, number> {
     const counts = new Map<string, number>();
     for (const [name, { eventCount }] of this.connections) {
-      const place = this.#members.includes(name.split(' ')[0] ?? '') ? 'members' : name;
-      counts.set(place, (counts.get(place) ?? 0) + eventCount);
+      const location = this.#members.includes(name.split(' ')[0] ?? '') ? 'members' : name;
+      counts.set(location, (counts.get(location) ?? 0) + eventCount);
     }
     return counts;
   }
@@ -126,11 +126,11 @@ class ScenarioRun {
     if (!(await this.until(condition))) throw new Error(`${this.#prefix}: ${message}`);
   }
 
-  async #ping(clients: readonly PlayedClient[]): Promise<void> {
-    const connected = clients.filter(({ isServed }) => isServed);
+  async #ping(clients: readonly ScenarioClient[]): Promise<void> {
+    const connected = clients.filter(({ isConnected }) => isConnected);
     for (const client of connected) client.ping();
     await this.#waitOrThrow(
-      () => connected.every(({ isServed, unansweredPings }) => !isServed || unansweredPings === 0),
+      () => connected.every(({ isConnected, pendingPings }) => !isConnected || pendingPings === 0),
       'timed out waiting for PINGRESP',
     );
   }
@@ -138,10 +138,10 @@ class ScenarioRun {
   async #sendSentinel(): Promise<void> {
     const observer = this.#observer;
     if (observer === undefined) return;
-    const wanted = observer.witnessCount + 1;
-    const topic = `${this.#prefix}/${WITNESS_TOPIC}`;
+    const wanted = observer.sentinelCount + 1;
+    const topic = `${this.#prefix}/${SENTINEL_TOPIC}`;
     observer.send({ cmd: 'publish', topic, payload: '', qos: 0, dup: false, retain: false });
-    await this.#waitOrThrow(() => observer.witnessCount >= wanted, 'timed out waiting for the sentinel');
+    await this.#waitOrThrow(() => observer.sentinelCount >= wanted, 'timed out waiting for the sentinel');
   }
 
   #eventCount(): number {
@@ -149,17 +149,17 @@ class ScenarioRun {
   }
 }
 
-export interface PlayOptions {
+export interface RunOptions {
   readonly port: number;
   readonly prefix: string;
   /** The reference broker's result. */
-  readonly learned?: Played;
+  readonly reference?: ScenarioResult;
   /** This broker is known to send fewer packets than the reference. */
-  readonly bringsLess?: boolean;
+  readonly sendsFewer?: boolean;
 }
 
-export async function play(scenario: Scenario, options: PlayOptions): Promise<Played> {
-  const { prefix, learned } = options;
+export async function runScenario(scenario: Scenario, options: RunOptions): Promise<ScenarioResult> {
+  const { prefix, reference } = options;
   const run = new ScenarioRun(scenario, options);
   const { connections, current } = run;
   const counts: ReadonlyMap<string, number>[] = [];
@@ -177,7 +177,7 @@ export async function play(scenario: Scenario, options: PlayOptions): Promise<Pl
         await run.until(() => client.deliveredCount(step.topic) >= step.count);
       } else act(step, clientOf(step.client, current), prefix);
       const actor = step.do === 'sleep' ? undefined : current.get(step.client);
-      await run.settle(actor, learned?.counts[index]);
+      await run.settle(actor, reference?.counts[index]);
       counts.push(run.counts());
     }
     return {
@@ -189,7 +189,7 @@ export async function play(scenario: Scenario, options: PlayOptions): Promise<Pl
   }
 }
 
-function clientOf(name: string, current: ReadonlyMap<string, PlayedClient>): PlayedClient {
+function clientOf(name: string, current: ReadonlyMap<string, ScenarioClient>): ScenarioClient {
   const client = current.get(name);
   if (client === undefined) throw new Error(`${name} is not connected`);
   return client;
@@ -200,9 +200,9 @@ async function openConnection(
   step: Extract<Step, { do: 'connect' | 'open' }>,
   version: Version,
   prefix: string,
-): Promise<PlayedClient> {
+): Promise<ScenarioClient> {
   const packet = step.do === 'connect' ? connectPacket(step.client, step.packet, version) : undefined;
-  const silent = step.do === 'connect' && step.packet.keepsSilent === true;
+  const silent = step.do === 'connect' && step.packet.withholdAcks === true;
   const client = await run.open(packet?.protocolVersion ?? version, silent);
   if (packet !== undefined) client.send(withPrefix(packet, prefix));
   return client;
@@ -210,7 +210,7 @@ async function openConnection(
 
 function connectPacket(
   client: string,
-  { keepsSilent, ...packet }: Connect,
+  { withholdAcks, ...packet }: Connect,
   version: Version,
 ): IConnectPacket & { readonly protocolVersion: Version } {
   const protocolVersion = (packet.protocolVersion as Version | undefined) ?? version;
@@ -227,7 +227,7 @@ function connectPacket(
 
 function act(
   step: Exclude<Step, { do: 'connect' | 'open' | 'sleep' | 'await' }>,
-  client: PlayedClient,
+  client: ScenarioClient,
   prefix: string,
 ) {
   if (step.do === 'drop') client.destroy();

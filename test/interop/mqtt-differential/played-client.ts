@@ -7,28 +7,28 @@ import type { Version } from './scenario.ts';
 /** The packets that a connection received. Server-assigned packet identifiers are renumbered per topic. */
 export interface Transcript {
   /** Control packets by type, in order. `end` records the close of the connection. */
-  readonly answers: Readonly<Record<string, readonly string[]>>;
+  readonly responses: Readonly<Record<string, readonly string[]>>;
   /** PUBLISH packets by topic, in order. */
   readonly deliveries: Readonly<Record<string, readonly string[]>>;
 }
 
-export interface PlayedClientOptions {
+export interface ScenarioClientOptions {
   readonly port: number;
   readonly version: Version;
   /** Sends no acknowledgements. */
   readonly silent: boolean;
   readonly prefix: string;
   /** Messages on this topic are counted but not recorded. */
-  readonly witnessTopic: string;
+  readonly sentinelTopic: string;
   onEvent(): void;
 }
 
-export class PlayedClient {
+export class ScenarioClient {
   /** Packets received, plus one if the connection closed. */
   eventCount = 0;
-  witnessCount = 0;
+  sentinelCount = 0;
   /** Outstanding {@link ping} calls. */
-  unansweredPings = 0;
+  pendingPings = 0;
   /** Sent packets that await an acknowledgement. */
   #pendingAcks = 0;
   #accepted = false;
@@ -39,13 +39,13 @@ export class PlayedClient {
   /** For each in-flight PINGREQ, whether it is a scenario step. */
   readonly #pings: boolean[] = [];
   readonly #socket: Socket;
-  readonly #options: PlayedClientOptions;
+  readonly #options: ScenarioClientOptions;
   readonly #responses: Record<string, string[]> = {};
   readonly #deliveries: Record<string, string[]> = {};
   readonly #identifiers = new Map<string, number[]>();
   readonly #aliases = new Map<number, string>();
 
-  private constructor(socket: Socket, options: PlayedClientOptions) {
+  private constructor(socket: Socket, options: ScenarioClientOptions) {
     this.#socket = socket;
     this.#options = options;
     socket.setNoDelay(true);
@@ -58,10 +58,10 @@ export class PlayedClient {
     socket.on('error', () => undefined);
   }
 
-  static async open(options: PlayedClientOptions): Promise<PlayedClient> {
+  static async open(options: ScenarioClientOptions): Promise<ScenarioClient> {
     const socket = connect(options.port, '127.0.0.1');
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject));
-    return new PlayedClient(socket, options);
+    return new ScenarioClient(socket, options);
   }
 
   /** True if no acknowledgement is outstanding, nor the close that must follow DISCONNECT or a rejected CONNECT. */
@@ -71,7 +71,7 @@ export class PlayedClient {
     return this.#pendingAcks === 0;
   }
 
-  get isServed(): boolean {
+  get isConnected(): boolean {
     return this.#accepted && !this.#sentDisconnect && !this.#ended;
   }
 
@@ -90,7 +90,7 @@ export class PlayedClient {
   /** Sends a PINGREQ for synchronisation. Its PINGRESP is not recorded. */
   ping(): void {
     this.#pings.push(false);
-    this.unansweredPings += 1;
+    this.pendingPings += 1;
     this.sendBytes(mqttPacket.generate({ cmd: 'pingreq' }));
   }
 
@@ -105,7 +105,7 @@ export class PlayedClient {
   }
 
   transcript(): Transcript {
-    return { answers: this.#responses, deliveries: this.#deliveries };
+    return { responses: this.#responses, deliveries: this.#deliveries };
   }
 
   #end(): void {
@@ -118,7 +118,7 @@ export class PlayedClient {
   #onPacket(packet: Packet): void {
     const { silent } = this.#options;
     if (packet.cmd === 'pingresp' && this.#pings.shift() === false) {
-      this.unansweredPings -= 1;
+      this.pendingPings -= 1;
       this.#options.onEvent();
       return;
     }
@@ -150,8 +150,8 @@ export class PlayedClient {
     );
     if (topicAlias !== undefined && packet.topic !== '') this.#aliases.set(topicAlias, packet.topic);
     const fullTopic = packet.topic || (this.#aliases.get(topicAlias ?? 0) ?? '');
-    if (fullTopic === this.#options.witnessTopic) {
-      this.witnessCount += 1;
+    if (fullTopic === this.#options.sentinelTopic) {
+      this.sentinelCount += 1;
       this.#options.onEvent();
       return;
     }

@@ -29,7 +29,7 @@ export type Step =
 /** CONNECT overrides. Defaults: clean start, no keep alive, the client's name as identifier, the scenario's version. */
 export interface Connect extends Partial<IConnectPacket> {
   /** Sends no acknowledgements, so that messages stay in flight. */
-  readonly keepsSilent?: boolean;
+  readonly withholdAcks?: boolean;
 }
 
 export const connect = (client: string, packet: Connect = {}): Step => ({ do: 'connect', client, packet });
@@ -38,9 +38,9 @@ export const subscribe = (
   client: string,
   filter: string,
   qos: 0 | 1 | 2 = 0,
-  more: Partial<ISubscription> & { readonly identifier?: number } = {},
+  overrides: Partial<ISubscription> & { readonly identifier?: number } = {},
 ): Step => {
-  const { identifier, ...options } = more;
+  const { identifier, ...options } = overrides;
   return {
     do: 'send',
     client,
@@ -65,7 +65,7 @@ export const publish = (
   client: string,
   topic: string,
   payload: string,
-  more: Partial<IPublishPacket> = {},
+  overrides: Partial<IPublishPacket> = {},
 ): Step => {
   identifiers += 1;
   return {
@@ -79,7 +79,7 @@ export const publish = (
       dup: false,
       retain: false,
       messageId: identifiers,
-      ...more,
+      ...overrides,
     },
   };
 };
@@ -90,7 +90,7 @@ export const disconnect = (client: string, reasonCode = 0): Step => ({
   packet: { cmd: 'disconnect', reasonCode },
 });
 
-export const cut = (client: string): Step => ({ do: 'drop', client });
+export const dropConnection = (client: string): Step => ({ do: 'drop', client });
 export const bytes = (client: string, hex: string): Step => ({ do: 'bytes', client, hex });
 export const open = (client: string): Step => ({ do: 'open', client });
 export const until = (client: string, topic: string, count = 1): Step => ({
@@ -99,22 +99,25 @@ export const until = (client: string, topic: string, count = 1): Step => ({
   topic,
   count,
 });
-export const pass = (seconds: number): Step => ({ do: 'sleep', seconds });
+export const sleep = (seconds: number): Step => ({ do: 'sleep', seconds });
 export const ping = (client: string): Step => ({ do: 'send', client, packet: { cmd: 'pingreq' } });
 
 export const QOS = [0, 1, 2] as const;
-export const KEEPS = { clean: false } as const;
+export const NO_CLEAN_START = { clean: false } as const;
 
-export const of = (version: 4 | 5, name: string, steps: readonly Step[]): Scenario => ({
+export const forVersion = (version: 4 | 5, name: string, steps: readonly Step[]): Scenario => ({
   name,
   version,
   steps,
 });
-export const only5 = (name: string, ...steps: Step[]): Scenario[] => [of(5, name, steps)];
-export const both = (name: string, ...steps: Step[]): Scenario[] => [of(4, name, steps), of(5, name, steps)];
+export const only5 = (name: string, ...steps: Step[]): Scenario[] => [forVersion(5, name, steps)];
+export const both = (name: string, ...steps: Step[]): Scenario[] => [
+  forVersion(4, name, steps),
+  forVersion(5, name, steps),
+];
 
 /** Builds a scenario for both versions, passing the CONNECT options of a persistent session. */
-export const keeping = (name: string, steps: (session: object) => readonly Step[]): Scenario[] => [
-  of(4, name, steps(KEEPS)),
-  of(5, name, steps({ ...KEEPS, properties: { sessionExpiryInterval: 600 } })),
+export const persistent = (name: string, steps: (session: object) => readonly Step[]): Scenario[] => [
+  forVersion(4, name, steps(NO_CLEAN_START)),
+  forVersion(5, name, steps({ ...NO_CLEAN_START, properties: { sessionExpiryInterval: 600 } })),
 ];

@@ -4,11 +4,11 @@ import {
   both,
   bytes,
   connect,
-  cut,
   disconnect,
-  KEEPS,
-  keeping,
+  dropConnection,
+  NO_CLEAN_START,
   only5,
+  persistent,
   ping,
   publish,
   QOS,
@@ -87,7 +87,7 @@ const fanOut: readonly Scenario[] = [
     'fan-out: a dropped connection does not affect other subscribers',
     ...connectAll('a', 'b', 'c', 'd'),
     ...['a', 'b', 'c'].map((client) => subscribe(client, '~/t', 1)),
-    cut('b'),
+    dropConnection('b'),
     publish('d', '~/t', 'x', { qos: 1 }),
     connect('b'),
     publish('d', '~/t', 'y', { qos: 1 }),
@@ -108,7 +108,7 @@ const fanOut: readonly Scenario[] = [
   ),
   ...both(
     'fan-out: a subscriber that does not acknowledge does not block others',
-    connect('a', { keepsSilent: true }),
+    connect('a', { withholdAcks: true }),
     ...connectAll('b', 'c'),
     subscribe('a', '~/t', 2),
     subscribe('b', '~/t', 2),
@@ -182,7 +182,7 @@ const retained: readonly Scenario[] = [
     "retained: survives the publisher's connection",
     ...connectAll('a', 'b'),
     publish('a', '~/t', 'kept', { qos: 1, retain: true }),
-    cut('a'),
+    dropConnection('a'),
     subscribe('b', '~/t', 1),
     connect('c'),
     subscribe('c', '~/t', 1),
@@ -195,7 +195,7 @@ const retained: readonly Scenario[] = [
     subscribe('c', '~/t', 1),
     publish('b', '~/t', 'live', { qos: 1 }),
   ),
-  ...keeping('retained: sent for a new subscription of a resumed session', (session) => [
+  ...persistent('retained: sent for a new subscription of a resumed session', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     disconnect('a'),
@@ -234,7 +234,7 @@ const takeovers: readonly Scenario[] = [
     subscribe('a', '~/t', 0),
     publish('c', '~/t', 'y', { qos: 1 }),
   ),
-  ...keeping('takeover: a session is taken over twice, and misses nothing', (session) => [
+  ...persistent('takeover: a session is taken over twice, and misses nothing', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     ...connectAll('b', 'c'),
@@ -245,7 +245,7 @@ const takeovers: readonly Scenario[] = [
     connect('a', session),
     publish('b', '~/t', 'three', { qos: 1 }),
   ]),
-  ...keeping('takeover: a clean start ends the session that is taken over', (session) => [
+  ...persistent('takeover: a clean start ends the session that is taken over', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     ...connectAll('b', 'c'),
@@ -254,8 +254,8 @@ const takeovers: readonly Scenario[] = [
     publish('b', '~/t', 'x', { qos: 1 }),
   ]),
   ...([1, 2] as const).flatMap((qos) =>
-    keeping(`session: unacknowledged QoS ${qos} messages are resent when it is taken over`, (session) => [
-      connect('a', { ...session, keepsSilent: true }),
+    persistent(`session: unacknowledged QoS ${qos} messages are resent when it is taken over`, (session) => [
+      connect('a', { ...session, withholdAcks: true }),
       subscribe('a', '~/t', qos),
       ...connectAll('b', 'c'),
       subscribe('c', '~/t', qos),
@@ -286,9 +286,9 @@ const takeovers: readonly Scenario[] = [
   ).filter(({ version }) => version === 5),
 ];
 
-const will = (more: object = {}, connection: Connect = {}): Connect => ({
+const will = (overrides: object = {}, connection: Connect = {}): Connect => ({
   ...connection,
-  will: { topic: '~/will', payload: Buffer.from('gone'), qos: 1, retain: false, ...more },
+  will: { topic: '~/will', payload: Buffer.from('gone'), qos: 1, retain: false, ...overrides },
 });
 
 const wills: readonly Scenario[] = [
@@ -298,7 +298,7 @@ const wills: readonly Scenario[] = [
       ...connectAll('a', 'b', 'c'),
       ...atEachQos('~/will'),
       connect('d', will({ qos })),
-      cut('d'),
+      dropConnection('d'),
     ),
   ),
   ...both(
@@ -308,15 +308,15 @@ const wills: readonly Scenario[] = [
     subscribe('b', '~/will/#', 1),
     connect('c', will({ topic: '~/will/c' })),
     connect('d', will({ topic: '~/will/d' })),
-    cut('c'),
-    cut('d'),
+    dropConnection('c'),
+    dropConnection('d'),
   ),
   ...both(
     'will: retained, reaches current and later subscribers',
     connect('a'),
     subscribe('a', '~/will', 1),
     connect('b', will({ retain: true })),
-    cut('b'),
+    dropConnection('b'),
     until('a', '~/will'),
     connect('c'),
     subscribe('c', '~/will', 1),
@@ -328,7 +328,7 @@ const wills: readonly Scenario[] = [
     connect('b', will({ topic: '~/will/b' })),
     connect('c', will({ topic: '~/will/c' })),
     disconnect('b'),
-    cut('c'),
+    dropConnection('c'),
   ),
   ...both(
     'will: reaches two subscribers when the session is taken over',
@@ -345,16 +345,16 @@ const wills: readonly Scenario[] = [
     subscribe('a', '$share/g/~/will', 1),
     subscribe('b', '$share/g/~/will', 1),
     connect('c', will()),
-    cut('c'),
+    dropConnection('c'),
   ).map((scenario) => ({ ...scenario, members: ['a', 'b'] })),
-  ...keeping('will: queued for an offline session', (session) => [
+  ...persistent('will: queued for an offline session', (session) => [
     connect('a', session),
     subscribe('a', '~/will', 1),
     disconnect('a'),
     connect('b'),
     subscribe('b', '~/will', 1),
     connect('c', will()),
-    cut('c'),
+    dropConnection('c'),
     until('b', '~/will'),
     connect('a', session),
   ]),
@@ -365,7 +365,7 @@ const wills: readonly Scenario[] = [
     connect('b', will({ payload: Buffer.from('first') })),
     disconnect('b'),
     connect('b', will({ payload: Buffer.from('second') })),
-    cut('b'),
+    dropConnection('b'),
     connect('c'),
     subscribe('c', '~/will', 1),
   ),
@@ -378,7 +378,7 @@ const wills: readonly Scenario[] = [
       'c',
       will({ properties: { willDelayInterval: 1 } }, { properties: { sessionExpiryInterval: 60 } }),
     ),
-    cut('c'),
+    dropConnection('c'),
     until('a', '~/will'),
     until('b', '~/will'),
   ),
@@ -389,7 +389,7 @@ const wills: readonly Scenario[] = [
     subscribe('a', '~/will', 1),
     subscribe('b', '~/will', 1),
     connect('c', will({ properties: { contentType: 'a/b', userProperties: { why: 'none' } } })),
-    cut('c'),
+    dropConnection('c'),
   ),
   ...only5(
     'will: sent after DISCONNECT 0x04 but not 0x00',
@@ -433,7 +433,7 @@ const sharing: readonly Scenario[] = [
       ...publishMany('d', '~/t', 3, 1),
       disconnect('a'),
       ...publishMany('d', '~/t', 2, 1),
-      cut('b'),
+      dropConnection('b'),
       ...publishMany('d', '~/t', 2, 1),
     ],
     ['a', 'b', 'c'],
@@ -507,7 +507,7 @@ const sharing: readonly Scenario[] = [
 
 const sessions: readonly Scenario[] = [
   ...QOS.flatMap((qos) =>
-    keeping(`session: QoS ${qos} messages for three offline sessions with mixed QoS`, (session) => [
+    persistent(`session: QoS ${qos} messages for three offline sessions with mixed QoS`, (session) => [
       ...['a', 'b', 'c'].map((client) => connect(client, session)),
       ...atEachQos('~/t'),
       ...['a', 'b', 'c'].map((client) => disconnect(client)),
@@ -518,7 +518,7 @@ const sessions: readonly Scenario[] = [
       publish('d', '~/t', 'three', { qos }),
     ]),
   ),
-  ...keeping('session: offline, online and clean sessions', (session) => [
+  ...persistent('session: offline, online and clean sessions', (session) => [
     connect('a', session),
     connect('b', session),
     ...connectAll('c', 'd'),
@@ -530,7 +530,7 @@ const sessions: readonly Scenario[] = [
     connect('c', session),
     publish('d', '~/t', 'two', { qos: 1 }),
   ]),
-  ...keeping('session: interleaved publishes while offline', (session) => [
+  ...persistent('session: interleaved publishes while offline', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 2),
     disconnect('a'),
@@ -541,19 +541,19 @@ const sessions: readonly Scenario[] = [
     connect('a', session),
     publish('c', '~/t', 'c1', { qos: 1 }),
   ]),
-  ...keeping('session: unsubscribing after a resume does not affect other sessions', (session) => [
+  ...persistent('session: unsubscribing after a resume does not affect other sessions', (session) => [
     connect('a', session),
     connect('b', session),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
-    cut('a'),
+    dropConnection('a'),
     connect('c'),
     publish('c', '~/t', 'one', { qos: 1 }),
     connect('a', session),
     unsubscribe('a', '~/t'),
     publish('c', '~/t', 'two', { qos: 1 }),
   ]),
-  ...keeping('session: resumed twice', (session) => [
+  ...persistent('session: resumed twice', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     ...connectAll('b', 'c'),
@@ -561,7 +561,7 @@ const sessions: readonly Scenario[] = [
     disconnect('a'),
     publish('b', '~/t', 'one', { qos: 1 }),
     connect('a', session),
-    cut('a'),
+    dropConnection('a'),
     publish('b', '~/t', 'two', { qos: 1 }),
     connect('a', session),
   ]),
@@ -629,17 +629,17 @@ const properties: readonly Scenario[] = [
   ),
   ...only5(
     'session: an unexpired message reaches online and resumed sessions',
-    connect('a', { ...KEEPS, properties: { sessionExpiryInterval: 600 } }),
+    connect('a', { ...NO_CLEAN_START, properties: { sessionExpiryInterval: 600 } }),
     ...connectAll('b', 'c'),
     subscribe('a', '~/t', 1),
     subscribe('b', '~/t', 1),
     disconnect('a'),
     publish('c', '~/t', 'long', { qos: 1, properties: { messageExpiryInterval: 1_000 } }),
-    connect('a', { ...KEEPS, properties: { sessionExpiryInterval: 600 } }),
+    connect('a', { ...NO_CLEAN_START, properties: { sessionExpiryInterval: 600 } }),
   ),
 ];
 
-export const scenariosOfMany: readonly Scenario[] = [
+export const multiClientScenarios: readonly Scenario[] = [
   ...fanOut,
   ...retained,
   ...takeovers,

@@ -4,22 +4,22 @@ import {
   both,
   bytes,
   connect,
-  cut,
   disconnect,
-  KEEPS,
-  keeping,
-  of,
+  dropConnection,
+  forVersion,
+  NO_CLEAN_START,
   only5,
   open,
-  pass,
+  persistent,
   ping,
   publish,
   QOS,
+  sleep,
   subscribe,
   unsubscribe,
   until,
 } from './scenario.ts';
-import { scenariosOfMany } from './scenarios-of-many.ts';
+import { multiClientScenarios } from './scenarios-of-many.ts';
 
 const qos: readonly Scenario[] = QOS.flatMap((published) =>
   QOS.flatMap((subscribed) =>
@@ -39,7 +39,7 @@ const flows: readonly Scenario[] = [
   ...both(
     'flow: a QoS 2 publish sent twice before PUBREL is delivered once',
     connect('a'),
-    connect('b', { keepsSilent: true }),
+    connect('b', { withholdAcks: true }),
     subscribe('a', '~/t', 2),
     publish('b', '~/t', 'once', { qos: 2, messageId: 7 }),
     publish('b', '~/t', 'once', { qos: 2, messageId: 7, dup: true }),
@@ -52,7 +52,7 @@ const flows: readonly Scenario[] = [
   ...both('flow: PUBCOMP with an unknown identifier', connect('a'), bytes('a', '70020009'), ping('a')),
   ...both(
     'flow: PUBREC with an unknown identifier',
-    connect('a', { keepsSilent: true }),
+    connect('a', { withholdAcks: true }),
     bytes('a', '50020009'),
     ping('a'),
   ),
@@ -205,7 +205,7 @@ const retained: readonly Scenario[] = [
     'retained: expires',
     connect('a'),
     publish('a', '~/t', 'kept', { qos: 1, retain: true, properties: { messageExpiryInterval: 1 } }),
-    pass(2.1),
+    sleep(2.1),
     subscribe('a', '~/t', 1),
   ),
 ];
@@ -329,12 +329,12 @@ const overlapping: readonly Scenario[] = [
 ];
 
 const sessions: readonly Scenario[] = [
-  ...keeping('session: Session Present is set only on reconnect', (session) => [
+  ...persistent('session: Session Present is set only on reconnect', (session) => [
     connect('a', session),
     disconnect('a'),
     connect('a', session),
   ]),
-  ...keeping('session: a clean start ends it', (session) => [
+  ...persistent('session: a clean start ends it', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     disconnect('a'),
@@ -344,7 +344,7 @@ const sessions: readonly Scenario[] = [
     connect('a', session),
   ]),
   ...QOS.flatMap((level) =>
-    keeping(`session: QoS ${level} messages published while offline`, (session) => [
+    persistent(`session: QoS ${level} messages published while offline`, (session) => [
       connect('a', session),
       subscribe('a', '~/t', 2),
       disconnect('a'),
@@ -356,37 +356,37 @@ const sessions: readonly Scenario[] = [
     ]),
   ),
   ...([1, 2] as const).flatMap((level) =>
-    keeping(`session: unacknowledged QoS ${level} messages are resent with DUP`, (session) => [
-      connect('a', { ...session, keepsSilent: true }),
+    persistent(`session: unacknowledged QoS ${level} messages are resent with DUP`, (session) => [
+      connect('a', { ...session, withholdAcks: true }),
       subscribe('a', '~/t', level),
       connect('b'),
       publish('b', '~/t', 'one', { qos: level }),
       publish('b', '~/t', 'two', { qos: level }),
-      cut('a'),
+      dropConnection('a'),
       publish('b', '~/t', 'three', { qos: level }),
       connect('a', session),
     ]),
   ),
-  ...keeping('session: PUBREL is resent if PUBCOMP is missing', (session) => [
-    connect('a', { ...session, keepsSilent: true }),
+  ...persistent('session: PUBREL is resent if PUBCOMP is missing', (session) => [
+    connect('a', { ...session, withholdAcks: true }),
     subscribe('a', '~/t', 2),
     connect('b'),
     publish('b', '~/t', 'one', { qos: 2 }),
     bytes('a', '50020001'),
-    cut('a'),
+    dropConnection('a'),
     connect('a', session),
   ]),
-  ...keeping('session: a QoS 2 publish completes after a reconnect', (session) => [
+  ...persistent('session: a QoS 2 publish completes after a reconnect', (session) => [
     connect('b'),
     subscribe('b', '~/t', 2),
-    connect('a', { ...session, keepsSilent: true }),
+    connect('a', { ...session, withholdAcks: true }),
     publish('a', '~/t', 'once', { qos: 2, messageId: 7 }),
-    cut('a'),
-    connect('a', { ...session, keepsSilent: true }),
+    dropConnection('a'),
+    connect('a', { ...session, withholdAcks: true }),
     publish('a', '~/t', 'once', { qos: 2, messageId: 7, dup: true }),
     bytes('a', '62020007'),
   ]),
-  ...keeping('session: an unsubscribe persists', (session) => [
+  ...persistent('session: an unsubscribe persists', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     subscribe('a', '~/u', 1),
@@ -397,7 +397,7 @@ const sessions: readonly Scenario[] = [
     publish('b', '~/u', 'yes', { qos: 1 }),
     connect('a', session),
   ]),
-  ...keeping('session: taken over while it is connected', (session) => [
+  ...persistent('session: taken over while it is connected', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     connect('a', session),
@@ -414,15 +414,15 @@ const sessions: readonly Scenario[] = [
     'session: expires',
     connect('a', { clean: true, properties: { sessionExpiryInterval: 1 } }),
     disconnect('a'),
-    pass(2.2),
-    connect('a', KEEPS),
+    sleep(2.2),
+    connect('a', NO_CLEAN_START),
   ),
   ...only5(
     'session: without an expiry ends with its connection',
-    connect('a', KEEPS),
+    connect('a', NO_CLEAN_START),
     subscribe('a', '~/t', 1),
     disconnect('a'),
-    connect('a', KEEPS),
+    connect('a', NO_CLEAN_START),
   ),
   ...only5(
     'session: DISCONNECT with expiry 0 deletes it',
@@ -432,14 +432,14 @@ const sessions: readonly Scenario[] = [
       client: 'a',
       packet: { cmd: 'disconnect', reasonCode: 0, properties: { sessionExpiryInterval: 0 } },
     },
-    connect('a', KEEPS),
+    connect('a', NO_CLEAN_START),
   ),
   ...only5('session: DISCONNECT cannot set an expiry if CONNECT had none', connect('a'), {
     do: 'send',
     client: 'a',
     packet: { cmd: 'disconnect', reasonCode: 0, properties: { sessionExpiryInterval: 9 } },
   }),
-  ...keeping('session: retained messages queued while offline have RETAIN cleared', (session) => [
+  ...persistent('session: retained messages queued while offline have RETAIN cleared', (session) => [
     connect('a', session),
     subscribe('a', '~/t', 1),
     disconnect('a'),
@@ -449,8 +449,8 @@ const sessions: readonly Scenario[] = [
   ]),
 ];
 
-const will = (more: object = {}) => ({
-  will: { topic: '~/will', payload: Buffer.from('gone'), qos: 1 as const, retain: false, ...more },
+const will = (overrides: object = {}) => ({
+  will: { topic: '~/will', payload: Buffer.from('gone'), qos: 1 as const, retain: false, ...overrides },
 });
 
 const wills: readonly Scenario[] = [
@@ -460,7 +460,7 @@ const wills: readonly Scenario[] = [
       connect('a'),
       subscribe('a', '~/will', 2),
       connect('b', will({ qos: level })),
-      cut('b'),
+      dropConnection('b'),
     ),
   ),
   ...both(
@@ -490,7 +490,7 @@ const wills: readonly Scenario[] = [
     connect('a'),
     subscribe('a', '~/will', 1),
     connect('b', will({ payload: Buffer.alloc(0) })),
-    cut('b'),
+    dropConnection('b'),
   ),
   ...only5(
     'will: with DISCONNECT 0x04',
@@ -507,7 +507,7 @@ const wills: readonly Scenario[] = [
       ...will({ properties: { willDelayInterval: 1 } }),
       properties: { sessionExpiryInterval: 60 },
     }),
-    cut('b'),
+    dropConnection('b'),
     until('a', '~/will'),
   ),
   ...only5(
@@ -518,9 +518,9 @@ const wills: readonly Scenario[] = [
       ...will({ properties: { willDelayInterval: 2 } }),
       properties: { sessionExpiryInterval: 60 },
     }),
-    cut('b'),
+    dropConnection('b'),
     connect('b', { clean: false }),
-    pass(3),
+    sleep(3),
   ),
   ...only5(
     'will: its properties',
@@ -538,7 +538,7 @@ const wills: readonly Scenario[] = [
         },
       }),
     ),
-    cut('b'),
+    dropConnection('b'),
   ),
 ];
 
@@ -596,9 +596,9 @@ const PROPERTIES: Readonly<Record<string, object>> = {
 };
 
 const properties: readonly Scenario[] = [
-  ...Object.entries(PROPERTIES).flatMap(([what, values]) =>
+  ...Object.entries(PROPERTIES).flatMap(([label, values]) =>
     only5(
-      `properties: ${what}`,
+      `properties: ${label}`,
       connect('a'),
       connect('old', { protocolVersion: 4 }),
       subscribe('a', '~/t', 1),
@@ -635,7 +635,7 @@ const properties: readonly Scenario[] = [
     connect('b'),
     publish('b', '~/t', 'short', { qos: 1, properties: { messageExpiryInterval: 1 } }),
     publish('b', '~/t', 'long', { qos: 1 }),
-    pass(2.1),
+    sleep(2.1),
     connect('a', { clean: false, properties: { sessionExpiryInterval: 60 } }),
   ),
   ...only5(
@@ -647,7 +647,7 @@ const properties: readonly Scenario[] = [
   ),
   ...only5(
     'limits: Receive Maximum of 2 with an exhausted quota, then a QoS 0 message',
-    connect('a', { properties: { receiveMaximum: 2 }, keepsSilent: true }),
+    connect('a', { properties: { receiveMaximum: 2 }, withholdAcks: true }),
     subscribe('a', '~/t', 1),
     connect('b'),
     ...Array.from({ length: 4 }, (_none, index) => publish('b', '~/t', `${index}`, { qos: 1 })),
@@ -666,11 +666,14 @@ const properties: readonly Scenario[] = [
     open('a'),
     bytes('a', '10 14 0004 4d515454 05 02 003c 03 21 0000 0004 61626364'),
   ),
-  of(4, 'limits: no client identifier and a persistent session', [
+  forVersion(4, 'limits: no client identifier and a persistent session', [
     open('a'),
     bytes('a', '10 0c 0004 4d515454 04 00 003c 0000'),
   ]),
-  of(4, 'limits: no client identifier', [open('a'), bytes('a', '10 0c 0004 4d515454 04 02 003c 0000')]),
+  forVersion(4, 'limits: no client identifier', [
+    open('a'),
+    bytes('a', '10 0c 0004 4d515454 04 02 003c 0000'),
+  ]),
 ];
 
 /** Invalid packets, sent after CONNECT. */
@@ -716,8 +719,12 @@ const BAD_CONNECTS: Readonly<Record<string, string>> = {
 };
 
 const bad: readonly Scenario[] = [
-  ...Object.entries(BAD_PACKETS).map(([what, hex]) => of(4, `bad: ${what}`, [connect('a'), bytes('a', hex)])),
-  ...Object.entries(BAD_CONNECTS).map(([what, hex]) => of(4, `bad: ${what}`, [open('a'), bytes('a', hex)])),
+  ...Object.entries(BAD_PACKETS).map(([label, hex]) =>
+    forVersion(4, `bad: ${label}`, [connect('a'), bytes('a', hex)]),
+  ),
+  ...Object.entries(BAD_CONNECTS).map(([label, hex]) =>
+    forVersion(4, `bad: ${label}`, [open('a'), bytes('a', hex)]),
+  ),
   ...only5('bad: AUTH without a method', connect('a'), bytes('a', 'f0 00')),
   ...only5('bad: SUBSCRIBE with reserved bits', connect('a'), bytes('a', '82 07 0001 00 0001 61 c0')),
   ...only5('bad: Retain Handling 3', connect('a'), bytes('a', '82 07 0001 00 0001 61 30')),
@@ -740,5 +747,5 @@ export const scenarios: readonly Scenario[] = [
   ...shared,
   ...properties,
   ...bad,
-  ...scenariosOfMany,
+  ...multiClientScenarios,
 ];

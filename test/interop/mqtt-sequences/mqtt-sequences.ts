@@ -2,7 +2,7 @@
 // Unlisted differences and unused exceptions both fail.
 import { ok } from 'node:assert/strict';
 import type { InteropCase } from '../case.ts';
-import { type Outcome, play } from './play.ts';
+import { type Outcome, runSequence } from './play.ts';
 import { readSequences, sequencesDirectory } from './sequences.ts';
 
 interface Exception {
@@ -42,12 +42,12 @@ export const mqttSequences: InteropCase = {
     const sequences = readSequences(sequencesDirectory);
     ok(sequences.length > 0, `${sequencesDirectory} holds no sequences`);
     for (const sequence of sequences) {
-      const outcome: Outcome = await play(sequence, mqttPort);
+      const outcome: Outcome = await runSequence(sequence, mqttPort);
       if (outcome.kind !== 'other') {
         counts[outcome.kind] += 1;
         continue;
       }
-      const difference = `${outcome.wanted} ${outcome.got}`;
+      const difference = `${outcome.expected} ${outcome.actual}`;
       const exception = EXCEPTIONS.find(
         (candidate) => candidate.sequence.test(sequence.name) && candidate.difference.test(difference),
       );

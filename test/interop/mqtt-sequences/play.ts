@@ -5,7 +5,7 @@ import type { Sequence, Step } from './sequences.ts';
 
 export type Outcome =
   | { readonly kind: 'strict' | 'lenient' }
-  | { readonly kind: 'other'; readonly wanted: string; readonly got: string };
+  | { readonly kind: 'other'; readonly expected: string; readonly actual: string };
 
 const CONNACK = 0x20;
 const DISCONNECT = 0xe0;
@@ -14,13 +14,13 @@ const PINGRESP = Buffer.from('d000', 'hex');
 
 let clients = 0;
 
-export async function play(sequence: Sequence, port: number): Promise<Outcome> {
+export async function runSequence(sequence: Sequence, port: number): Promise<Outcome> {
   const connection = await RawConnection.open(port);
   try {
     if (sequence.connects) await openSession(connection, sequence.version);
     let lenient = false;
     for (const step of sequence.steps) {
-      const outcome = await playStep(step, connection, port);
+      const outcome = await runStep(step, connection, port);
       if (outcome.kind === 'other') return outcome;
       lenient ||= outcome.kind === 'lenient';
     }
@@ -31,7 +31,7 @@ export async function play(sequence: Sequence, port: number): Promise<Outcome> {
   }
 }
 
-async function playStep(step: Step, connection: RawConnection, port: number): Promise<Outcome> {
+async function runStep(step: Step, connection: RawConnection, port: number): Promise<Outcome> {
   if (step.kind === 'send') connection.send(step.bytes);
   else if (step.kind === 'publish') await publishOnce(port, step);
   else return receive(connection, step.bytes);
@@ -42,11 +42,11 @@ async function receive(connection: RawConnection, bytes: Buffer): Promise<Outcom
   let lenient = false;
   for (let start = 0; start < bytes.length; ) {
     const end = start + 2 + bytes.readUInt8(start + 1);
-    const wanted = bytes.subarray(start, end);
-    const got = await connection.next();
-    if (typeof got === 'string' || !got.equals(wanted)) {
-      if (!matchesLeniently(wanted, got))
-        return { kind: 'other', wanted: wanted.toString('hex'), got: format(got) };
+    const expected = bytes.subarray(start, end);
+    const actual = await connection.next();
+    if (typeof actual === 'string' || !actual.equals(expected)) {
+      if (!matchesLeniently(expected, actual))
+        return { kind: 'other', expected: expected.toString('hex'), actual: format(actual) };
       lenient = true;
     }
     start = end;
@@ -54,12 +54,17 @@ async function receive(connection: RawConnection, bytes: Buffer): Promise<Outcom
   return { kind: lenient ? 'lenient' : 'strict' };
 }
 
-function matchesLeniently(wanted: Buffer, got: Buffer | string): boolean {
-  const rejected = got === 'end' || (typeof got !== 'string' && isRejection(got));
-  if (wanted[0] === DISCONNECT) return rejected;
-  if (wanted[0] !== CONNACK) return false;
-  if (wanted[3] !== 0) return rejected;
-  return typeof got !== 'string' && got[0] === CONNACK && got[2] === wanted[2] && got[3] === wanted[3];
+function matchesLeniently(expected: Buffer, actual: Buffer | string): boolean {
+  const rejected = actual === 'end' || (typeof actual !== 'string' && isRejection(actual));
+  if (expected[0] === DISCONNECT) return rejected;
+  if (expected[0] !== CONNACK) return false;
+  if (expected[3] !== 0) return rejected;
+  return (
+    typeof actual !== 'string' &&
+    actual[0] === CONNACK &&
+    actual[2] === expected[2] &&
+    actual[3] === expected[3]
+  );
 }
 
 /** Byte 3 of CONNACK is its code in every version. */
@@ -68,20 +73,22 @@ const isRejection = (packet: Buffer): boolean =>
 
 async function expectClose(connection: RawConnection): Promise<Outcome> {
   for (let lenient = false; ; lenient = true) {
-    const got = await connection.next();
-    if (got === 'end') return { kind: lenient ? 'lenient' : 'strict' };
-    if (got === 'nothing' || !isRejection(got)) return { kind: 'other', wanted: 'end', got: format(got) };
+    const actual = await connection.next();
+    if (actual === 'end') return { kind: lenient ? 'lenient' : 'strict' };
+    if (actual === 'nothing' || !isRejection(actual))
+      return { kind: 'other', expected: 'end', actual: format(actual) };
   }
 }
 
 async function expectOpen(connection: RawConnection): Promise<Outcome> {
   connection.send(PINGREQ);
-  const got = await connection.next();
-  if (typeof got !== 'string' && got.equals(PINGRESP)) return { kind: 'strict' };
-  return { kind: 'other', wanted: 'PINGRESP', got: format(got) };
+  const actual = await connection.next();
+  if (typeof actual !== 'string' && actual.equals(PINGRESP)) return { kind: 'strict' };
+  return { kind: 'other', expected: 'PINGRESP', actual: format(actual) };
 }
 
-const format = (got: Buffer | string): string => (typeof got === 'string' ? got : got.toString('hex'));
+const format = (actual: Buffer | string): string =>
+  typeof actual === 'string' ? actual : actual.toString('hex');
 
 async function openSession(connection: RawConnection, version: 3 | 4 | 5): Promise<void> {
   clients += 1;
