@@ -4,10 +4,10 @@
 // The front ends are imported while the stores wait for the disk: half of the program's files are theirs.
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import type { Log } from '../protocols/port.ts';
+import type { Log } from '../protocols/port/index.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
-import type { FrontEndFactory } from './front-ends.ts';
-import { type Broker, type BrokerOptions, runBroker } from './running-broker.ts';
+import type { FrontEndFactory } from './lifecycle/front-ends.ts';
+import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
 
 interface StartOptions extends BrokerOptions {
   readonly mqttHooks?: Hooks;

@@ -2,8 +2,8 @@
 // argv → command → exit code.
 import { isatty } from 'node:tty';
 import { runCommandLine } from './cli/program.ts';
-import { StreamOutput } from './cli/stream-output.ts';
-import { EXIT } from './cli/surroundings.ts';
+import { EXIT } from './cli/terminal/cli-io.ts';
+import { StreamOutput } from './cli/terminal/stream-output.ts';
 
 const argv = process.argv.slice(2);
 /** The hub does not end, or fail, because its words cannot be written. */

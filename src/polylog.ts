@@ -3,12 +3,12 @@
 import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import type { Hub, ListenerView, Log, MessagingDirectory } from '../protocols/port.ts';
+import type { Hub, ListenerView, Log, MessagingDirectory } from '../protocols/port/index.ts';
 import { packageVersion } from './cli/package-files.ts';
 import type { configSchema } from './config/schema.ts';
 import type { ConfigIssue } from './config/sources.ts';
 import type { PolylogClient } from './embedded/types.ts';
-import type { Broker } from './running-broker.ts';
+import type { Broker } from './lifecycle/running-broker.ts';
 
 export type {
   HookClient,
@@ -17,7 +17,7 @@ export type {
   Hooks as MqttHooks,
   Identity as HookIdentity,
 } from '../protocols/mqtt/hooks.ts';
-export type { Hub, ListenerView, Log, MessagingDirectory, ReceivedMessage } from '../protocols/port.ts';
+export type { Hub, ListenerView, Log, MessagingDirectory, ReceivedMessage } from '../protocols/port/index.ts';
 export type { ConfigIssue } from './config/sources.ts';
 export { PolylogError, type PolylogErrorCode, type RecordPosition } from './embedded/errors.ts';
 export type {

@@ -1,16 +1,13 @@
 // What the store gives to the rest of the program: import from here and from no other file of this folder.
-export { BatchCursor, type RecordRange } from './batch-cursor.ts';
-export type { BatchOptions } from './batch-frame.ts';
-export type { BatchWriter } from './batch-writer.ts';
-export type { Append, Commit } from './commit-group.ts';
-export type { NodeIdentity } from './data-directory.ts';
-export { type DirectoryLock, lockDirectory } from './directory-lock.ts';
-export type { Clock, Log, Random, Timer } from './environment.ts';
+
+export type { Clock, Log, Random, Timer } from './base/environment.ts';
+export { Histogram } from './base/histogram.ts';
 export { StorageError, type StorageErrorCode } from './errors.ts';
-export { type FileSystem, nodeFileSystem, type OpenFile } from './file-system.ts';
-export { Histogram } from './histogram.ts';
-export type { IndexDatabase } from './index-database.ts';
-export { type CutPlan, cutLog, planCut } from './inspection-cut.ts';
+export type { NodeIdentity } from './files/data-directory.ts';
+export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
+export { BatchCursor, type RecordRange } from './format/batch-cursor.ts';
+export type { BatchOptions } from './format/batch-frame.ts';
+export type { IndexDatabase } from './indexes/database.ts';
 export {
   type DumpedBatch,
   type DumpedFrame,
@@ -18,27 +15,31 @@ export {
   type DumpedRecord,
   dumpFrames,
   segmentFilesIn,
-} from './inspection-dump.ts';
-export { type Finding, Findings, type InspectionTotals, noTotals } from './inspection-findings.ts';
-export { openInspectedIndex } from './inspection-index.ts';
-export { checkNodeFile, checkTopicFile } from './inspection-small-files.ts';
+} from './inspect/dump.ts';
+export { type Finding, Findings, type InspectionTotals, noTotals } from './inspect/findings.ts';
 export {
   findInspectionTarget,
   type InspectedLog,
   type InspectionTarget,
   parseLogSelection,
-} from './inspection-targets.ts';
-export { findTopicsOnDisk, type TopicOnDisk } from './inspection-topics.ts';
-export { verifyLog } from './inspection-verify.ts';
-export { levelDatabaseExists } from './level-verify.ts';
+} from './inspect/targets.ts';
+export { findTopicsOnDisk, type TopicOnDisk } from './inspect/topics.ts';
+export { type CutPlan, cutLog, planCut } from './inspect/truncate.ts';
+export { verifyLog } from './inspect/verify.ts';
+export { openInspectedIndex } from './inspect/verify-index.ts';
+export { checkNodeFile, checkTopicFile } from './inspect/verify-metadata-files.ts';
+export { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
+export { levelDatabaseExists } from './leveldb/verify.ts';
 export { DEFAULT_LOG_CONFIG, type LogConfig } from './log-config.ts';
-export type { BatchPosition, SegmentView } from './log-reads.ts';
 export {
   type BufferUse,
   type LogStore,
   openLogStore,
   type PartitionOptions,
 } from './log-store.ts';
+export type { PartitionLog } from './partition/partition-log.ts';
+export type { BatchPosition, SegmentView } from './partition/reads.ts';
+export type { TimestampedOffset } from './read/time-lookup.ts';
 export {
   counterKeyOf,
   type MetaChange,
@@ -49,15 +50,15 @@ export {
   type MetaWatch,
   openMetaStore,
   type TransactResult,
-} from './meta-store.ts';
-export type { PartitionLog } from './partition-log.ts';
+} from './state/meta-store.ts';
 export {
   type StateLog,
   type StatePartitionState,
   type StateRecord,
   StateTable,
   type StateTableOptions,
-} from './state-table.ts';
+} from './state/state-table.ts';
 export type { StoreCounters } from './store-counters.ts';
 export type { LogStoreOptions } from './store-options.ts';
-export type { TimestampedOffset } from './time-lookup.ts';
+export type { BatchWriter } from './write/batch-writer.ts';
+export type { Append, Commit } from './write/write-group.ts';

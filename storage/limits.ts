@@ -33,7 +33,7 @@ export const DISK_CHECK_INTERVAL_MS = 1000;
  */
 export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Zeros ahead in the file of one log (segment-room.ts) … */
+/** Zeros ahead in the file of one log (preallocation.ts) … */
 export const LOG_ROOM_BYTES_MAX = 512 * 1024;
 
 /** … and in those of all together. */

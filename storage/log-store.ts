@@ -1,19 +1,22 @@
 // Partitions by name: open, create, delete, close. Opens the data directory and owns what its partitions share.
 import { dirname, join } from 'node:path';
-import { BufferPool } from './buffer-pool.ts';
-import { CommitScheduler } from './commit-scheduler.ts';
-import { Compaction, type CompactionOptions } from './compaction.ts';
-import { identify, type NodeIdentity, prepareDirectory, writeIdentity } from './data-directory.ts';
-import { withinDescriptors } from './descriptor-budget.ts';
-import { type DirectoryLock, lockDirectory } from './directory-lock.ts';
-import { DiskSpace } from './disk-space.ts';
+import { Gate, nextTurn } from './base/semaphore.ts';
+import { BufferPool } from './cache/buffer-pool.ts';
+import { ReadAheadBudget } from './cache/read-ahead.ts';
+import { TailCache } from './cache/tail-cache.ts';
+import { Compaction, type CompactionOptions } from './compaction/compaction.ts';
 import { assert, StorageError, storageErrorOf } from './errors.ts';
-import { INDEX_DIRECTORY, MANIFEST_FILE } from './file-names.ts';
-import { nodeFileSystem } from './file-system.ts';
-import { Gate, nextTurn } from './gate.ts';
-import { IndexCache } from './index-cache.ts';
-import { openCheckedIndex } from './index-checksums.ts';
-import { IndexRemoval } from './index-removal.ts';
+import { identify, type NodeIdentity, prepareDirectory, writeIdentity } from './files/data-directory.ts';
+import { withinDescriptors } from './files/descriptor-budget.ts';
+import { DiskSpace } from './files/disk-space.ts';
+import { INDEX_DIRECTORY, MANIFEST_FILE } from './files/file-names.ts';
+import { nodeFileSystem } from './files/file-system.ts';
+import { OpenFiles } from './files/open-files.ts';
+import { TopicDirectories } from './files/topic-directories.ts';
+import { openCheckedIndex } from './indexes/checksums.ts';
+import { IndexRemoval } from './indexes/removal.ts';
+import { IndexCache } from './indexes/row-cache.ts';
+import { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 import {
   INDEX_CACHE_BYTES_MAX,
   OPEN_FILES_MAX,
@@ -25,19 +28,16 @@ import {
   TOPICS_LEAVING_MAX,
 } from './limits.ts';
 import type { LogConfig } from './log-config.ts';
-import { LogSurveys } from './log-surveys.ts';
 import { Maintenance } from './maintenance.ts';
-import { OpenFiles } from './open-files.ts';
 import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
-import { PartitionLog } from './partition-log.ts';
-import { ProducerBudget } from './producer-budget.ts';
-import { ReadAheadBudget } from './read-ahead.ts';
-import { highestEpochOf, type LogFailure, recoverLog } from './recovery.ts';
+import { PartitionLog } from './partition/partition-log.ts';
+import { ProducerBudget } from './producers/budget.ts';
+import { LogSurveys } from './recovery/directory-scans.ts';
+import { highestEpochOf, type LogFailure, recoverLog } from './recovery/recovery.ts';
+import type { StoreParts } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
-import type { StoreParts } from './store-parts.ts';
-import { TailCache } from './tail-cache.ts';
-import { TopicDirectories } from './topic-directories.ts';
+import { CommitScheduler } from './write/flush-scheduler.ts';
 
 /** Buffers that are kept: by what for, and up to what. */
 export interface BufferUse {

@@ -1,6 +1,6 @@
 // The partitions that are open or being opened: by directory, and of a topic, so that deleting one of thousands does
 // not look at all.
-import type { PartitionLog } from './partition-log.ts';
+import type { PartitionLog } from './partition/partition-log.ts';
 
 export interface OpenPartition {
   readonly directory: string;

@@ -1,5 +1,5 @@
 // What a store has done since it was opened, in numbers.
-import { Histogram } from './histogram.ts';
+import { Histogram } from './base/histogram.ts';
 
 const BATCHES = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
@@ -20,7 +20,7 @@ export interface StoreCounters {
   compactedRecords: number;
   compactedBytes: number;
   cutBytes: number;
-  /** Zeros ahead of the batches in the files of logs that are appended to (segment-room.ts), and how many were written. */
+  /** Zeros ahead of the batches in the files of logs that are appended to (preallocation.ts), and how many were written. */
   roomBytes: number;
   roomMadeBytes: number;
   /** Producers forgotten because there were too many. */

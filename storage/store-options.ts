@@ -1,7 +1,7 @@
 // What a store is opened with, and what holds where nothing is said.
-import type { Clock, Log, Random } from './environment.ts';
-import type { FileSystem } from './file-system.ts';
-import type { IndexDatabase } from './index-database.ts';
+import type { Clock, Log, Random } from './base/environment.ts';
+import type { FileSystem } from './files/file-system.ts';
+import type { IndexDatabase } from './indexes/database.ts';
 
 export interface LogStoreOptions {
   /** `data/`; made when missing, its parent not. */
@@ -27,7 +27,7 @@ export interface LogStoreOptions {
   /** What a log commits while another commit of it is under way has so many bytes at least. Default 32 KiB. */
   readonly commitBesideBytes?: number;
   /**
-   * A segment of this size or more has zeros on the disk ahead of its batches (segment-room.ts), where the file system
+   * A segment of this size or more has zeros on the disk ahead of its batches (preallocation.ts), where the file system
    * overwrites in place. Default 256 KiB; `Infinity` = none has.
    */
   readonly roomAfterBytes?: number;

@@ -112,13 +112,13 @@ describe('reading imports', () => {
 
 describe('the layers', () => {
   it.each([
-    ['storage/a.ts', 'protocols/port.ts'],
+    ['storage/a.ts', 'protocols/port/index.ts'],
     ['storage/a.ts', 'src/hub/hub.ts'],
-    ['protocols/port.ts', 'storage/index.ts'],
+    ['protocols/port/index.ts', 'storage/index.ts'],
     ['protocols/kafka/a.ts', 'protocols/mqtt/b.ts'],
     ['protocols/kafka/a.ts', 'storage/index.ts'],
     ['protocols/kafka/a.ts', 'src/hub/hub.ts'],
-    ['src/hub/hub.ts', 'storage/segment.ts'],
+    ['src/hub/hub.ts', 'storage/segments/segment.ts'],
     ['src/hub/hub.ts', 'protocols/kafka/front-end.ts'],
     ['src/cli/a.ts', 'protocols/mqtt/front-end.ts'],
     ['src/cli/a.ts', 'test/helpers/hub.ts'],
@@ -128,13 +128,13 @@ describe('the layers', () => {
 
   it.each([
     ['storage/a.ts', 'storage/b.ts'],
-    ['protocols/kafka/a.ts', 'protocols/port.ts'],
+    ['protocols/kafka/a.ts', 'protocols/port/index.ts'],
     ['protocols/kafka/wire/a.ts', 'protocols/kafka/b.ts'],
     ['src/hub/hub.ts', 'storage/index.ts'],
-    ['src/hub/hub.ts', 'protocols/port.ts'],
+    ['src/hub/hub.ts', 'protocols/port/index.ts'],
     ['src/broker.ts', 'protocols/kafka/front-end.ts'],
     ['src/broker.ts', 'src/hub/hub.ts'],
-    ['test/storage/a.test.ts', 'storage/segment.ts'],
+    ['test/storage/a.test.ts', 'storage/segments/segment.ts'],
   ])('allow %s → %s', (from, to) => {
     expect(layerComplaints(importing(from, to))).toEqual([]);
   });
@@ -159,12 +159,12 @@ describe('each rule can fail', () => {
       },
       0,
     ],
-    ['a value in the port', portComplaints, { 'protocols/port.ts': 'export const a = 1;' }, 1],
-    ['a class in the port', portComplaints, { 'protocols/port.ts': 'export abstract class A {}' }, 1],
+    ['a value in the port', portComplaints, { 'protocols/port/index.ts': 'export const a = 1;' }, 1],
+    ['a class in the port', portComplaints, { 'protocols/port/index.ts': 'export abstract class A {}' }, 1],
     [
       'types in the port',
       portComplaints,
-      { 'protocols/port.ts': 'export interface A { b: 1 }\ntype C = 1;' },
+      { 'protocols/port/index.ts': 'export interface A { b: 1 }\ntype C = 1;' },
       0,
     ],
     ['a barrel', barrelComplaints, { 'src/hub/index.ts': "export * from './a.ts';" }, 2],

@@ -1,9 +1,9 @@
 // What an API is to a connection: a key, the versions served, and a handler from request to answer. Each file of
 // handlers/ makes one; apis.ts lists them; ApiVersions, the README's table and dispatch read that list.
 
-import type { Hub, ListenerView, Operation, Principal, RecordCursor, ResourceKind } from '../port.ts';
-import type { EncodedStretches } from './encoded-stretches.ts';
-import type { FetchSessions } from './fetch-sessions.ts';
+import type { Hub, ListenerView, Operation, Principal, RecordCursor, ResourceKind } from '../port/index.ts';
+import type { EncodedStretches } from './fetch/encoded-range-cache.ts';
+import type { FetchSessions } from './fetch/sessions.ts';
 import type { GroupAdministration } from './groups/administration.ts';
 import type { GroupCoordinator } from './groups/coordinator.ts';
 import type { GroupOffsets } from './groups/offsets.ts';

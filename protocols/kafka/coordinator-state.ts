@@ -1,6 +1,6 @@
 // What the coordinators of groups and of transactions share: whether their state is here, and what a client is told when
 // it could not be written.
-import type { StateTable } from '../port.ts';
+import type { StateTable } from '../port/index.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from './error-codes.ts';
 
 /** 14 while the id's state is read, 16 when it is another node's, else 0. */

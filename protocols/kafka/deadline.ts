@@ -1,6 +1,6 @@
 // Waits no longer than a client asked to: the work goes on, only its answer stops waiting for it.
 
-import type { Clock } from '../port.ts';
+import type { Clock } from '../port/index.ts';
 
 export type Deadline = 'deadline';
 

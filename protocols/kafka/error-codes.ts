@@ -1,7 +1,7 @@
 // Kafka's error codes (of 4.4), and the one place where the hub's refusals become codes.
 // Code 0 is success. `RETRIABLE_ERROR_CODES` are those that clients are told to try again.
 
-import type { ReadRefusal, Refusal, TopicErrorCode } from '../port.ts';
+import type { ReadRefusal, Refusal, TopicErrorCode } from '../port/index.ts';
 import type { RecordsErrorCode } from './records/errors.ts';
 
 export const ERROR_CODES = {

@@ -10,18 +10,14 @@ import type {
   MetricSink,
   Timer,
   TransactionDirectory,
-} from '../port.ts';
-import { AddressCounts } from './address-counts.ts';
+} from '../port/index.ts';
 import type { KafkaContext } from './api.ts';
-import { ApiIndex } from './api-index.ts';
 import { APIS } from './apis.ts';
-import { Connection } from './connection.ts';
-import { ConnectionMemory } from './connection-memory.ts';
-import { EncodedStretches } from './encoded-stretches.ts';
-import { FetchSessions } from './fetch-sessions.ts';
+import { EncodedStretches } from './fetch/encoded-range-cache.ts';
+import { FetchSessions } from './fetch/sessions.ts';
 import { GroupAdministration } from './groups/administration.ts';
 import { GroupCoordinator } from './groups/coordinator.ts';
-import { groupDirectory } from './groups/directory.ts';
+import { groupDirectory } from './groups/group-admin.ts';
 import { GroupOffsets } from './groups/offsets.ts';
 import { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import {
@@ -32,12 +28,16 @@ import {
   newCounters,
   RequestTimings,
 } from './metrics.ts';
-import { plainAddress } from './plain-address.ts';
+import { AddressCounts } from './network/address-counts.ts';
+import { ApiIndex } from './network/api-index.ts';
+import { Connection } from './network/connection.ts';
+import { ConnectionMemory } from './network/connection-memory.ts';
 import { BatchEncoder } from './records/batch-encoder.ts';
+import { plainAddress } from './requests/plain-address.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
 import { TransactionCoordinator } from './transactions/coordinator.ts';
-import { transactionDirectory } from './transactions/directory.ts';
 import { type TransactionStatistics, transactionStatistics } from './transactions/statistics.ts';
+import { transactionDirectory } from './transactions/transaction-admin.ts';
 import { WireWriter } from './wire/writer.ts';
 
 /** How often idle connections are looked for, as a part of the time they may be idle. */

@@ -1,5 +1,5 @@
 // What the front end counts beside its work, and gives when somebody asks for metrics.
-import type { Histogram, Hub, MetricSink } from '../port.ts';
+import type { Histogram, Hub, MetricSink } from '../port/index.ts';
 import type { TransactionStatistics } from './transactions/statistics.ts';
 
 export interface KafkaCounters {

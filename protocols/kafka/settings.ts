@@ -1,6 +1,6 @@
 // What a Kafka front end can be told, each with its default. Sizes are bytes, times milliseconds.
 
-import type { FetchSessionLimits } from './fetch-sessions.ts';
+import type { FetchSessionLimits } from './fetch/sessions.ts';
 import type { CoordinatorSettings } from './groups/coordinator.ts';
 import type { OffsetSettings } from './groups/offsets.ts';
 import type { PendingOffsetLimits } from './groups/transactional-offsets.ts';

@@ -1,24 +1,24 @@
 // What handlers see of the connection a packet came by, and what all connections of a front end share.
-import type { Hub, Principal, TopicError } from '../port.ts';
+import type { Hub, Principal, TopicError } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
-import type { Dispatchers } from './dispatchers.ts';
+import type { Dispatchers } from './delivery/dispatchers.ts';
+import type { RecordReader } from './delivery/record-reader.ts';
 import type { HookClient, Hooks } from './hooks.ts';
 import type { Mappings } from './mapping/mappings.ts';
 import type { MqttOptions } from './options.ts';
-import type { Output } from './output.ts';
+import type { Output } from './output/output.ts';
 import type { WillPacket } from './packets/connect.ts';
-import type { PublishFlow, UnstoredBytes } from './publish-flow.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { QueueLimits } from './persistence/queue-limits.ts';
+import type { Sessions } from './persistence/sessions.ts';
+import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
+import type { OwnRoutes, Route, Routes } from './publish/routes.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
-import type { OwnRoutes, Route, Routes } from './routes.ts';
-import type { Session, SessionSubscription } from './session.ts';
-import type { QueueLimits } from './sessions/queue-limits.ts';
-import type { Sessions } from './sessions/sessions.ts';
+import type { Session, SessionSubscription } from './session/session.ts';
 import type { SharedGroups } from './share/share-groups.ts';
-import type { SubscriptionTree } from './subscription-tree.ts';
-import type { SysTopics } from './sys-topics.ts';
-import type { Unwelcome } from './unwelcome.ts';
-import type { Wills } from './will.ts';
+import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
+import type { SysTopics } from './system/sys-topics.ts';
+import type { Wills } from './system/will.ts';
+import type { Unwelcome } from './transports/rejection.ts';
 
 export interface Context {
   readonly hub: Hub;

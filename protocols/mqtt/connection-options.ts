@@ -1,8 +1,8 @@
 // What a connection is made of: a stream, who is at its other end, and what all connections share.
 import type { Duplex } from 'node:stream';
 import type { Context } from './client.ts';
-import type { FlushQueue, OutputBuffers } from './output.ts';
-import type { Unwelcome } from './unwelcome.ts';
+import type { FlushQueue, OutputBuffers } from './output/output.ts';
+import type { Unwelcome } from './transports/rejection.ts';
 
 export interface ConnectionOptions {
   /** A socket, or what behaves like one. */

@@ -1,25 +1,25 @@
 // One client's socket: bytes in, packets to handlers, packets out, and how it ends. Whatever a client sends ends at most
 // its own connection.
 import type { Duplex } from 'node:stream';
-import type { Timer, TopicError } from '../port.ts';
+import type { Timer, TopicError } from '../port/index.ts';
 import type { Accepted, Client, ConnectedClient, Context, Handled, PacketHandler } from './client.ts';
 import type { ConnectionOptions } from './connection-options.ts';
 import { countConnection } from './counters.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
-import { FRAME, findFrame, flagsAreLegal, PACKET_TYPE } from './framing.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
-import { InputBuffer } from './input-buffer.ts';
 import { KeepAlive } from './keep-alive.ts';
-import { Output } from './output.ts';
+import { Output } from './output/output.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
-import type { PublishFlow } from './publish-flow.ts';
-import { type PublishPace, publishPace } from './publish-pace.ts';
+import { FRAME, findFrame, flagsAreLegal, PACKET_TYPE } from './packets/framing.ts';
+import { InputBuffer } from './packets/input-buffer.ts';
+import type { PublishFlow } from './publish/publish-flow.ts';
+import { type PublishPace, publishPace } from './publish/rate-limit.ts';
+import type { OwnRoutes, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
-import type { OwnRoutes, Route } from './routes.ts';
-import type { Session } from './session.ts';
-import type { Unwelcome } from './unwelcome.ts';
+import type { Session } from './session/session.ts';
+import type { Unwelcome } from './transports/rejection.ts';
 
 const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ length: 16 }, (_, type) =>
   HANDLERS.find((handler) => handler.type === type),

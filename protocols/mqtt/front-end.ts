@@ -1,5 +1,6 @@
 // The MQTT front end: listeners, what their connections share, and stopping.
 import { isDeepStrictEqual } from 'node:util';
+import { AddressCounts } from '../net/address-counts.ts';
 import type {
   FrontEnd,
   Hub,
@@ -7,37 +8,36 @@ import type {
   ListenerView,
   MessagingDirectory,
   MetricSink,
-} from '../port.ts';
+} from '../port/index.ts';
+import { messagingDirectory } from './admin/mqtt-admin.ts';
 import type { Client, Context } from './client.ts';
 import { Connection } from './connection.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
-import { Matches } from './deliveries.ts';
-import { messagingDirectory } from './directory/messaging-directory.ts';
-import { Dispatchers } from './dispatchers.ts';
+import { Dispatchers } from './delivery/dispatchers.ts';
+import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
-import { subscribeLocally } from './local-subscription.ts';
 import { Mappings } from './mapping/mappings.ts';
 import { collectContext, collectCounters } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
-import { FlushQueue, OutputBuffers } from './output.ts';
-import { UnstoredBytes } from './publish-flow.ts';
-import { RecordReader } from './record-reader.ts';
-import { RecordTopics } from './record-topic.ts';
+import { FlushQueue, OutputBuffers } from './output/output.ts';
+import { QueueLimits } from './persistence/queue-limits.ts';
+import { Sessions } from './persistence/sessions.ts';
+import { UnstoredBytes } from './publish/publish-flow.ts';
+import { Routes, reroute } from './publish/routes.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
-import { Routes, reroute } from './routes.ts';
-import type { Session, SessionSubscription } from './session.ts';
-import { QueueLimits } from './sessions/queue-limits.ts';
-import { Sessions } from './sessions/sessions.ts';
+import type { Session, SessionSubscription } from './session/session.ts';
 import { SharedGroups } from './share/share-groups.ts';
-import { SubscriptionTree } from './subscription-tree.ts';
-import { SysTopics } from './sys-topics.ts';
-import { AddressCounts } from './transports/address-counts.ts';
+import { Matches } from './subscriptions/deliveries.ts';
+import { RecordTopics } from './subscriptions/record-topic.ts';
+import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
+import { subscribeLocally } from './system/local-subscription.ts';
+import { SysTopics } from './system/sys-topics.ts';
+import { absentAuthor, Wills, willPacketOf } from './system/will.ts';
 import type { Incoming } from './transports/listener.ts';
 import { Listener } from './transports/listener.ts';
-import { absentAuthor, Wills, willPacketOf } from './will.ts';
 
 export interface MqttFrontEnd extends FrontEnd {
   /** Other options, from now on; what a client is told when it connects counts for those that connect from now on. */

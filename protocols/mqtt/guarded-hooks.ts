@@ -1,6 +1,6 @@
 // Makes an application's hooks fail closed. A hook that throws or returns an invalid result is logged and denies
 // that one operation; it cannot crash the process or interrupt delivery to other clients.
-import type { Log } from '../port.ts';
+import type { Log } from '../port/index.ts';
 import type { Hooks, Identity } from './hooks.ts';
 import { REASON } from './reason-codes.ts';
 

@@ -1,5 +1,5 @@
 // Keep Alive (section 3.1.2.10): a client that has nothing to say says PINGREQ; one that is silent for too long is gone.
-import type { Clock, Timer } from '../port.ts';
+import type { Clock, Timer } from '../port/index.ts';
 
 export interface KeepAliveOptions {
   readonly clock: Clock;

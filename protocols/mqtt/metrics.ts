@@ -1,8 +1,8 @@
 // What the front end gives when somebody asks for metrics: its counters, and a walk over those that are connected.
-import type { MetricSink } from '../port.ts';
+import type { MetricSink } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { droppedByReason, type MqttCounters } from './counters.ts';
-import { PACKET_TYPE } from './framing.ts';
+import { PACKET_TYPE } from './packets/framing.ts';
 
 const TYPES = Object.entries(PACKET_TYPE).map(([name, type]) => ({ name: name.toLowerCase(), type }));
 

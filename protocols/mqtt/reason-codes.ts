@@ -1,6 +1,6 @@
 // Reason codes of MQTT 5 (section 2.4) and the return codes of CONNACK in 3.1 and 3.1.1, and the one table from
 // what the hub refuses to what a client is told.
-import type { Refusal, TopicErrorCode } from '../port.ts';
+import type { Refusal, TopicErrorCode } from '../port/index.ts';
 
 export const REASON = {
   SUCCESS: 0x00,

@@ -1,6 +1,6 @@
 // Where a subscription begins that asks for history: the user property `polylog.from` of SUBSCRIBE, or below version 5 a
 // filter `$replay/<from>/<filter>`. `earliest`, an offset, a time in milliseconds or as ISO 8601, or how long ago.
-import type { Hub, Partition } from '../port.ts';
+import type { Hub, Partition } from '../port/index.ts';
 import { parseTimeSpec } from '../time-spec.ts';
 
 export const FROM_PROPERTY = 'polylog.from';

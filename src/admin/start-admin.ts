@@ -1,17 +1,17 @@
 // Opens the admin API's listeners and closes them. The HTTP server is imported when the first one opens: a hub
 // without an admin API never pays for it.
-import type { ListenerView, Log } from '../../protocols/port.ts';
+import type { ListenerView, Log } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
-import { type AdminServer, BrokerError } from '../front-ends.ts';
-import type { Authorize } from './access.ts';
-import { HttpCounters } from './http-counters.ts';
-import type { HttpServer } from './http-server.ts';
-import { LazyMetrics } from './lazy-metrics.ts';
-import type { Operations } from './operations.ts';
-import { isOwnHost } from './own-hosts.ts';
+import { type AdminServer, BrokerError } from '../lifecycle/front-ends.ts';
+import type { Authorize } from './http/access.ts';
+import { HttpCounters } from './http/counters.ts';
+import { isOwnHost } from './http/host-allowlist.ts';
+import type { HttpServer } from './http/http-server.ts';
+import type { Operations } from './http/operations.ts';
+import { hubSlots } from './http/slots.ts';
+import type { AdminTarget } from './http/target.ts';
+import { LazyMetrics } from './node/lazy-metrics.ts';
 import type { HttpServerOptions } from './server.ts';
-import { hubSlots } from './slots.ts';
-import type { AdminTarget } from './target.ts';
 
 export interface AdminOptions {
   readonly target: AdminTarget;

@@ -2,7 +2,7 @@
 // those of aedes-persistence's own, the asynchronous one.
 import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
-import type { Hub, StateRecord } from '../../protocols/port.ts';
+import type { Hub, StateRecord } from '../../protocols/port/index.ts';
 import { AedesState, AedesStoreError, type QueuedSubscription, type Stored } from './aedes-state.ts';
 import { type Connection, connectionOf } from './connections.ts';
 import { Deliveries, type Origin } from './deliveries.ts';

@@ -1,6 +1,6 @@
 // The state of an aedes broker in a table of the hub, and what memory keeps of it: subscriptions and wills whole, of messages
 // where they lie. Whatever is written is on disk when the promise resolves, and memory shows it then.
-import type { Hub, StateRecord, StateTable } from '../../protocols/port.ts';
+import type { Hub, StateRecord, StateTable } from '../../protocols/port/index.ts';
 import { EarlierSubscriptions } from './earlier-subscriptions.ts';
 import { FilterTree } from './filter-tree.ts';
 import { OutgoingQueue } from './outgoing-queue.ts';

@@ -1,5 +1,5 @@
 // `polylog/aedes`: what an aedes application gives its broker instead of its own persistence and emitter. See README.md.
-import type { Hub, MessagingDirectory } from '../../protocols/port.ts';
+import type { Hub, MessagingDirectory } from '../../protocols/port/index.ts';
 import { type AedesBroker, LogPersistence } from './aedes-persistence.ts';
 import { AedesStoreError } from './aedes-state.ts';
 import { Deliveries } from './deliveries.ts';

@@ -1,6 +1,6 @@
 // Subscriptions as earlier versions have written them. They are written anew before anything changes: side by side, one that
 // was given up since would come back with the list it was in, once compaction has forgotten that it was given up.
-import type { StateRecord } from '../../protocols/port.ts';
+import type { StateRecord } from '../../protocols/port/index.ts';
 import { type AedesSubscription, readClientKey, subscriptionKey, subscriptionText } from './state-records.ts';
 
 export interface RewrittenRecord {

@@ -1,7 +1,7 @@
 // An mqemitter over the hub's log: what is emitted is on disk, where Kafka reads it, before a listener hears of it; and what
 // others write to the log is heard as well. Its methods are those of mqemitter.
 import { setImmediate } from 'node:timers';
-import type { MessagingDirectory, Principal } from '../../protocols/port.ts';
+import type { MessagingDirectory, Principal } from '../../protocols/port/index.ts';
 import { AedesStoreError } from './aedes-state.ts';
 import type { Deliveries } from './deliveries.ts';
 import { type FilterSyntax, FilterTree, MQTT_SYNTAX } from './filter-tree.ts';

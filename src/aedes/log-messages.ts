@@ -8,7 +8,7 @@ import type {
   RecordCursor,
   RecordRange,
   TopicView,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import { OwnOffsets } from './own-offsets.ts';
 import type { AedesPacket, PacketProperties } from './packets.ts';
 

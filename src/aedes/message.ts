@@ -1,5 +1,5 @@
 // A packet of aedes as the hub's message.
-import type { MessageToPublish } from '../../protocols/port.ts';
+import type { MessageToPublish } from '../../protocols/port/index.ts';
 import type { PacketProperties } from './packets.ts';
 
 /** Emitters take whatever has a topic; of a packet it is these. */

@@ -1,6 +1,6 @@
 // What commands that talk to a running hub have in common: where it is, a request to its admin API, and what became of it.
 import { type Command, Option } from 'commander';
-import { EXIT, type Surroundings } from './surroundings.ts';
+import { EXIT, type Surroundings } from './terminal/cli-io.ts';
 
 export interface AdminOptions {
   readonly admin?: string;

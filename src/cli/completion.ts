@@ -1,7 +1,7 @@
 // `polylog completion bash·zsh·fish`: a script for the shell, made from the commands that there are.
 import { Argument, type Command } from 'commander';
-import type { CommandLine } from './noun.ts';
-import { EXIT } from './surroundings.ts';
+import type { CommandLine } from './subcommands.ts';
+import { EXIT } from './terminal/cli-io.ts';
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const;
 type Shell = (typeof SHELLS)[number];

@@ -1,25 +1,25 @@
 // The command line: which command, which options, what help says. A command's own code is imported when it runs.
 
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
-import { addBenchCommands } from './bench.ts';
-import type { CheckOptions } from './check.ts';
+import { addGroupCommands } from './admin/groups.ts';
+import { addHealthCommand } from './admin/health.ts';
+import { addMqttCommands } from './admin/mqtt-commands.ts';
+import { addReloadCommand } from './admin/reload.ts';
+import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
+import { addTransactionCommands } from './admin/transactions.ts';
+import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
-import type { ConfigOptions } from './config-option.ts';
-import { addConsumeCommand } from './consume.ts';
-import { addGroupCommands } from './groups.ts';
-import { addHealthCommand } from './health.ts';
-import { addLogCommands } from './log-commands.ts';
-import { addMqttClientCommands } from './mqtt-client.ts';
-import { addMqttCommands } from './mqtt-commands.ts';
-import type { CommandLine } from './noun.ts';
+import { addLogCommands } from './log/commands.ts';
+import { addConsumeCommand } from './messages/consume.ts';
+import { addMqttClientCommands } from './messages/mqtt-client.ts';
+import { addProduceCommand } from './messages/produce.ts';
 import { packageVersion } from './package-files.ts';
-import { addProduceCommand } from './produce.ts';
-import { addReloadCommand } from './reload.ts';
-import { EXIT, type Surroundings } from './surroundings.ts';
-import { withTerminalEscaping } from './terminal.ts';
+import type { CheckOptions } from './server/check.ts';
+import type { ConfigOptions } from './server/config-option.ts';
+import type { CommandLine } from './subcommands.ts';
+import { EXIT, type Surroundings } from './terminal/cli-io.ts';
+import { withTerminalEscaping } from './terminal/escape.ts';
 import { addTopicOptions } from './topic-argument.ts';
-import { addOffsetsCommand, addTopicCommands } from './topics.ts';
-import { addTransactionCommands } from './transactions.ts';
 
 const EXAMPLES = `
 Examples:
@@ -108,7 +108,7 @@ function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => 
     .description('run the hub until SIGTERM or SIGINT')
     .addHelpText('after', START_EXAMPLES)
     .action(async (options: ConfigOptions) => {
-      const { start } = await import('./start.ts');
+      const { start } = await import('./server/start.ts');
       finish(await start(options, surroundings));
     });
 
@@ -123,7 +123,7 @@ function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => 
     )
     .addHelpText('after', CHECK_EXAMPLES)
     .action(async (options: CheckOptions) => {
-      const { check } = await import('./check.ts');
+      const { check } = await import('./server/check.ts');
       finish(await check(options, surroundings));
     });
 

@@ -1,6 +1,6 @@
 // The configuration of a hub that runs: what is in effect, and reading the file again. A file with anything wrong in it
 // changes nothing; what can take effect does, and the rest is told.
-import type { Log } from '../../protocols/port.ts';
+import type { Log } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { changesBetween } from './changes.ts';
 import { type EffectiveValue, effectiveValues } from './effective.ts';

@@ -3,7 +3,7 @@
 import { lookup } from 'node:dns/promises';
 import { readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
-import { listenProblem } from '../listen-probe.ts';
+import { listenProblem } from '../lifecycle/listen-probe.ts';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import type { LoadedConfig } from './load.ts';

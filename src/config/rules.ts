@@ -1,7 +1,7 @@
 // What the keys of the configuration must be to each other. The schema has seen to each key alone; a part of the
 // configuration that it refused is left out here, so that one mistake does not hide the others.
 import { isIP } from 'node:net';
-import { collisionKeyOf, isReservedTopicName } from '../hub/topic-names.ts';
+import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
 import { type Address, formatAddress, isLoopback, isNetwork, isWildcard } from './address.ts';
 import type { BrokenRule, Numbered } from './broken-rule.ts';
 import { type CheckedMapping, mappingRules, mappingSchema } from './mappings.ts';

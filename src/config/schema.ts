@@ -56,7 +56,7 @@ const kafkaNumber = (unit: KafkaUnit, min: number, max: number | bigint = INT64_
     })
     .meta({ form: unit.form });
 
-/** Kafka's names of what the hub honours; src/hub/topic-configs.ts says what each means. */
+/** Kafka's names of what the hub honours; src/hub/topics/configs.ts says what each means. */
 export const topicConfigSchema = z.strictObject({
   'retention.ms': kafkaNumber(MILLISECONDS, -1).optional().meta({
     description: 'Closed segments whose records are all older are deleted. -1: none is, for its age.',

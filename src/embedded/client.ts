@@ -7,8 +7,8 @@ import type {
   Principal,
   ReceivedMessage,
   TopicView,
-} from '../../protocols/port.ts';
-import type { RecordInput } from '../admin/record-input.ts';
+} from '../../protocols/port/index.ts';
+import type { RecordInput } from '../admin/records/input.ts';
 import {
   bytesSchema,
   consumeOptionsSchema,

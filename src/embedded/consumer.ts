@@ -1,8 +1,8 @@
 // Reads a topic on demand. Partitions are read round-robin and one read is held at a time, so memory use depends
 // neither on the consumer's lag nor on the number of partitions.
 import { setImmediate } from 'node:timers/promises';
-import type { Hub, Partition, RecordCursor, RecordRange } from '../../protocols/port.ts';
-import { refusalError } from '../admin/topic-errors.ts';
+import type { Hub, Partition, RecordCursor, RecordRange } from '../../protocols/port/index.ts';
+import { refusalError } from '../admin/topics/errors.ts';
 import { fromAdminError, PolylogError } from './errors.ts';
 import type { ConsumedRecord, ConsumeOptions } from './types.ts';
 

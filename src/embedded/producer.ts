@@ -1,9 +1,9 @@
 // Appends an application's records through the same code as the HTTP API.
-import type { Hub, TopicError, TopicView } from '../../protocols/port.ts';
-import { AdminError } from '../admin/errors.ts';
-import { appendRecords } from '../admin/record-append.ts';
-import type { HeaderInput, RecordInput } from '../admin/record-input.ts';
-import { topicError } from '../admin/topic-errors.ts';
+import type { Hub, TopicError, TopicView } from '../../protocols/port/index.ts';
+import { AdminError } from '../admin/http/errors.ts';
+import { appendRecords } from '../admin/records/append.ts';
+import type { HeaderInput, RecordInput } from '../admin/records/input.ts';
+import { topicError } from '../admin/topics/errors.ts';
 import { recordsSchema } from './arguments.ts';
 import { fromAdminError, parseArgument, type RecordPosition } from './errors.ts';
 

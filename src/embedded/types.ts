@@ -1,5 +1,5 @@
 // The public types of the embedded API.
-import type { ReceivedMessage } from '../../protocols/port.ts';
+import type { ReceivedMessage } from '../../protocols/port/index.ts';
 import type { RecordPosition } from './errors.ts';
 
 /** Strings are encoded as UTF-8. Do not modify a byte array before the call that received it settles. */

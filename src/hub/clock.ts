@@ -1,7 +1,7 @@
 // The real clock and the real randomness. Everything below takes them as arguments, so that a simulation can
 // put its own in their place.
 import { randomInt, randomUUID } from 'node:crypto';
-import type { Clock, Random, Timer } from '../../protocols/port.ts';
+import type { Clock, Random, Timer } from '../../protocols/port/index.ts';
 
 /** Node fires a longer timer at once, so a longer delay is waited for in pieces of this length. */
 const TIMER_DELAY_MAX_MS = 2 ** 31 - 1;

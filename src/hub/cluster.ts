@@ -1,9 +1,9 @@
 // Who does what in the cluster. There is one node, yet everyone asks here: when there are several, the answers
 // change and the questions do not.
-import type { Cluster, Endpoint, Node } from '../../protocols/port.ts';
+import type { Cluster, Endpoint, Node } from '../../protocols/port/index.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { NumberBlocks } from './number-blocks.ts';
-import type { HubTopics } from './topics.ts';
+import type { HubTopics } from './topics/topics.ts';
 
 /** Whoever leads the partition of an id in this topic coordinates it. */
 const COORDINATION_TOPICS = {

@@ -17,23 +17,23 @@ import type {
   Refused,
   StateTable,
   StateTableOptions,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
 import { ALLOW_ALL } from './access.ts';
 import { OneNodeCluster } from './cluster.ts';
-import { DeclaredTopics } from './declared-topics.ts';
-import { Follower, type FollowOptions } from './follower.ts';
 import { PRODUCER_ID_BLOCK } from './limits.ts';
 import { partitionOfKey } from './murmur2.ts';
 import { NumberBlocks } from './number-blocks.ts';
 import { HubPartition } from './partition.ts';
-import { Reopening } from './reopening.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
-import { checkTopicConfig } from './topic-configs.ts';
-import { TopicStore } from './topic-store.ts';
-import { HubTopics } from './topics.ts';
+import { Follower, type FollowOptions } from './tailer.ts';
+import { checkTopicConfig } from './topics/configs.ts';
+import { DeclaredTopics } from './topics/declared-topics.ts';
+import { Reopening } from './topics/reopening.ts';
+import { TopicStore } from './topics/topic-store.ts';
+import { HubTopics } from './topics/topics.ts';
 
 export interface HubOptions {
   readonly store: LogStore;

@@ -24,10 +24,10 @@ import type {
   TimestampedOffset,
   TransactionEnd,
   Visibility,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { BATCH_BYTES_MAX } from './limits.ts';
-import { readRefusalOf, refusalOf } from './refusals.ts';
+import { readRefusalOf, refusalOf } from './storage-errors.ts';
 import { WakeUps } from './wake-ups.ts';
 
 type Outcome = Promise<StorageError | undefined>;

@@ -8,12 +8,12 @@ import type {
   StateRecord,
   StateTable,
   StateTableOptions,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import { type PartitionLog, StateTable as StoredTable } from '../../storage/index.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { HubPartition } from './partition.ts';
-import { refusalOf } from './refusals.ts';
-import type { HubTopic } from './topic.ts';
+import { refusalOf } from './storage-errors.ts';
+import type { HubTopic } from './topics/topic.ts';
 
 /**
  * What makes a start quick: a state topic is read whole then, and compaction leaves alone the segment that is written

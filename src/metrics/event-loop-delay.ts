@@ -3,7 +3,7 @@
 //
 // Not Node's own (perf_hooks.monitorEventLoopDelay): that counts the time between two of its timers, so that an idle loop
 // is as late as they are apart, and forgets it all whenever somebody asks.
-import type { Clock, Histogram, Timer } from '../../protocols/port.ts';
+import type { Clock, Histogram, Timer } from '../../protocols/port/index.ts';
 
 /**
  * Often enough for a 99th percentile of what is scraped each quarter of a minute. Waking an idle virtual machine costs more

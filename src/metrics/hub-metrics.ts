@@ -7,7 +7,7 @@ import type {
   MetricSink,
   Topics,
   TopicView,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import type { StoreCounters } from '../../storage/index.ts';
 
 export interface MetricsTarget {

@@ -1,7 +1,7 @@
 // `/metrics` as text: what hub, store and front ends have counted, and the process's own. prom-client writes the format
 // and watches the process; nothing is counted through it, so that counting costs an addition.
 import { collectDefaultMetrics, Registry } from 'prom-client';
-import type { TopicView } from '../../protocols/port.ts';
+import type { TopicView } from '../../protocols/port/index.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from './definitions.ts';
 import { collectHub, collectTopic, type MetricsTarget } from './hub-metrics.ts';
 import { Samples } from './samples.ts';

@@ -1,7 +1,7 @@
 // What is collected for one answer: numbers by name and labels. A name or label that nobody has defined is a fault of
 // the one who counts, and thrown.
 
-import type { Histogram, MetricLabels, MetricSink } from '../../protocols/port.ts';
+import type { Histogram, MetricLabels, MetricSink } from '../../protocols/port/index.ts';
 import { escapeControlCharacters } from '../control-characters.ts';
 import type { MetricDefinition } from './definitions.ts';
 

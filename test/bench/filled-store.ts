@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { type FileSystem, nodeFileSystem, type OpenFile } from '../../storage/file-system.ts';
+import { type FileSystem, nodeFileSystem, type OpenFile } from '../../storage/files/file-system.ts';
 import { DEFAULT_LOG_CONFIG, type PartitionLog } from '../../storage/index.ts';
 import type { PartitionOptions } from '../../storage/log-store.ts';
 

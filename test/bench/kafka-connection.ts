@@ -3,17 +3,17 @@
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { KafkaContext } from '../../protocols/kafka/api.ts';
-import { ApiIndex } from '../../protocols/kafka/api-index.ts';
-import { Connection } from '../../protocols/kafka/connection.ts';
-import { ConnectionMemory } from '../../protocols/kafka/connection-memory.ts';
 import { produce } from '../../protocols/kafka/handlers/produce.ts';
 import { ProduceRequest } from '../../protocols/kafka/messages/produce.ts';
 import { newCounters } from '../../protocols/kafka/metrics.ts';
+import { ApiIndex } from '../../protocols/kafka/network/api-index.ts';
+import { Connection } from '../../protocols/kafka/network/connection.ts';
+import { ConnectionMemory } from '../../protocols/kafka/network/connection-memory.ts';
 import { writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
-import type { Appended, BatchOptions, Published, RecordWriter } from '../../protocols/port.ts';
-import { BatchWriter } from '../../storage/batch-writer.ts';
-import { Chunk } from '../../storage/tail-cache.ts';
+import type { Appended, BatchOptions, Published, RecordWriter } from '../../protocols/port/index.ts';
+import { Chunk } from '../../storage/cache/tail-cache.ts';
+import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { clock } from './bench-store.ts';
 import { batchOf } from './kafka-batches.ts';
 

@@ -1,13 +1,13 @@
 // Measures transcoding between Kafka v2 batches and the storage format, without sockets or disk.
 // Run: npx tsx test/bench/kafka-transcode.ts
 
-import { encodeBatches, validateBatch, writeRecords } from '../../protocols/kafka/record-mapping.ts';
 import { BatchEncoder } from '../../protocols/kafka/records/batch-encoder.ts';
 import { BATCH_HEADER_BYTES } from '../../protocols/kafka/records/record-batch.ts';
-import type { RecordRange } from '../../protocols/port.ts';
-import { BatchCursor } from '../../storage/batch-cursor.ts';
-import { BatchWriter } from '../../storage/batch-writer.ts';
-import { Chunk } from '../../storage/tail-cache.ts';
+import { encodeBatches, validateBatch, writeRecords } from '../../protocols/kafka/records/record-mapping.ts';
+import type { RecordRange } from '../../protocols/port/index.ts';
+import { Chunk } from '../../storage/cache/tail-cache.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
+import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { batchOf } from './kafka-batches.ts';
 
 const CHUNK_BYTES = 4 * 1024 * 1024;

@@ -1,6 +1,6 @@
 // A minimal Kafka client that sends any request, given its schema.
 import { connect, type Socket } from 'node:net';
-import { FrameReader } from '../../protocols/kafka/framing.ts';
+import { FrameReader } from '../../protocols/kafka/wire/framing.ts';
 import { writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import type { Message } from '../../protocols/kafka/wire/message.ts';
 import { WireReader } from '../../protocols/kafka/wire/reader.ts';

@@ -1,9 +1,9 @@
 // MQTT QoS 1 clients and Kafka producers and consumers that load a hub until it closes their connections.
 import { connect, type Socket } from 'node:net';
 import mqttPacket from 'mqtt-packet';
-import { FrameReader } from '../../protocols/kafka/framing.ts';
 import { FetchRequest } from '../../protocols/kafka/messages/fetch.ts';
 import { ProduceRequest } from '../../protocols/kafka/messages/produce.ts';
+import { FrameReader } from '../../protocols/kafka/wire/framing.ts';
 import { batchOf } from './kafka-batches.ts';
 import { requestFrame } from './request-client.ts';
 

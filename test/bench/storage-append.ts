@@ -4,7 +4,7 @@ import { statSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { BatchCursor } from '../../storage/batch-cursor.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import type { LogStore, PartitionLog } from '../../storage/index.ts';
 import { openBenchStore } from './bench-store.ts';
 import { appendFor, partitionOf, plainReads, plainWritesFor } from './storage-loads.ts';

@@ -1,11 +1,12 @@
 // Measures the per-record cost of encoding (including the checksum) and of a cursor scan, without disk I/O.
 // Run: npx tsx test/bench/storage-encode.ts
-import { BatchCursor } from '../../storage/batch-cursor.ts';
-import { NO_OPTIONS } from '../../storage/batch-frame.ts';
-import { BatchWriter } from '../../storage/batch-writer.ts';
-import { BufferPool } from '../../storage/buffer-pool.ts';
+
+import { BufferPool } from '../../storage/cache/buffer-pool.ts';
+import { Chunk } from '../../storage/cache/tail-cache.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
+import { NO_OPTIONS } from '../../storage/format/batch-frame.ts';
 import { CHUNK_BYTES_MAX } from '../../storage/limits.ts';
-import { Chunk } from '../../storage/tail-cache.ts';
+import { BatchWriter } from '../../storage/write/batch-writer.ts';
 
 const VALUE_BYTES = 100;
 const KEY_BYTES = 10;

@@ -1,7 +1,7 @@
 // Append and read loads for the storage benchmarks, with their plain Node baselines.
 import { execFileSync } from 'node:child_process';
 import { type FileHandle, open } from 'node:fs/promises';
-import { BatchCursor } from '../../storage/batch-cursor.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { DEFAULT_LOG_CONFIG, type LogStore, type PartitionLog } from '../../storage/index.ts';
 import type { PartitionOptions } from '../../storage/log-store.ts';
 

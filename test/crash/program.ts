@@ -2,8 +2,8 @@
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 import { errorCodeOf } from '../../storage/errors.ts';
-import { Findings, noTotals } from '../../storage/inspection-findings.ts';
-import { verifyLog } from '../../storage/inspection-verify.ts';
+import { Findings, noTotals } from '../../storage/inspect/findings.ts';
+import { verifyLog } from '../../storage/inspect/verify.ts';
 import {
   type Fault,
   FaultyFileSystem,

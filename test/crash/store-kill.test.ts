@@ -1,7 +1,7 @@
 // Repeatedly kills a real process (appenders.mjs) during appends, segment rolls, compaction and record deletion.
 import { join } from 'node:path';
 import { beforeAll, expect, inject, it } from 'vitest';
-import type { PartitionLog } from '../../storage/partition-log.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { Child } from '../helpers/child.ts';
 import { logConfig, openStore, type ReadRecord, withDirectory } from '../helpers/store-fixture.ts';
 import { readTo } from './tracked-log.ts';

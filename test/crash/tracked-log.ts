@@ -1,8 +1,9 @@
 // Reference model of one log: every appended record by offset, with bounds on which records must survive and which may
 // have been deleted.
-import type { Append, Commit } from '../../storage/commit-group.ts';
+
 import type { LogConfig } from '../../storage/log-config.ts';
-import type { PartitionLog } from '../../storage/partition-log.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
+import type { Append, Commit } from '../../storage/write/write-group.ts';
 import type { RandomSource } from '../helpers/faulty-file-system.ts';
 import {
   append,

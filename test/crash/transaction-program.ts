@@ -2,11 +2,11 @@
 // against a hub that crashes at random points. Whenever the hub is idle, the model is compared with both isolation
 // levels, an MQTT subscriber, group offsets and the coordinator. Operations interrupted by a crash must be atomic.
 import { errorName } from '../../protocols/kafka/error-codes.ts';
-import type { Partition as HubPartition } from '../../protocols/port.ts';
+import type { Partition as HubPartition } from '../../protocols/port/index.ts';
 import { type Fault, type Keep, type RandomSource, seededRandom } from '../helpers/faulty-file-system.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
-import type { FakeClient } from '../protocols/mqtt/delivery-fixture.ts';
+import type { FakeClient } from '../protocols/mqtt/delivery/delivery-fixture.ts';
 import { committedRecords, decodeBatches, type FetchedRecord } from './record-batches.ts';
 import { check } from './tracked-log.ts';
 import {

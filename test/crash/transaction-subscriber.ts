@@ -1,16 +1,17 @@
 // An in-process MQTT subscriber to `#` that uses the real dispatchers and session, without a socket.
-import { CatchUp } from '../../protocols/mqtt/catch-up.ts';
+
 import { newCounters } from '../../protocols/mqtt/counters.ts';
-import { Matches } from '../../protocols/mqtt/deliveries.ts';
-import { Dispatchers } from '../../protocols/mqtt/dispatchers.ts';
+import { CatchUp } from '../../protocols/mqtt/delivery/catch-up.ts';
+import { Dispatchers } from '../../protocols/mqtt/delivery/dispatchers.ts';
+import { RecordReader } from '../../protocols/mqtt/delivery/record-reader.ts';
 import { NO_MAPPINGS } from '../../protocols/mqtt/mapping/mappings.ts';
-import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output.ts';
-import { RecordReader } from '../../protocols/mqtt/record-reader.ts';
-import { RecordTopics } from '../../protocols/mqtt/record-topic.ts';
-import { Session, type SessionSubscription } from '../../protocols/mqtt/session.ts';
-import { SubscriptionTree } from '../../protocols/mqtt/subscription-tree.ts';
-import type { Hub, Partition } from '../../protocols/port.ts';
-import { FakeClient } from '../protocols/mqtt/delivery-fixture.ts';
+import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output/output.ts';
+import { Session, type SessionSubscription } from '../../protocols/mqtt/session/session.ts';
+import { Matches } from '../../protocols/mqtt/subscriptions/deliveries.ts';
+import { RecordTopics } from '../../protocols/mqtt/subscriptions/record-topic.ts';
+import { SubscriptionTree } from '../../protocols/mqtt/subscriptions/subscription-tree.ts';
+import type { Hub, Partition } from '../../protocols/port/index.ts';
+import { FakeClient } from '../protocols/mqtt/delivery/delivery-fixture.ts';
 
 const LEVELS_MAX = 16;
 const BYTES_MAX = 64 * 1024;

@@ -1,14 +1,14 @@
 // A simulated hub: encoded Kafka requests go straight to the handlers, on a file system that loses unsynced writes. The
 // process can crash at any event-loop iteration; its pending operations then have no effect and never settle.
 import type { Api, KafkaContext } from '../../protocols/kafka/api.ts';
-import { ApiIndex } from '../../protocols/kafka/api-index.ts';
 import { APIS } from '../../protocols/kafka/apis.ts';
 import { openKafkaContext } from '../../protocols/kafka/front-end.ts';
+import { ApiIndex } from '../../protocols/kafka/network/api-index.ts';
 import { readRequestHeader, writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import { WireReader } from '../../protocols/kafka/wire/reader.ts';
 import type { Fields, StructInput, StructValue } from '../../protocols/kafka/wire/schema.ts';
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
-import type { Clock, Random } from '../../protocols/port.ts';
+import type { Clock, Random } from '../../protocols/port/index.ts';
 import { type LocalHub, openHub } from '../../src/hub/hub.ts';
 import { type LogStore, type MetaStore, openLogStore } from '../../storage/index.ts';
 import { type Fault, FaultyFileSystem, type Keep, type RandomSource } from '../helpers/faulty-file-system.ts';

@@ -2,7 +2,7 @@
 // dispatchers do). A live subscriber must keep receiving messages after the compaction.
 import { expect, onTestFinished, test } from 'vitest';
 import { createMqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
-import type { Partition } from '../../protocols/port.ts';
+import type { Partition } from '../../protocols/port/index.ts';
 import type { LocalHub } from '../../src/hub/hub.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { npmMqttClients } from '../helpers/mqtt-clients.ts';

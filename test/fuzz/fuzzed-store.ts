@@ -1,11 +1,12 @@
 // Builds a small log that uses every storage feature, and reads corrupted copies of it.
-import { BatchCursor } from '../../storage/batch-cursor.ts';
-import type { BatchOptions } from '../../storage/batch-frame.ts';
+
 import { StorageError } from '../../storage/errors.ts';
-import { withChecksums } from '../../storage/index-checksums.ts';
-import type { IndexRow } from '../../storage/index-database.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
+import type { BatchOptions } from '../../storage/format/batch-frame.ts';
+import { withChecksums } from '../../storage/indexes/checksums.ts';
+import type { IndexRow } from '../../storage/indexes/database.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { PartitionLog } from '../../storage/partition-log.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../storage/store-options.ts';
 import { FaultyFileSystem, type FileSystemImage } from '../helpers/faulty-file-system.ts';
 import {

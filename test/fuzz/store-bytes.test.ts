@@ -2,7 +2,7 @@
 // or return a record that was not appended. By default a sample of mutations runs. POLYLOG_FUZZ=all runs all of them
 // and POLYLOG_FUZZ_SEED selects another sample.
 import { beforeAll, describe, expect, it } from 'vitest';
-import { readJsonFile, UNREADABLE } from '../../storage/small-file.ts';
+import { readJsonFile, UNREADABLE } from '../../storage/files/metadata-file.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import { type ObservedLog, openAndRead, type StoredLog, storedLog } from './fuzzed-store.ts';
 

@@ -21,12 +21,12 @@ import type {
   TopicError,
   Topics,
   TopicView,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
-import { BatchCursor } from '../../storage/batch-cursor.ts';
-import { BatchWriter } from '../../storage/batch-writer.ts';
-import { Histogram } from '../../storage/histogram.ts';
-import { Chunk } from '../../storage/tail-cache.ts';
+import { Histogram } from '../../storage/base/histogram.ts';
+import { Chunk } from '../../storage/cache/tail-cache.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
+import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { TestLog } from '../src/hub/test-log.ts';
 import { FakeStateLog, openFakeStateTable } from './fake-state-table.ts';
 

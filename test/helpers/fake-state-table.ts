@@ -5,7 +5,7 @@ import type {
   StateRecord,
   StateTable,
   StateTableOptions,
-} from '../../protocols/port.ts';
+} from '../../protocols/port/index.ts';
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
 
 const PARTITIONS = 4;

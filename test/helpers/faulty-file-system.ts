@@ -6,7 +6,7 @@
 //
 // As with a real page cache, data stays readable after a failed sync and a later sync succeeds, but the pages that were
 // not written never become durable.
-import type { FileStatus, FileSystem, OpenFile, OpenMode } from '../../storage/file-system.ts';
+import type { FileStatus, FileSystem, OpenFile, OpenMode } from '../../storage/files/file-system.ts';
 
 const SECTOR_BYTES = 512;
 

@@ -1,10 +1,10 @@
 // Runs a complete hub in the test process, with every front end and the admin API on ephemeral ports.
 import { join } from 'node:path';
-import type { Log } from '../../protocols/port.ts';
+import type { Log } from '../../protocols/port/index.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { readConfig } from '../../src/config/load.ts';
-import type { Broker } from '../../src/running-broker.ts';
+import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { hubConfigText } from './hub-process.ts';
 
 export interface TestHub {

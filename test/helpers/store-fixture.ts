@@ -2,16 +2,16 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { BatchCursor, type RecordRange } from '../../storage/batch-cursor.ts';
-import type { BatchOptions } from '../../storage/batch-frame.ts';
-import type { BatchWriter } from '../../storage/batch-writer.ts';
-import type { Append } from '../../storage/commit-group.ts';
-import type { Clock, Log } from '../../storage/environment.ts';
-import type { IndexDatabase, IndexRow } from '../../storage/index-database.ts';
+import type { Clock, Log } from '../../storage/base/environment.ts';
+import { BatchCursor, type RecordRange } from '../../storage/format/batch-cursor.ts';
+import type { BatchOptions } from '../../storage/format/batch-frame.ts';
+import type { IndexDatabase, IndexRow } from '../../storage/indexes/database.ts';
 import { DEFAULT_LOG_CONFIG, type LogConfig } from '../../storage/log-config.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import type { PartitionLog } from '../../storage/partition-log.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../storage/store-options.ts';
+import type { BatchWriter } from '../../storage/write/batch-writer.ts';
+import type { Append } from '../../storage/write/write-group.ts';
 
 export interface TestRecord {
   readonly timestampMs: number;

@@ -92,7 +92,7 @@ export function layerComplaints(files: readonly SourceFile[]): string[] {
 function layerComplaint(from: string, to: string): string | undefined {
   if (isUnder(from, 'test') || !from.includes('/')) return undefined;
   if (isUnder(to, 'test')) return 'the product never imports its tests';
-  if (from === 'protocols/port.ts') return 'the port imports nothing';
+  if (from === 'protocols/port/index.ts') return 'the port imports nothing';
   if (isUnder(from, 'storage')) {
     return isUnder(to, 'storage') ? undefined : 'storage/ imports nothing of ours outside storage/';
   }
@@ -101,15 +101,15 @@ function layerComplaint(from: string, to: string): string | undefined {
   if (to === 'protocols/time-spec.ts') return undefined;
   if (isUnder(from, 'protocols')) {
     const own = from.split('/').slice(0, 2).join('/');
-    return to === 'protocols/port.ts' || isUnder(to, own)
+    return to === 'protocols/port/index.ts' || isUnder(to, own)
       ? undefined
-      : 'a protocol imports protocols/port.ts, protocols/time-spec.ts and its own folder only';
+      : 'a protocol imports protocols/port/index.ts, protocols/time-spec.ts and its own folder only';
   }
   // The package entry point exports the hook types.
   if (from === 'src/polylog.ts' && to === 'protocols/mqtt/hooks.ts') return undefined;
   // `[[mapping]]` is checked by the rules' own code, before there is a hub.
   if (from === 'src/config/mappings.ts' && isUnder(to, 'protocols/mqtt/mapping')) return undefined;
-  if (isUnder(to, 'protocols') && to !== 'protocols/port.ts' && !COMPOSITION_ROOTS.includes(from)) {
+  if (isUnder(to, 'protocols') && to !== 'protocols/port/index.ts' && !COMPOSITION_ROOTS.includes(from)) {
     return `only the composition root (${COMPOSITION_ROOTS.join(', ')}) names a protocol`;
   }
   return undefined;
@@ -137,12 +137,12 @@ export function cycleComplaints(files: readonly SourceFile[]): string[] {
 
 /** The port is a contract: interfaces and types, nothing that runs. */
 export function portComplaints(files: readonly SourceFile[]): string[] {
-  const port = files.find(({ path }) => path === 'protocols/port.ts');
-  if (port === undefined) return ['protocols/port.ts is missing'];
+  const port = files.find(({ path }) => path === 'protocols/port/index.ts');
+  if (port === undefined) return ['protocols/port/index.ts is missing'];
   const runs =
     /^(?:export\s+)?(?:declare\s+)?(?:abstract\s+|async\s+)*(?:const|let|var|function|class|enum|namespace)\b.*/gm;
   return [...blanked(port.text, 'comments').matchAll(runs)].map(
-    (match) => `protocols/port.ts has code: ${match[0]}`,
+    (match) => `protocols/port/index.ts has code: ${match[0]}`,
   );
 }
 

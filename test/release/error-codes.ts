@@ -1,9 +1,10 @@
 // Error codes that reach users without appearing in an exported type. declared-types.ts reads this file with the
 // compiler. The export and member names here are keys of the snapshot; the imported names are not.
-import type { BrokerError } from '../../src/front-ends.ts';
+
 import type { HubError } from '../../src/hub/hub.ts';
+import type { BrokerError } from '../../src/lifecycle/front-ends.ts';
 import type { StorageError } from '../../storage/errors.ts';
-import type { Finding } from '../../storage/inspection-findings.ts';
+import type { Finding } from '../../storage/inspect/findings.ts';
 
 export interface Codes {
   readonly startup: BrokerError['code'] | HubError['code'];

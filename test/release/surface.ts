@@ -1,8 +1,8 @@
 // Collects the public names of this checkout, which must be built.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ERROR_STATUS } from '../../src/admin/errors.ts';
-import { EVENTS } from '../../src/log/events.ts';
+import { ERROR_STATUS } from '../../src/admin/http/errors.ts';
+import { EVENTS } from '../../src/logging/events.ts';
 import { DETAILED_METRICS, METRICS, PREFIX } from '../../src/metrics/definitions.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { commandOutput, commandsAndFlags, runCommand } from './command-line.ts';

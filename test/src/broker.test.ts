@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { startBroker } from '../../src/broker.ts';
 import type { BrokerConfig } from '../../src/config/broker-config.ts';
-import type { Broker } from '../../src/running-broker.ts';
+import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { kafkajs, type PlainRecord } from '../helpers/kafka-clients.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { configOf, listener } from './broker-fixture.ts';

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, open as openFile, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { type FileSystem, nodeFileSystem } from '../../storage/file-system.ts';
+import { type FileSystem, nodeFileSystem } from '../../storage/files/file-system.ts';
 import { type Fault, FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import {
   append,

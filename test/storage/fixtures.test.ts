@@ -3,11 +3,11 @@
 import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { BatchCursor } from '../../storage/batch-cursor.ts';
+import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { DEFAULT_LOG_CONFIG } from '../../storage/log-config.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { openMetaStore } from '../../storage/meta-store.ts';
-import type { PartitionLog } from '../../storage/partition-log.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
+import { openMetaStore } from '../../storage/state/meta-store.ts';
 import { type FixtureRecord, readTruth, recordLine } from '../fixtures/truth.ts';
 import { inspect } from '../helpers/inspect.ts';
 import { append, openStore, record, withDirectory } from '../helpers/store-fixture.ts';

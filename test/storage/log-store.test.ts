@@ -5,8 +5,8 @@ import { existsSync } from 'node:fs';
 import { mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, inject, it } from 'vitest';
-import { nodeFileSystem } from '../../storage/file-system.ts';
-import { openLevelIndex } from '../../storage/index-database.ts';
+import { nodeFileSystem } from '../../storage/files/file-system.ts';
+import { openLevelIndex } from '../../storage/indexes/database.ts';
 import {
   append,
   codeOf,

@@ -1,11 +1,11 @@
 // Properties over random logs: reads, the index and lookups by time, each against a linear scan.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { IndexCache } from '../../storage/index-cache.ts';
-import { OffsetIndex } from '../../storage/offset-index.ts';
-import type { PartitionLog } from '../../storage/partition-log.ts';
-import { Segment } from '../../storage/segment.ts';
-import { type IndexEntry, SegmentIndex } from '../../storage/segment-index.ts';
+import { OffsetIndex } from '../../storage/indexes/offset-index.ts';
+import { IndexCache } from '../../storage/indexes/row-cache.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
+import { Segment } from '../../storage/segments/segment.ts';
+import { type IndexEntry, SegmentIndex } from '../../storage/segments/segment-index.ts';
 import { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import {
   append,

@@ -1,10 +1,10 @@
 // A deleted topic: nothing of it is left, whatever crashes, the one that is made again is another, and thousands that go
 // at once leave the file system to the others.
 import { describe, expect, it } from 'vitest';
-import { CoalescedWork } from '../../storage/coalesced-work.ts';
-import type { FileSystem } from '../../storage/file-system.ts';
+import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
+import type { FileSystem } from '../../storage/files/file-system.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { PartitionLog } from '../../storage/partition-log.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
   append,

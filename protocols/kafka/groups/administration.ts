@@ -1,13 +1,13 @@
 // What administrators ask of groups: the list, one group described, groups and offsets deleted. A group is deleted
 // by tombstones of its offsets and of itself, in one batch; who joins while that is written has joined a new group.
 
-import type { StateRecord } from '../../port.ts';
+import type { StateRecord } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { type Group, metadataOf } from './classic/group.ts';
 import { type ConsumerGroup, stateOf } from './consumer/consumer-group.ts';
 import { topicNamesOf } from './consumer/target-assignment.ts';
 import { decodeSubscription } from './consumer-protocol.ts';
 import type { GroupCoordinator } from './coordinator.ts';
-import { type Group, metadataOf } from './group.ts';
 import type { GroupEntry } from './group-store.ts';
 import {
   CLASSIC_STATE_NAMES,

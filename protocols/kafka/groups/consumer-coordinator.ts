@@ -2,8 +2,11 @@
 // topics, the meaning of expressions. It hands each request to the functions of consumer/, and answers when what they
 // decided is on disk. Groups change their protocol here.
 
-import type { Hub, StateRecord, Timer } from '../../port.ts';
+import type { Hub, StateRecord, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
+import { createGroup, type Group, type JoinRequest } from './classic/group.ts';
+import type { Leaver, MemberClaim } from './classic/membership.ts';
+import type { SyncRequest } from './classic/sync.ts';
 import { heartbeatClassic, joinClassic, leaveClassic, syncClassic } from './consumer/classic-members.ts';
 import {
   applyRecord,
@@ -29,15 +32,12 @@ import {
   type Fault,
   fault,
   write,
-} from './consumer/turn.ts';
+} from './consumer/transition.ts';
 import type { GroupRecord, JoinAnswer, SyncAnswer } from './effects.ts';
-import { createGroup, type Group, type JoinRequest } from './group.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
-import type { Leaver, MemberClaim } from './membership.ts';
 import { RecordQueue } from './record-queue.ts';
 import { RegexResolver } from './regex-resolver.ts';
 import { encodeGroup } from './state-records.ts';
-import type { SyncRequest } from './sync.ts';
 import { HubTopics } from './topic-image.ts';
 
 /** What the coordinator of classic groups does for one that changes its protocol. */

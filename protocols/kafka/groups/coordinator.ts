@@ -1,10 +1,27 @@
 // Owns the groups of this node: hands each request to the group functions, and carries out what they ask for:
 // answers, timers, records. Between a decision and its effects there is no await.
 
-import type { Hub, Timer } from '../../port.ts';
+import type { Hub, Timer } from '../../port/index.ts';
+import { ClientShares } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { ClientShares } from './client-shares.ts';
-import type { ConsumerSettings } from './consumer/turn.ts';
+import { createGroup, type Group, heldBytesOf, type JoinRequest, protocolBytesOf } from './classic/group.ts';
+import { joinGroup } from './classic/join.ts';
+import { heartbeat, type Leaver, leaveGroup, type MemberClaim } from './classic/membership.ts';
+import {
+  joinTimerFired,
+  memberTimerFired,
+  rebalance,
+  startSession,
+  syncTimerFired,
+} from './classic/rebalance.ts';
+import {
+  applyGroupRecord,
+  groupNotRecorded,
+  groupRecorded,
+  type SyncRequest,
+  syncGroup,
+} from './classic/sync.ts';
+import type { ConsumerSettings } from './consumer/transition.ts';
 import { ConsumerCoordinator } from './consumer-coordinator.ts';
 import {
   type Effect,
@@ -17,13 +34,8 @@ import {
   type TimerKey,
   type Turn,
 } from './effects.ts';
-import { createGroup, type Group, heldBytesOf, type JoinRequest, protocolBytesOf } from './group.ts';
 import { type GroupEntry, GroupStore, isUsed } from './group-store.ts';
-import { joinGroup } from './join.ts';
-import { heartbeat, type Leaver, leaveGroup, type MemberClaim } from './membership.ts';
-import { joinTimerFired, memberTimerFired, rebalance, startSession, syncTimerFired } from './rebalance.ts';
 import { encodeGroup } from './state-records.ts';
-import { applyGroupRecord, groupNotRecorded, groupRecorded, type SyncRequest, syncGroup } from './sync.ts';
 
 export interface CoordinatorSettings extends GroupSettings {
   readonly groupsMax: number;

@@ -1,8 +1,8 @@
 // What the group functions ask for: answers, timers, records. They decide; the coordinator carries it out, in order.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { Group } from './group.ts';
-import { metadataOf } from './group.ts';
+import type { Group } from './classic/group.ts';
+import { metadataOf } from './classic/group.ts';
 
 export interface GroupSettings {
   readonly minSessionTimeoutMs: number;

@@ -1,12 +1,13 @@
 // The groups of this node in memory, as the log tells them: every change that is to survive comes in through
 // `apply`, at start-up and live alike. The coordinator decides and writes; it changes no offset itself.
 
-import type { Hub, StatePartitionState, StateRecord, StateTable } from '../../port.ts';
+import type { Hub, StatePartitionState, StateRecord, StateTable } from '../../port/index.ts';
 import { availabilityOf, coordinatorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { createGroup, type Group } from './classic/group.ts';
+import { applyGroupRecord, applyGroupTombstone } from './classic/sync.ts';
 import { applyRecord, type ConsumerGroup, createConsumerGroup } from './consumer/consumer-group.ts';
 import { decodeConsumerRecord, isConsumerKey } from './consumer/records.ts';
-import { createGroup, type Group } from './group.ts';
 import {
   type CommittedOffset,
   decodeGroup,
@@ -17,7 +18,6 @@ import {
   type PendingOffset,
   type PendingOffsetKeyFields,
 } from './state-records.ts';
-import { applyGroupRecord, applyGroupTombstone } from './sync.ts';
 
 export const OFFSETS_TOPIC = '__consumer_offsets';
 

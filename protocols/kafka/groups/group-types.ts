@@ -1,8 +1,8 @@
 // What groups are called on the wire: Kafka's names of their types and states, and how a filter of ListGroups
 // (KIP-518, KIP-848) reads them: without regard to case.
 
+import type { GroupState } from './classic/group.ts';
 import type { ConsumerGroupState } from './consumer/consumer-group.ts';
-import type { GroupState } from './group.ts';
 
 export type GroupType = 'classic' | 'consumer';
 

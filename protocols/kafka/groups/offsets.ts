@@ -1,13 +1,13 @@
 // Committed offsets: checked, written, and applied from the log before the answer. A commit that is not on disk
 // is a failed commit. Offsets belong to a topic's id: a topic made again under the same name starts without any.
 
-import type { Hub, Timer, TopicView } from '../../port.ts';
+import type { Hub, Timer, TopicView } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
+import { checkCommit, type MemberClaim } from './classic/membership.ts';
 import { commitFault, EPOCH_VERSION_MIN, fetchFault } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import type { GroupEntry } from './group-store.ts';
-import { checkCommit, type MemberClaim } from './membership.ts';
 import { type CommittedOffset, encodeGroup, encodeOffset, type OffsetToRecord } from './state-records.ts';
 
 export interface OffsetSettings {

@@ -2,7 +2,7 @@
 // is decided meanwhile goes out with the next, so that a thousand members that join share a few flushes. Memory is
 // ahead of the log by what is on its way: if a write is refused, all of that is taken back, the latest first.
 
-import type { StateRecord } from '../../port.ts';
+import type { StateRecord } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
 

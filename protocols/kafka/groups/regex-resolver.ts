@@ -2,7 +2,7 @@
 // go. The work is cut into slices, so that an expensive expression holds up nobody but who asked for it. Internal
 // topics are never meant.
 
-import type { Hub } from '../../port.ts';
+import type { Hub } from '../../port/index.ts';
 import { compileTopicRegex, type TopicPattern } from './consumer/topic-regex.ts';
 
 /** How long names are matched before others get their turn. */

@@ -13,7 +13,7 @@
 //
 // Values of versions 0–4 are read. A record of another kind or that does not decode is nobody's: `undefined`.
 
-import type { StateRecord } from '../../port.ts';
+import type { StateRecord } from '../../port/index.ts';
 import { array, bytes, int16, int32, int64, string, uuid } from '../wire/fields.ts';
 import { message } from '../wire/message.ts';
 import { decodeStored, encodeStored } from '../wire/stored-message.ts';

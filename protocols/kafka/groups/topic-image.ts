@@ -1,8 +1,8 @@
 // The hub's topics as groups of the consumer protocol look at them: by name and by id, with a version that tells
 // whether anything has changed.
 
-import type { Hub, TopicView } from '../../port.ts';
-import type { TopicImage, TopicInfo } from './consumer/turn.ts';
+import type { Hub, TopicView } from '../../port/index.ts';
+import type { TopicImage, TopicInfo } from './consumer/transition.ts';
 
 export class HubTopics implements TopicImage {
   readonly #hub: Hub;

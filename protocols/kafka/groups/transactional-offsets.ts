@@ -1,7 +1,7 @@
 // Offsets that are committed in a transaction: on disk at once, and pending until the transaction ends. Then batches have
 // the offsets, if it is committed, and take the pending ones away, so that a crash leaves of each both or none.
 
-import type { StateRecord, TransactionEnd } from '../../port.ts';
+import type { StateRecord, TransactionEnd } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { OffsetsOfTransactions } from '../transactions/markers.ts';
 import type { ProducerClaim, TopicPartition } from '../transactions/transaction.ts';
@@ -10,10 +10,10 @@ import {
   type TransactionVerification,
   writerCode,
 } from '../transactions/verification.ts';
+import { transactionalCommitFault } from './classic/membership.ts';
 import { commitFault, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import { type CommitUnderWay, type GroupEntry, OFFSETS_TOPIC } from './group-store.ts';
-import { transactionalCommitFault } from './membership.ts';
 import { type CommitClaim, type CommitItem, type GroupOffsets, PORTION_ITEMS } from './offsets.ts';
 import { encodeOffsetOfTransaction, encodePendingOffset, type PendingOffset } from './state-records.ts';
 

@@ -1,8 +1,8 @@
 // AlterConfigs (key 33), versions 0–2: what is not named goes back to its default (KIP-133). Topics only; what is wrong
-// with one resource changes nothing of it, and nothing about the others. See config-changes.ts.
+// with one resource changes nothing of it, and nothing about the others. See changes.ts.
 
 import { type Call, defineApi } from '../api.ts';
-import { alterResources, invalid } from '../config-changes.ts';
+import { alterResources, invalid } from '../configs/changes.ts';
 import { AlterConfigsRequest, AlterConfigsResponse } from '../messages/alter-configs.ts';
 
 type ResourceRequest = AlterConfigsRequest['resources'][number];

@@ -2,12 +2,12 @@
 // again is done at once, any other node is none that there is, and there is never a move to cancel.
 
 import { allows, type Call, defineApi } from '../api.ts';
-import { asksTooMuch, TOO_MUCH_ASKED } from '../asked-partitions.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   AlterPartitionReassignmentsRequest,
   AlterPartitionReassignmentsResponse,
 } from '../messages/alter-partition-reassignments.ts';
+import { asksTooMuch, TOO_MUCH_ASKED } from '../requests/partition-limit.ts';
 
 type PartitionRequest = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
 type PartitionAnswer = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];

@@ -3,7 +3,6 @@
 // protocol a member speaks (KIP-1099).
 
 import { allows, type Call, defineApi } from '../api.ts';
-import { groupOperations, OPERATIONS_UNKNOWN } from '../authorized-operations.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   type Assignment,
@@ -22,6 +21,7 @@ import {
   ConsumerGroupDescribeRequest,
   ConsumerGroupDescribeResponse,
 } from '../messages/consumer-group-describe.ts';
+import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
 
 type GroupAnswer = ConsumerGroupDescribeResponse['groups'][number];
 type MemberAnswer = GroupAnswer['members'][number];

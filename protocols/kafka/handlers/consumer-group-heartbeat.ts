@@ -8,7 +8,7 @@ import { ERROR_CODES } from '../error-codes.ts';
 import { ASSIGNORS } from '../groups/consumer/assignors.ts';
 import type { Assignment } from '../groups/consumer/consumer-group.ts';
 import type { HeartbeatRequest } from '../groups/consumer/heartbeat.ts';
-import { type Fault, fault } from '../groups/consumer/turn.ts';
+import { type Fault, fault } from '../groups/consumer/transition.ts';
 import {
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse,

@@ -2,11 +2,11 @@
 // assignment by hand must name this node for every partition that is added. The hub's own topics keep the partitions
 // that they have.
 
-import type { TopicError } from '../../port.ts';
+import type { TopicError } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { type Deadline, withDeadline } from '../deadline.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../failures.ts';
+import { unexpected } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';
 
 type TopicRequest = CreatePartitionsRequest['topics'][number];

@@ -2,10 +2,10 @@
 // (KIP-919). No broker is ever fenced (KIP-1073).
 
 import { type Call, defineApi } from '../api.ts';
-import { clusterOperations, OPERATIONS_UNKNOWN } from '../authorized-operations.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeClusterRequest, DescribeClusterResponse } from '../messages/describe-cluster.ts';
-import { brokers } from '../nodes.ts';
+import { clusterOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
+import { brokers } from '../requests/nodes.ts';
 
 const BROKERS = 1;
 const CONTROLLERS = 2;

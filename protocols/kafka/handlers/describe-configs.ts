@@ -4,7 +4,7 @@
 // loggers and client metrics nothing is configured, and nothing shown. Keys null = all (empty = all as well, as in Kafka);
 // types and documentation from version 3.
 
-import type { TopicConfigEntry } from '../../port.ts';
+import type { TopicConfigEntry } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import {
   BROKER_NAMES,
@@ -12,7 +12,7 @@ import {
   brokerConfigs,
   groupConfigs,
   WITHOUT_BROKER_DEFAULT,
-} from '../broker-configs.ts';
+} from '../configs/broker-configs.ts';
 import {
   CONFIG_SOURCES,
   CONFIG_TYPES,
@@ -20,7 +20,7 @@ import {
   RESOURCE_TYPES,
   type ResourceFault,
   topicFault,
-} from '../config-resources.ts';
+} from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeConfigsRequest, DescribeConfigsResponse } from '../messages/describe-configs.ts';
 

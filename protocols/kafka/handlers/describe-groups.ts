@@ -3,11 +3,11 @@
 // (GROUP_ID_NOT_FOUND, KIP-1043). Groups of the consumer protocol are none to this API, see ConsumerGroupDescribe.
 
 import { allows, type Call, defineApi } from '../api.ts';
-import { groupOperations, OPERATIONS_UNKNOWN } from '../authorized-operations.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { type Group, type Member, metadataOf, NO_ASSIGNMENT } from '../groups/group.ts';
+import { type Group, type Member, metadataOf, NO_ASSIGNMENT } from '../groups/classic/group.ts';
 import { CLASSIC_STATE_NAMES } from '../groups/group-types.ts';
 import { DescribeGroupsRequest, DescribeGroupsResponse } from '../messages/describe-groups.ts';
+import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
 
 const NOT_FOUND_VERSION_MIN = 6;
 

@@ -2,15 +2,15 @@
 // them. A page has as many partitions as the client asks for, and 2,000 at most; the cursor says where the next one
 // begins. Replicas that may become leaders without being in sync there are none.
 
-import type { TopicView } from '../../port.ts';
+import type { TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
-import { OPERATIONS_UNKNOWN, topicOperations } from '../authorized-operations.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   DescribeTopicPartitionsRequest,
   DescribeTopicPartitionsResponse,
 } from '../messages/describe-topic-partitions.ts';
-import { partitionAnswer } from '../partition-answer.ts';
+import { OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
+import { partitionAnswer } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
 /** Kafka's `max.request.partition.size.limit`. */

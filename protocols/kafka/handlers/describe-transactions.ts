@@ -7,7 +7,7 @@ import {
   DescribeTransactionsRequest,
   DescribeTransactionsResponse,
 } from '../messages/describe-transactions.ts';
-import { STATE_NAMES } from '../transactions/directory.ts';
+import { STATE_NAMES } from '../transactions/transaction-admin.ts';
 
 type Described = DescribeTransactionsResponse['transactionStates'][number];
 

@@ -3,9 +3,9 @@
 // the partitions that need none.
 
 import { allows, type Call, defineApi } from '../api.ts';
-import { asksTooMuch } from '../asked-partitions.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ElectLeadersRequest, ElectLeadersResponse } from '../messages/elect-leaders.ts';
+import { asksTooMuch } from '../requests/partition-limit.ts';
 
 const PREFERRED = 0;
 const UNCLEAN = 1;

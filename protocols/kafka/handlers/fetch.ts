@@ -1,17 +1,16 @@
 // Fetch (key 1), versions 4–17; since 13 topics are named by id (KIP-516). What is asked for comes from the request or
-// from a session (KIP-227, fetch-sessions.ts); what is read of it, from fetch-reading.ts. Stored records are encoded to
+// from a session (KIP-227, sessions.ts); what is read of it, from reading.ts. Stored records are encoded to
 // uncompressed v2 batches when the answer is written; while a Fetch waits it holds nothing but its request. Errors
 // answer at once (KIP-74 sizes, KIP-320 epochs, KIP-595 diverging epochs, KIP-951 leaders). Who reads what is committed is
 // told which transactions of what it gets were aborted, and leaves them out itself (KIP-98).
 //
 // Left out: replicas, rack-aware reads.
 
-import type { AbortedTransaction, Partition } from '../../port.ts';
+import type { AbortedTransaction, Partition } from '../../port/index.ts';
 import { allows, type Call, defineApi, Later } from '../api.ts';
-import { encodeEmptyStretch } from '../empty-stretch.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { encodeAhead, type NextStretch, nextStretch } from '../fetch-ahead.ts';
-import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch-encoding.ts';
+import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
+import { encodeAhead, type NextStretch, nextStretch } from '../fetch/prefetch.ts';
 import {
   dropUnfit,
   type FetchItem,
@@ -20,14 +19,15 @@ import {
   letRangesGo,
   readItems,
   takeEncoded,
-} from '../fetch-reading.ts';
-import type { FetchedPartition, FetchSession } from '../fetch-session.ts';
-import type { FetchContext } from '../fetch-sessions.ts';
-import { type Watched, waitForBytes } from '../fetch-wait.ts';
-import { leaderEpochFault } from '../leader-epoch.ts';
+} from '../fetch/reading.ts';
+import type { FetchedPartition, FetchSession } from '../fetch/session.ts';
+import type { FetchContext } from '../fetch/sessions.ts';
+import { type Watched, waitForBytes } from '../fetch/wait.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
-import { brokers } from '../nodes.ts';
-import { RecordPieces } from '../wire/record-pieces.ts';
+import { encodeEmptyStretch } from '../records/empty-range.ts';
+import { leaderEpochFault } from '../requests/leader-epoch.ts';
+import { brokers } from '../requests/nodes.ts';
+import { RecordPieces } from '../wire/record-chunks.ts';
 
 const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);

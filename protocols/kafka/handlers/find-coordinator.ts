@@ -5,7 +5,7 @@
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { FindCoordinatorRequest, FindCoordinatorResponse } from '../messages/find-coordinator.ts';
-import { endpointOf } from '../nodes.ts';
+import { endpointOf } from '../requests/nodes.ts';
 
 const GROUP = 0;
 const TRANSACTION = 1;

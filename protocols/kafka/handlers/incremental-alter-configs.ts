@@ -1,11 +1,11 @@
 // IncrementalAlterConfigs (key 44), versions 0–1 (KIP-339): sets and deletes entries, appends to and subtracts from
 // lists. Topics only; what is wrong with one resource changes nothing of it, and nothing about the others. See
-// config-changes.ts.
+// changes.ts.
 
-import type { TopicConfigChange } from '../../port.ts';
+import type { TopicConfigChange } from '../../port/index.ts';
 import { type Call, defineApi } from '../api.ts';
-import { alterResources, invalid } from '../config-changes.ts';
-import type { ResourceFault } from '../config-resources.ts';
+import { alterResources, invalid } from '../configs/changes.ts';
+import type { ResourceFault } from '../configs/resources.ts';
 import {
   IncrementalAlterConfigsRequest,
   IncrementalAlterConfigsResponse,

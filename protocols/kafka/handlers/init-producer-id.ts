@@ -5,7 +5,7 @@
 
 import { allows, type Call, clientHostOf, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { unexpected } from '../failures.ts';
+import { unexpected } from '../internal-errors.ts';
 import { InitProducerIdRequest, InitProducerIdResponse } from '../messages/init-producer-id.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
 

@@ -4,8 +4,8 @@
 
 import { allows, type Call, clientHostOf, defineApi, Later } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import type { JoinRequest } from '../groups/classic/group.ts';
 import type { JoinAnswer } from '../groups/effects.ts';
-import type { JoinRequest } from '../groups/group.ts';
 import { JoinGroupRequest, JoinGroupResponse } from '../messages/join-group.ts';
 
 const KNOWN_MEMBER_VERSION_MIN = 4;

@@ -3,7 +3,7 @@
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { Leaver } from '../groups/membership.ts';
+import type { Leaver } from '../groups/classic/membership.ts';
 import { LeaveGroupRequest, LeaveGroupResponse } from '../messages/leave-group.ts';
 
 const MEMBERS_VERSION_MIN = 3;

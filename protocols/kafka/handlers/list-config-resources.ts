@@ -3,7 +3,7 @@
 // and loggers are not configured over the protocol.
 
 import { allows, type Call, defineApi } from '../api.ts';
-import { RESOURCE_TYPES } from '../config-resources.ts';
+import { RESOURCE_TYPES } from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import {
   ListConfigResourcesRequest,

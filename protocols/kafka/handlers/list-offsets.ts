@@ -4,13 +4,13 @@
 // Without tiered storage all of a log is local: −4, where what is local begins, is the start (from version 8), and
 // −5, where what is remote ends, is nowhere (from version 9). Left out: `timeoutMs`, which is for asking remote tiers.
 
-import type { Partition, Visibility } from '../../port.ts';
+import type { Partition, Visibility } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { unexpected } from '../failures.ts';
-import { leaderEpochFault } from '../leader-epoch.ts';
+import { readableUpTo } from '../fetch/readable-end.ts';
+import { unexpected } from '../internal-errors.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../messages/list-offsets.ts';
-import { readableUpTo } from '../readable-end.ts';
+import { leaderEpochFault } from '../requests/leader-epoch.ts';
 
 const LATEST = -1;
 const EARLIEST = -2;

@@ -5,8 +5,8 @@ import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { compileTopicRegex } from '../groups/consumer/topic-regex.ts';
 import { ListTransactionsRequest, ListTransactionsResponse } from '../messages/list-transactions.ts';
-import { STATE_NAMES } from '../transactions/directory.ts';
 import type { Transaction } from '../transactions/transaction.ts';
+import { STATE_NAMES } from '../transactions/transaction-admin.ts';
 
 /** States that Kafka has and no id that is listed. */
 const UNSEEN_STATES = ['Dead', 'PrepareEpochFence'];

@@ -4,13 +4,13 @@
 // from version 12 (KIP-516); from version 13 the answer could tell clients to start over (KIP-1102), which none has to;
 // authorized operations from version 8 (KIP-430).
 
-import type { TopicView } from '../../port.ts';
+import type { TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
-import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../authorized-operations.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { MetadataRequest, MetadataResponse } from '../messages/metadata.ts';
-import { brokers } from '../nodes.ts';
-import { partitionAnswer } from '../partition-answer.ts';
+import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
+import { brokers } from '../requests/nodes.ts';
+import { partitionAnswer } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
 const BY_ID_VERSION_MIN = 12;

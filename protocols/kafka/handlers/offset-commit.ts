@@ -8,7 +8,7 @@ import { allows, type Call, defineApi, Later, type Outcome } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { PORTION_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
-import { commitOffsets, refuseCommit } from '../offset-commits.ts';
+import { commitOffsets, refuseCommit } from '../requests/offset-commits.ts';
 
 export const offsetCommit = defineApi({
   key: 8,

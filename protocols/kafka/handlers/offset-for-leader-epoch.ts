@@ -2,14 +2,14 @@
 // ends, so that a consumer notices when what it has read is no longer in the log. An epoch that is yet to come has no
 // end (−1); one from before the log's first is followed by the log's start. What readers do not see yet is no end.
 
-import type { Partition } from '../../port.ts';
+import type { Partition } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { leaderEpochFault } from '../leader-epoch.ts';
 import {
   OffsetForLeaderEpochRequest,
   OffsetForLeaderEpochResponse,
 } from '../messages/offset-for-leader-epoch.ts';
+import { leaderEpochFault } from '../requests/leader-epoch.ts';
 
 type PartitionRequest = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
 type PartitionAnswer = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];

@@ -13,7 +13,15 @@
 // Left out: `timeoutMs` (a write either gets done or fails by the store's own watchdog).
 
 import assert from 'node:assert/strict';
-import type { Acks, Appended, Partition, Published, Refused, TopicConfig, TopicView } from '../../port.ts';
+import type {
+  Acks,
+  Appended,
+  Partition,
+  Published,
+  Refused,
+  TopicConfig,
+  TopicView,
+} from '../../port/index.ts';
 import {
   allows,
   type Call,
@@ -25,15 +33,8 @@ import {
   type Silence,
 } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { recordsCode } from '../failures.ts';
+import { recordsCode } from '../internal-errors.ts';
 import { ProduceRequest, ProduceResponse } from '../messages/produce.ts';
-import {
-  batchOptionsOf,
-  decompressBatch,
-  validateBatch,
-  type WriteOptions,
-  writeRecords,
-} from '../record-mapping.ts';
 import { COMPRESSION } from '../records/compression.ts';
 import { RecordsError } from '../records/errors.ts';
 import {
@@ -46,6 +47,13 @@ import {
   type RecordBatch,
   TRANSACTIONAL_BIT,
 } from '../records/record-batch.ts';
+import {
+  batchOptionsOf,
+  decompressBatch,
+  validateBatch,
+  type WriteOptions,
+  writeRecords,
+} from '../records/record-mapping.ts';
 import { PRODUCE_VERSIONS, writerCode } from '../transactions/verification.ts';
 
 const ACKS: ReadonlyMap<number, Acks> = new Map([

@@ -6,7 +6,7 @@
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { TxnOffsetCommitRequest, TxnOffsetCommitResponse } from '../messages/txn-offset-commit.ts';
-import { commitOffsets, refuseCommit } from '../offset-commits.ts';
+import { commitOffsets, refuseCommit } from '../requests/offset-commits.ts';
 
 export const txnOffsetCommit = defineApi({
   key: 28,

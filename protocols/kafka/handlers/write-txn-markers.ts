@@ -4,7 +4,7 @@
 // then are the epochs: a marker of an earlier coordinator (52) or of a fenced producer (47) is not written.
 // Left out: version 2, whose markers say of which kind of client a transaction is.
 
-import type { TransactionEnd } from '../../port.ts';
+import type { TransactionEnd } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { WriteTxnMarkersRequest, WriteTxnMarkersResponse } from '../messages/write-txn-markers.ts';

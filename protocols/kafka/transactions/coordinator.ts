@@ -1,10 +1,10 @@
 // Owns the transactional ids of this node: decides about one at a time, writes the decision, and completes what is decided.
 // Between a look at a transaction and the write of what follows there is no await.
 
-import type { Hub, Timer } from '../../port.ts';
+import type { Hub, Timer } from '../../port/index.ts';
+import { ClientShares } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { unexpected } from '../failures.ts';
-import { ClientShares } from '../groups/client-shares.ts';
+import { unexpected } from '../internal-errors.ts';
 import { completed, type EndRequest, end, toldIdentity } from './end.ts';
 import { fenced, type InitRequest, initialize } from './initialize.ts';
 import { MarkerWriter, type OffsetsOfTransactions } from './markers.ts';

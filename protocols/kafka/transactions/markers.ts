@@ -1,7 +1,7 @@
 // Writes the markers of a decided transaction to all its partitions side by side, each again and again until it is written
 // or there is nothing to write it to: a marker that is missing keeps readers of committed records from going on.
 
-import type { Hub, Refused, Timer, TransactionEnd } from '../../port.ts';
+import type { Hub, Refused, Timer, TransactionEnd } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { outcomeOf, type Transaction } from './transaction.ts';
 

@@ -4,7 +4,7 @@
 // Two tags are ours, which Kafka's readers pass over: 10000, the producer's epoch before (so that a producer that did not
 // hear of its new epoch can ask again after a restart), and 10001, the groups whose offsets are in the transaction.
 
-import type { StateRecord } from '../../port.ts';
+import type { StateRecord } from '../../port/index.ts';
 import { WireError } from '../wire/errors.ts';
 import { array, int8, int16, int32, int64, string } from '../wire/fields.ts';
 import { message } from '../wire/message.ts';

@@ -1,7 +1,7 @@
 // The transactional ids of this node in memory, as the log tells them: every change comes in through `apply`, at start-up
 // and live alike. The coordinator decides and writes; it changes no transaction itself.
 
-import type { Hub, StatePartitionState, StateTable } from '../../port.ts';
+import type { Hub, StatePartitionState, StateTable } from '../../port/index.ts';
 import { availabilityOf, coordinatorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';

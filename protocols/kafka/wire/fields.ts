@@ -8,7 +8,7 @@
 import { malformed, unrepresentable } from './errors.ts';
 import { lazyArray } from './lazy-array.ts';
 import { type WireReader, ZERO_UUID } from './reader.ts';
-import { RecordPieces } from './record-pieces.ts';
+import { RecordPieces } from './record-chunks.ts';
 import {
   type Codec,
   type Field,

@@ -7,7 +7,7 @@
 // goes out between two parts of the buffer.
 
 import { unrepresentable } from './errors.ts';
-import type { LastingBytes } from './lasting-bytes.ts';
+import type { LastingBytes } from './ref-counted-bytes.ts';
 
 const SLAB_BYTES = 64 * 1024;
 /** Below this much room a new slab is begun rather than one that must grow at once. */

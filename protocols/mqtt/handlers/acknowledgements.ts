@@ -1,8 +1,8 @@
 // PUBACK, PUBREC, PUBREL and PUBCOMP (sections 3.4 to 3.7): the client's half of the exchanges at QoS 1 and 2.
 import type { PacketHandler } from '../client.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import { readAcknowledgement } from '../packets/acknowledgement.ts';
-import type { Session } from '../session.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
+import type { Session } from '../session/session.ts';
 
 // Reused from packet to packet.
 const fields = { packetId: 0, reasonCode: 0 };

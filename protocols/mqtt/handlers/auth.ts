@@ -3,8 +3,8 @@
 
 import type { PacketHandler } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import { AUTH_REASON, readAuth } from '../packets/auth.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import { REASON } from '../reason-codes.ts';
 
 export const authHandler: PacketHandler = {

@@ -1,25 +1,26 @@
 // CONNECT (section 3.1) and its answer. A client that has no session that outlives its connection, and wants none, is
 // answered at once; else CONNACK waits until what it says is on disk. What CONNACK does not say to a v5 client is what
 // the protocol takes for granted.
-import { CatchUp } from '../catch-up.ts';
+
 import type { Accepted, Client, Context } from '../client.ts';
 import { principalOf, retainedSurroundings } from '../client.ts';
+import { CatchUp } from '../delivery/catch-up.ts';
 import { MqttError, malformed } from '../errors.ts';
-import { flagsAreLegal, PACKET_TYPE } from '../framing.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
 import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
-import { PublishFlow } from '../publish-flow.ts';
+import { flagsAreLegal, PACKET_TYPE } from '../packets/framing.ts';
+import type { StoredRecords } from '../persistence/session-store.ts';
+import { PublishFlow } from '../publish/publish-flow.ts';
 import { CONNACK_3, REASON, REFUSAL_REASON } from '../reason-codes.ts';
-import { isReservedTopic } from '../record-mapping.ts';
+import { isReservedTopic } from '../records/record-mapping.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
-import { Session } from '../session.ts';
-import type { StoredWill } from '../sessions/session-records.ts';
-import { NEVER_EXPIRES } from '../sessions/session-records.ts';
-import type { StoredRecords } from '../sessions/session-store.ts';
-import { unwelcomeError } from '../unwelcome.ts';
+import { Session } from '../session/session.ts';
+import type { StoredWill } from '../state-records/session-records.ts';
+import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { unwelcomeError } from '../transports/rejection.ts';
 
 /** Keep alive is one and a half times what the client says [MQTT-3.1.2-22]. */
 const KEEP_ALIVE_MS_PER_SECOND = 1500;

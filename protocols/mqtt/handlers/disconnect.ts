@@ -1,8 +1,8 @@
 // DISCONNECT from a client (section 3.14).
 import type { PacketHandler } from '../client.ts';
 import { protocolError } from '../errors.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import { readDisconnect } from '../packets/disconnect.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import { REASON } from '../reason-codes.ts';
 import { grantedExpirySeconds } from './connect.ts';
 

@@ -1,8 +1,8 @@
 // PINGREQ (section 3.12).
 import type { PacketHandler } from '../client.ts';
 import { malformed } from '../errors.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import { PINGRESP } from '../packets/cold-packets.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 
 export const pingreqHandler: PacketHandler = {
   type: PACKET_TYPE.PINGREQ,

@@ -2,20 +2,20 @@
 //
 // Nothing here waits, with one exception: a topic that does not exist yet. Then the packet is put back and the
 // connection reads no further until the topic is there, so two publishes of one client never change their order.
-import type { Published, Refused } from '../../port.ts';
+import type { Published, Refused } from '../../port/index.ts';
 import type { ConnectedClient, Handled, PacketHandler } from '../client.ts';
 import { hookClientOf } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import type { HookPublish } from '../hooks.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PLACE } from '../packets/properties.ts';
 import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
+import type { Route } from '../publish/routes.ts';
 import { REASON, REFUSAL_REASON } from '../reason-codes.ts';
-import { RecordFill } from '../record-fill.ts';
-import { encodeAttributes, patchPacketId } from '../record-mapping.ts';
-import type { Route } from '../routes.ts';
+import { RecordFill } from '../records/record-fill.ts';
+import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 
 /** Topics of one client whose attributes are kept encoded, and how long they may be. */
 const ATTRIBUTES_KEPT_MAX = 256;

@@ -1,13 +1,13 @@
 // SUBSCRIBE (section 3.8). A subscription starts now: what was committed before this packet was handled is not for it,
 // and nothing that is committed after it is missed.
-import type { Partition, Refused } from '../../port.ts';
+import type { Partition, Refused } from '../../port/index.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
 import { hookClientOf, retainedSurroundings } from '../client.ts';
-import type { NewSubscription } from '../dispatchers.ts';
+import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { protocolError } from '../errors.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import type { MqttOptions } from '../options.ts';
 import { encodeSuback } from '../packets/cold-packets.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import type { SubscribePacket, SubscriptionRequest } from '../packets/subscribe.ts';
 import { readSubscribe } from '../packets/subscribe.ts';
 import { isFailure, REASON, REFUSAL_REASON, SUBACK_FAILURE_3 } from '../reason-codes.ts';
@@ -15,8 +15,8 @@ import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
 import { retainedDeliveryOf } from '../retained/retained-delivery.ts';
 import type { RetainedRequest } from '../retained/retained-request.ts';
-import type { Session } from '../session.ts';
-import { subscriptionBytesMax } from '../subscription-tree.ts';
+import type { Session } from '../session/session.ts';
+import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
 
 export const subscribeHandler: PacketHandler = {

@@ -1,7 +1,7 @@
 // UNSUBSCRIBE (section 3.10).
 import type { PacketHandler } from '../client.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import { encodeUnsuback } from '../packets/cold-packets.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import { readUnsubscribe } from '../packets/unsubscribe.ts';
 import { REASON } from '../reason-codes.ts';
 import { splitReplayFilter } from '../replay.ts';

@@ -2,12 +2,12 @@
 // first seen; what is remembered of the answer is routes.ts and deliveries.ts on the ways in and out, and here for the
 // keys of Kafka records. The rules may be replaced while all of it is at work; then what is remembered is forgotten.
 import { ByteKeyedCache } from '../byte-keyed-cache.ts';
-import { kafkaTopicOf } from '../record-mapping.ts';
+import { kafkaTopicOf } from '../records/record-mapping.ts';
 import type { Captures } from './pattern.ts';
 import { intersects, parsePattern } from './pattern.ts';
+import type { KafkaTopicName, WayBack } from './reverse-mapping.ts';
 import type { MappingRule } from './rule.ts';
 import { CompiledRule } from './rule.ts';
-import type { KafkaTopicName, WayBack } from './way-back.ts';
 
 /** Where an MQTT topic is stored. */
 export interface Mapped {

@@ -1,6 +1,6 @@
 // Which Kafka topics hold messages that a filter matches: the way from a topic to its log, asked for all topics of a filter
 // at once. Only for those who ask; the front end itself looks at every record.
-import { kafkaTopicOf } from '../record-mapping.ts';
+import { kafkaTopicOf } from '../records/record-mapping.ts';
 import type { Pattern, PatternLevel } from './pattern.ts';
 import { covers, intersects } from './pattern.ts';
 import type { CompiledRule } from './rule.ts';

@@ -1,6 +1,6 @@
 // One mapping rule: as the configuration gives it, what can be wrong with it by itself, and made ready for use.
 import type { QoS } from '../packets/publish.ts';
-import { isReservedTopic, kafkaTopicOf, withinNameLimit } from '../record-mapping.ts';
+import { isReservedTopic, kafkaTopicOf, withinNameLimit } from '../records/record-mapping.ts';
 import type { Captures, Pattern } from './pattern.ts';
 import { matchPattern, parsePattern, topicOfCaptures } from './pattern.ts';
 import type { Template } from './template.ts';

@@ -2,8 +2,8 @@
 //
 //   packet identifier | reason code (v5, absent = 0x00) | properties (v5, absent = none)
 import { malformed, protocolError } from '../errors.ts';
-import { PACKET_TYPE } from '../framing.ts';
 import { REASON } from '../reason-codes.ts';
+import { PACKET_TYPE } from './framing.ts';
 import { PacketReader } from './packet-reader.ts';
 import { PLACE, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';

@@ -1,16 +1,16 @@
 // Sends one client the retained messages of the filters that it subscribes to, at its own pace: a few are read from the
 // table, sent as far as the client has room, and everybody else has a turn before the next few. It holds a place in the
 // index and a handful of messages, however many match.
-import type { Clock, Log, Topics } from '../../port.ts';
+import type { Clock, Log, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import type { Delivery } from '../deliveries.ts';
-import { MessageView } from '../message-view.ts';
-import type { Routes } from '../routes.ts';
-import type { Session } from '../session.ts';
-import type { RetainedPart } from '../session-options.ts';
-import { matchesFilter } from '../session-subscription.ts';
-import type { StoredSubscription } from '../sessions/subscription-record.ts';
-import type { RetainedWork, UnsentTopic } from './retained-left.ts';
+import type { Routes } from '../publish/routes.ts';
+import { MessageView } from '../records/message-view.ts';
+import type { Session } from '../session/session.ts';
+import type { RetainedPart } from '../session/session-options.ts';
+import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import { matchesFilter } from '../subscriptions/session-subscription.ts';
+import type { RetainedWork, UnsentTopic } from './pending-retained.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import type { RetainedRequest } from './retained-request.ts';
 import type { FoundMessage } from './retained-table.ts';

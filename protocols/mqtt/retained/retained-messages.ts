@@ -1,20 +1,28 @@
 // Retained messages (section 3.3.1.3): the last message of each topic that was published with RETAIN, kept in a table of
 // its own until an empty one, its expiry or another takes its place. Retained is not "the last record of the log".
-import type { Hub, Partition, Published, RecordCursor, RecordWriter, Refused, Timer } from '../../port.ts';
+import type {
+  Hub,
+  Partition,
+  Published,
+  RecordCursor,
+  RecordWriter,
+  Refused,
+  Timer,
+} from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import { MessageView } from '../message-view.ts';
 import { REASON } from '../reason-codes.ts';
-import type { RecordTopics } from '../record-topic.ts';
-import type { Session } from '../session.ts';
+import { MessageView } from '../records/message-view.ts';
+import type { Session } from '../session/session.ts';
+import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { levelCount } from '../topic-filter.ts';
-import type { RetainFollower } from './retain-follower.ts';
-import { RetainFollowers } from './retain-followers.ts';
-import { RetainedLeft } from './retained-left.ts';
+import { RetainedLeft } from './pending-retained.ts';
 import { encodeRetained } from './retained-record.ts';
 import type { Change, FoundMessage, StoredMessage } from './retained-table.ts';
 import { RetainedTable } from './retained-table.ts';
-import { Slices } from './slices.ts';
 import type { TableScan } from './table-scan.ts';
+import type { RetainFollower } from './tailer.ts';
+import { RetainFollowers } from './tailers.ts';
+import { Slices } from './time-slicer.ts';
 import type { RetainedTopic, Source, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 

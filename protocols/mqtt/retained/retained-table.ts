@@ -1,6 +1,6 @@
 // The state table of retained messages and what memory keeps of it: an index of where they lie, and the messages that
 // were used last.
-import type { Clock, Hub, Refused, StateRecord, StateTable } from '../../port.ts';
+import type { Clock, Hub, Refused, StateRecord, StateTable } from '../../port/index.ts';
 import {
   decodePosition,
   decodePositionKey,

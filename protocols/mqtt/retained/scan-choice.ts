@@ -1,6 +1,6 @@
 // Which way the messages of a filter are found: one by one, by a walk through the index, or by reading the table's log from
 // one end to the other (table-scan.ts). Nothing but the time that it takes depends on it.
-import type { Slices } from './slices.ts';
+import type { Slices } from './time-slicer.ts';
 import type { TopicWalk } from './topic-index.ts';
 
 /** Finding one message costs as much as reading past so many records. */

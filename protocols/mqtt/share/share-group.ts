@@ -1,18 +1,18 @@
 // The members of a shared subscription that are connected (section 4.8.2). To the dispatchers it is one more session: it is
 // live, or behind, and has one cursor per partition. What it is given to deliver, it gives to one member after another, as
 // they have room; what a member has not acknowledged when it goes, goes to another.
-import type { Hub } from '../../port.ts';
-import type { Delivery } from '../deliveries.ts';
-import type { Dispatchers } from '../dispatchers.ts';
-import type { LogSource, Origin } from '../log-source.ts';
-import type { MessageView } from '../message-view.ts';
+import type { Hub } from '../../port/index.ts';
+import type { Dispatchers } from '../delivery/dispatchers.ts';
+import type { RecordReader } from '../delivery/record-reader.ts';
 import type { QoS } from '../packets/publish.ts';
-import type { RecordReader } from '../record-reader.ts';
-import type { SessionSubscription } from '../session.ts';
-import { Session } from '../session.ts';
-import type { SessionOptions } from '../session-options.ts';
-import type { CursorChanges } from '../sessions/cursor-changes.ts';
-import type { Place } from '../sessions/places.ts';
+import type { MessageView } from '../records/message-view.ts';
+import type { SessionSubscription } from '../session/session.ts';
+import { Session } from '../session/session.ts';
+import type { SessionOptions } from '../session/session-options.ts';
+import type { CursorChanges } from '../state-records/cursor-changes.ts';
+import type { Place } from '../state-records/log-positions.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import type { LendingGroup, SharedMembership } from './share-membership.ts';
 
 /** A record is read again by its offset: its batch comes whole, and those behind it are not wanted. */

@@ -1,24 +1,24 @@
 // All shared subscriptions (section 4.8.2): a group is in memory while a member is connected; while none is, there is its
 // record, and the log keeps what it has to get. A group whose last member has ended its session, or its subscription, is
 // gone.
-import type { Hub, Partition, Refused, Timer } from '../../port.ts';
-import type { LagLimits } from '../catch-up.ts';
-import { CatchUp } from '../catch-up.ts';
+import type { Hub, Partition, Refused, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import type { Dispatchers } from '../dispatchers.ts';
+import type { LagLimits } from '../delivery/catch-up.ts';
+import { CatchUp } from '../delivery/catch-up.ts';
+import type { Dispatchers } from '../delivery/dispatchers.ts';
+import type { RecordReader } from '../delivery/record-reader.ts';
 import type { Mappings } from '../mapping/mappings.ts';
-import { FlushQueue, Output, OutputBuffers } from '../output.ts';
-import type { RecordReader } from '../record-reader.ts';
-import type { Session, SessionSubscription } from '../session.ts';
-import type { CursorChange } from '../sessions/cursor-changes.ts';
-import { CursorChanges } from '../sessions/cursor-changes.ts';
-import type { Place } from '../sessions/places.ts';
-import { decodePlaces, encodePlaces } from '../sessions/places.ts';
+import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
+import type { Session, SessionSubscription } from '../session/session.ts';
+import type { CursorChange } from '../state-records/cursor-changes.ts';
+import { CursorChanges } from '../state-records/cursor-changes.ts';
+import type { Place } from '../state-records/log-positions.ts';
+import { decodePlaces, encodePlaces } from '../state-records/log-positions.ts';
+import type { GroupChanges, GroupValues } from '../state-records/share-record.ts';
+import { decodeGroup, encodeGroup } from '../state-records/share-record.ts';
 import { isShared, sharedFilterOf } from '../topic-filter.ts';
 import { SharedGroup } from './share-group.ts';
 import { SharedMembership } from './share-membership.ts';
-import type { GroupChanges, GroupValues } from './share-record.ts';
-import { decodeGroup, encodeGroup } from './share-record.ts';
 
 /** Places of groups are written this often: after a crash what came since comes again. */
 const TOUCHED_INTERVAL_MS = 1000;
@@ -261,7 +261,7 @@ export class SharedGroups {
     this.#touched.clear();
   }
 
-  /** @param isComplete all cursors as they are now; see ../sessions/cursor-changes.ts */
+  /** @param isComplete all cursors as they are now; see ../state-records/cursor-changes.ts */
   #write(filter: string, isComplete = false): Promise<undefined | Refused> {
     const known = this.#known.get(filter);
     if (known === undefined) return Promise.resolve(undefined);

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { WebSocketServer } from 'ws';
-import type { Clock, Timer } from '../../port.ts';
+import type { Clock, Timer } from '../../port/index.ts';
 import { isOriginAllowed, type OriginPolicy } from './websocket-origin.ts';
 
 const PATHS = ['/mqtt', '/'];

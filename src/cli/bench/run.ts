@@ -1,7 +1,7 @@
 // Runs one load between two ends, and prints the one line that came out of it.
 import type { MqttClient } from 'mqtt';
-import { connectMqtt, MqttFailure } from '../mqtt-client.ts';
-import { EXIT, type Surroundings } from '../surroundings.ts';
+import { connectMqtt, MqttFailure } from '../messages/mqtt-client.ts';
+import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { type KafkaAddress, kafkaReceiver, kafkaSender } from './kafka-ends.ts';
 import { Load, type LoadResult, type Sender } from './load.ts';
 import { mqttReceiver, mqttSender, watch } from './mqtt-ends.ts';

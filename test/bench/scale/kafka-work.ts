@@ -1,12 +1,12 @@
 // Kafka clients that perform a fixed amount of work with pre-encoded, pipelined requests.
 import { connect, type Socket } from 'node:net';
-import { FrameReader } from '../../../protocols/kafka/framing.ts';
 import {
   CreateTopicsRequest,
   CreateTopicsResponse,
 } from '../../../protocols/kafka/messages/create-topics.ts';
 import { FetchRequest, FetchResponse } from '../../../protocols/kafka/messages/fetch.ts';
 import { ProduceRequest, ProduceResponse } from '../../../protocols/kafka/messages/produce.ts';
+import { FrameReader } from '../../../protocols/kafka/wire/framing.ts';
 import { writeRequestFrame } from '../../../protocols/kafka/wire/headers.ts';
 import type { Message } from '../../../protocols/kafka/wire/message.ts';
 import { WireReader } from '../../../protocols/kafka/wire/reader.ts';

@@ -1,7 +1,7 @@
 // MQTT 5 clients that perform a fixed amount of work with pre-encoded packets.
 import { connect, type Socket } from 'node:net';
 import mqttPacket, { type Packet } from 'mqtt-packet';
-import { FRAME, type FrameBounds, findFrame, PACKET_TYPE } from '../../../protocols/mqtt/framing.ts';
+import { FRAME, type FrameBounds, findFrame, PACKET_TYPE } from '../../../protocols/mqtt/packets/framing.ts';
 import { addressOf } from './kafka-work.ts';
 
 const PACKET_BYTES_MAX = 1 << 28;

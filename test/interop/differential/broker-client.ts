@@ -1,7 +1,7 @@
 // Sends any request in any version and decodes the full response with this project's codecs, so that every field can be
 // compared between brokers.
 import { connect, type Socket } from 'node:net';
-import { FrameReader } from '../../../protocols/kafka/framing.ts';
+import { FrameReader } from '../../../protocols/kafka/wire/framing.ts';
 import { writeRequestFrame } from '../../../protocols/kafka/wire/headers.ts';
 import type { Message } from '../../../protocols/kafka/wire/message.ts';
 import { WireReader } from '../../../protocols/kafka/wire/reader.ts';

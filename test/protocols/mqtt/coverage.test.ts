@@ -1,7 +1,7 @@
 // What protocols/mqtt/README.md says is served is what the sources have: packets, properties, reason codes, limits.
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { PACKET_TYPE } from '../../../protocols/mqtt/framing.ts';
+import { PACKET_TYPE } from '../../../protocols/mqtt/packets/framing.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
 import {
   differences,

@@ -5,7 +5,7 @@ import type { MqttFrontEnd } from '../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../protocols/mqtt/front-end.ts';
 import type { Hooks } from '../../../protocols/mqtt/hooks.ts';
 import type { MqttOptions } from '../../../protocols/mqtt/options.ts';
-import type { ListenerOptions } from '../../../protocols/port.ts';
+import type { ListenerOptions } from '../../../protocols/port/index.ts';
 import { FakeHub } from '../../helpers/fake-mqtt-hub.ts';
 import type { RawMqtt } from '../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../helpers/raw-mqtt.ts';

@@ -1,7 +1,7 @@
 // Every limit of a client, with the reason code that it gets and the counter that says so.
 import { describe, expect, it } from 'vitest';
 import type { MqttCounters } from '../../../protocols/mqtt/counters.ts';
-import { TokenBucket } from '../../../protocols/mqtt/token-bucket.ts';
+import { TokenBucket } from '../../../protocols/net/token-bucket.ts';
 import { connectPacket, eventually, serve } from './front-end-fixture.ts';
 
 const message = (topic: string, userProperties?: Record<string, string | string[]>) =>

@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { openKafkaContext } from '../../../protocols/kafka/front-end.ts';
 import type { GroupCoordinator } from '../../../protocols/kafka/groups/coordinator.ts';
-import { groupDirectory } from '../../../protocols/kafka/groups/directory.ts';
-import type { GroupDirectory, Hub, Log, TransactionView } from '../../../protocols/port.ts';
+import { groupDirectory } from '../../../protocols/kafka/groups/group-admin.ts';
+import type { GroupDirectory, Hub, Log, TransactionView } from '../../../protocols/port/index.ts';
+import type { AdminTarget } from '../../../src/admin/http/target.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
-import type { AdminTarget } from '../../../src/admin/target.ts';
 import { startBroker } from '../../../src/broker.ts';
-import type { Broker } from '../../../src/running-broker.ts';
+import type { Broker } from '../../../src/lifecycle/running-broker.ts';
 import { sound } from '../config/fixtures.ts';
 import { openOperations } from './operations-fixture.ts';
 

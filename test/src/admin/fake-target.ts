@@ -10,12 +10,12 @@ import type {
   TimestampedOffset,
   TopicView,
   TransactionView,
-} from '../../../protocols/port.ts';
-import type { Authorize } from '../../../src/admin/access.ts';
+} from '../../../protocols/port/index.ts';
+import type { Authorize } from '../../../src/admin/http/access.ts';
+import type { AdminTarget } from '../../../src/admin/http/target.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
-import type { AdminTarget } from '../../../src/admin/target.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
-import { Histogram } from '../../../storage/histogram.ts';
+import { Histogram } from '../../../storage/base/histogram.ts';
 import { newCounters } from '../../../storage/store-counters.ts';
 
 export const NOW_MS = 1_764_000_000_000;

@@ -1,11 +1,11 @@
 // A configuration and levels as a hub that was started by a file has, for the admin API to show and change.
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import type { Operations } from '../../../src/admin/operations.ts';
+import type { Operations } from '../../../src/admin/http/operations.ts';
 import { Configuration } from '../../../src/config/configuration.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
-import { LogLevels } from '../../../src/log/levels.ts';
+import { LogLevels } from '../../../src/logging/levels.ts';
 
 const SILENT = { debug() {}, info() {}, warn() {}, error() {} };
 

@@ -3,10 +3,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Log } from '../../../protocols/port.ts';
+import type { Log } from '../../../protocols/port/index.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import { startBroker } from '../../../src/broker.ts';
-import type { Broker } from '../../../src/running-broker.ts';
+import type { Broker } from '../../../src/lifecycle/running-broker.ts';
 import { sound } from '../config/fixtures.ts';
 
 const SILENT: Log = { debug() {}, info() {}, warn() {}, error() {} };

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, describe, expect, it } from 'vitest';
-import { AdminError } from '../../../src/admin/errors.ts';
-import { isOwnHost } from '../../../src/admin/own-hosts.ts';
+import { AdminError } from '../../../src/admin/http/errors.ts';
+import { isOwnHost } from '../../../src/admin/http/host-allowlist.ts';
 import {
   type FakeAdmin,
   type FakeHub,

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { BROKER_NAMES } from '../../../protocols/kafka/broker-configs.ts';
+import { BROKER_NAMES } from '../../../protocols/kafka/configs/broker-configs.ts';
 import { runCommandLine } from '../../../src/cli/program.ts';
-import { DEFINITIONS } from '../../../src/hub/topic-config-definitions.ts';
+import { DEFINITIONS } from '../../../src/hub/topics/config-definitions.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 import { MOSQUITTO_OPTIONS } from './mosquitto-options.ts';
 
@@ -242,7 +242,9 @@ describe('config/coming-from.md', () => {
 
   it('has every config of a broker that the hub tells Kafka clients of', () => {
     const told = [
-      ...read('protocols/kafka/broker-configs.ts').matchAll(/\b(?:int|long|boolean|list)\('([a-z.]+)'/g),
+      ...read('protocols/kafka/configs/broker-configs.ts').matchAll(
+        /\b(?:int|long|boolean|list)\('([a-z.]+)'/g,
+      ),
     ];
     const names = [...BROKER_NAMES.values(), ...told.map(([, name]) => name!)];
     expect(names.length).toBeGreaterThan(50);

@@ -2,9 +2,9 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import { inputLines } from '../../../src/cli/input-lines.ts';
-import { Progress } from '../../../src/cli/progress.ts';
-import type { Surroundings } from '../../../src/cli/surroundings.ts';
+import type { Surroundings } from '../../../src/cli/terminal/cli-io.ts';
+import { inputLines } from '../../../src/cli/terminal/input-lines.ts';
+import { Progress } from '../../../src/cli/terminal/progress.ts';
 
 type Input = Pick<Surroundings, 'input' | 'interrupted'>;
 

@@ -1,7 +1,7 @@
 // Runs a command in this process and captures its output.
 import { Readable } from 'node:stream';
 import { runCommandLine } from '../../../src/cli/program.ts';
-import type { Surroundings } from '../../../src/cli/surroundings.ts';
+import type { Surroundings } from '../../../src/cli/terminal/cli-io.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 
 export const openHub = (): Promise<AdminFixture> =>

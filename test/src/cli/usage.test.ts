@@ -1,6 +1,6 @@
 // Command input and output: binary data, copies between topics, familiar flags and terminal safety.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { table } from '../../../src/cli/table.ts';
+import { table } from '../../../src/cli/terminal/table.ts';
 import type { AdminFixture } from '../admin/admin-fixture.ts';
 import { mqttPortOf, openHub, runCommand } from './run-command.ts';
 

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { loadConfig } from '../../../src/config/load.ts';
 import { printConfig } from '../../../src/config/print.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
-import { checkTopicConfig } from '../../../src/hub/topic-configs.ts';
+import { checkTopicConfig } from '../../../src/hub/topics/configs.ts';
 import { LISTENER, sound } from './fixtures.ts';
 
 describe('resolved values', () => {

@@ -13,7 +13,7 @@ import {
   effectiveTopicConfig,
   HONOURED_NAMES,
   logConfigOf,
-} from '../../../src/hub/topic-configs.ts';
+} from '../../../src/hub/topics/configs.ts';
 import { LISTENER, sound } from './fixtures.ts';
 
 async function load(file: string, environment: Record<string, string> = {}) {

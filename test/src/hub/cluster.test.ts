@@ -1,6 +1,6 @@
 // The answers about the cluster, and producer ids that never come back.
 import { expect, test } from 'vitest';
-import type { Endpoint } from '../../../protocols/port.ts';
+import type { Endpoint } from '../../../protocols/port/index.ts';
 import { OneNodeCluster } from '../../../src/hub/cluster.ts';
 import { NumberBlocks } from '../../../src/hub/number-blocks.ts';
 import type { MetaStore } from '../../../storage/index.ts';

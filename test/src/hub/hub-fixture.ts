@@ -10,13 +10,13 @@ import type {
   RecordRange,
   RecordWriter,
   Refused,
-} from '../../../protocols/port.ts';
+} from '../../../protocols/port/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../../src/config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { type LocalHub, openHub } from '../../../src/hub/hub.ts';
 import type { HubPartition } from '../../../src/hub/partition.ts';
-import type { HubTopic } from '../../../src/hub/topic.ts';
-import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/file-system.ts';
+import type { HubTopic } from '../../../src/hub/topics/topic.ts';
+import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/files/file-system.ts';
 import { type LogStore, type MetaStore, openLogStore, openMetaStore } from '../../../storage/index.ts';
 import { TestLog } from './test-log.ts';
 

@@ -1,6 +1,6 @@
 // A partition as front ends see it: offsets, visibility, wake-ups, shared promises, refusals.
 import { expect, test } from 'vitest';
-import type { Appended, Refused } from '../../../protocols/port.ts';
+import type { Appended, Refused } from '../../../protocols/port/index.ts';
 import {
   append,
   copyAsIfKilled,

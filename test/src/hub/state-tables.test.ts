@@ -1,6 +1,6 @@
 // State tables: live and replayed state are the same, and a failed write leaves no trace.
 import { expect, test } from 'vitest';
-import type { StatePartitionState } from '../../../protocols/port.ts';
+import type { StatePartitionState } from '../../../protocols/port/index.ts';
 import type { LocalHub } from '../../../src/hub/hub.ts';
 import { copyAsIfKilled, FaultyFileSystem, openTestHub, temporaryDirectory } from './hub-fixture.ts';
 

@@ -1,5 +1,5 @@
 // A log that keeps what it is told, for tests that look at it.
-import type { Log } from '../../../protocols/port.ts';
+import type { Log } from '../../../protocols/port/index.ts';
 
 export class TestLog implements Log {
   readonly entries: { readonly level: keyof Log; readonly event: string; readonly fields: object }[] = [];

@@ -1,6 +1,6 @@
 // Transactions in a partition as front ends see them: what is refused, what ends one, and who is given what.
 import { expect, test } from 'vitest';
-import type { Partition, Visibility } from '../../../protocols/port.ts';
+import type { Partition, Visibility } from '../../../protocols/port/index.ts';
 import type { LocalHub } from '../../../src/hub/hub.ts';
 import {
   copyAsIfKilled,

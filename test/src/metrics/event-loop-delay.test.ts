@@ -1,7 +1,7 @@
 // How late the event loop is: counted from the start on, by how long after its time a timer came.
 import { expect, it } from 'vitest';
 import { EventLoopDelay, SAMPLE_MS } from '../../../src/metrics/event-loop-delay.ts';
-import { Histogram } from '../../../storage/histogram.ts';
+import { Histogram } from '../../../storage/base/histogram.ts';
 import { TestClock } from '../../helpers/store-fixture.ts';
 
 const BOUNDS_SECONDS = [0.001, 0.01, 0.1];

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { MetricDefinition } from '../../../src/metrics/definitions.ts';
 import { Samples } from '../../../src/metrics/samples.ts';
-import { Histogram } from '../../../storage/histogram.ts';
+import { Histogram } from '../../../storage/base/histogram.ts';
 
 const definitions: Record<string, MetricDefinition> = {
   things: { type: 'gauge', help: 'Things', labels: ['kind'] },

@@ -3,12 +3,12 @@
 // Heartbeat tells them when to join again. Nobody leads: the assignment comes from the server.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
+import type { JoinRequest, Protocol } from '../classic/group.ts';
+import type { Leaver, MemberClaim } from '../classic/membership.ts';
+import type { SyncRequest } from '../classic/sync.ts';
 import { decodeSubscription, encodeAssignment, type Subscription } from '../consumer-protocol.ts';
 import type { JoinAnswer, SyncAnswer } from '../effects.ts';
-import type { JoinRequest, Protocol } from '../group.ts';
 import { CONSUMER_PROTOCOL_TYPE } from '../group-types.ts';
-import type { Leaver, MemberClaim } from '../membership.ts';
-import type { SyncRequest } from '../sync.ts';
 import {
   type Assignment,
   type ConsumerGroup,
@@ -20,7 +20,14 @@ import {
 import { dropUnusedRegex, removeMembers, replaceStaticMember } from './members.ts';
 import { reconcile, waitsForOthers } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
-import { type ConsumerTurn, clearTimer, ensureTimer, setTimer, type TopicImage, write } from './turn.ts';
+import {
+  type ConsumerTurn,
+  clearTimer,
+  ensureTimer,
+  setTimer,
+  type TopicImage,
+  write,
+} from './transition.ts';
 
 export function joinClassic(group: ConsumerGroup, request: JoinRequest, turn: ConsumerTurn): JoinAnswer {
   const memberId = request.memberId === '' ? request.newMemberId : request.memberId;

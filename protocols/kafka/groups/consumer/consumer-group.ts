@@ -4,7 +4,7 @@
 //
 // Members, assignments and resolved expressions are never changed in place: a change is a new value.
 
-import { MEMBER_BYTES, type Protocol, protocolBytesOf } from '../group.ts';
+import { MEMBER_BYTES, type Protocol, protocolBytesOf } from '../classic/group.ts';
 
 /** topicId → partitions, ascending. */
 export type Assignment = ReadonlyMap<string, readonly number[]>;

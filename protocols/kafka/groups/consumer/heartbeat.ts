@@ -14,7 +14,7 @@ import {
 import { dropUnusedRegex, replaceStaticMember } from './members.ts';
 import { reconcile } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
-import { type ConsumerTurn, type Fault, fault, setTimer, write } from './turn.ts';
+import { type ConsumerTurn, type Fault, fault, setTimer, write } from './transition.ts';
 
 /** null = as said before. */
 export interface HeartbeatRequest {

@@ -20,7 +20,7 @@ import {
   fault,
   setTimer,
   write,
-} from './turn.ts';
+} from './transition.ts';
 
 export const LEAVE_EPOCH = -1;
 

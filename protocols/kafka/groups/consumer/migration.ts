@@ -2,13 +2,13 @@
 // and goes back when the last of those has left (KIP-848, group.consumer.migration.policy = bidirectional). Members
 // keep their ids and what they have; the generation becomes the epoch and the other way round.
 
+import type { Group, Member } from '../classic/group.ts';
 import { decodeAssignment, decodeSubscription } from '../consumer-protocol.ts';
 import type { GroupRecord, RecordedMember } from '../effects.ts';
-import type { Group, Member } from '../group.ts';
 import { CONSUMER_PROTOCOL_TYPE } from '../group-types.ts';
 import { classicAssignment, classicMember } from './classic-members.ts';
 import { type Assignment, type ConsumerGroup, groupEpochOf, NO_PARTITIONS } from './consumer-group.ts';
-import { type ConsumerTurn, ensureTimer, setTimer, type TopicImage, write } from './turn.ts';
+import { type ConsumerTurn, ensureTimer, setTimer, type TopicImage, write } from './transition.ts';
 
 /** Why a classic group cannot be upgraded; undefined = it can. */
 export function upgradeProblem(group: Group, membersMax: number): string | undefined {

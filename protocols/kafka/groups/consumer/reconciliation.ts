@@ -16,7 +16,7 @@ import {
   targetEpochOf,
   union,
 } from './consumer-group.ts';
-import { type ConsumerTurn, clearTimer, setTimer, write } from './turn.ts';
+import { type ConsumerTurn, clearTimer, setTimer, write } from './transition.ts';
 
 /** @param owned what the member says that it has; null = it does not say. */
 export function reconcile(

@@ -9,7 +9,7 @@
 //
 // What does not decode is nobody's: `undefined`.
 
-import type { StateRecord } from '../../../port.ts';
+import type { StateRecord } from '../../../port/index.ts';
 import { WireError } from '../../wire/errors.ts';
 import { array, bytes, int8, int32, int64, string, struct, uuid } from '../../wire/fields.ts';
 import { type Message, message } from '../../wire/message.ts';

@@ -13,7 +13,7 @@ import {
   subscriptionKey,
   targetEpochOf,
 } from './consumer-group.ts';
-import { type ConsumerTurn, type TopicImage, write } from './turn.ts';
+import { type ConsumerTurn, type TopicImage, write } from './transition.ts';
 
 /** What the subscriptions of a group come to, among the topics that there are. */
 interface ResolvedSubscriptions {

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { GroupCoordinator } from '../../../../protocols/kafka/groups/coordinator.ts';
 import { GroupOffsets } from '../../../../protocols/kafka/groups/offsets.ts';
 import { kafkaSettings } from '../../../../protocols/kafka/settings.ts';
-import type { Hub, StateRecord, StateTable, StateTableOptions } from '../../../../protocols/port.ts';
+import type { Hub, StateRecord, StateTable, StateTableOptions } from '../../../../protocols/port/index.ts';
 import { SkippingClock } from '../kafka-fixture.ts';
 
 const TOPIC_ID = '00000000-0000-0000-0000-000000000001';

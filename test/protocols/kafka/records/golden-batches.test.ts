@@ -2,10 +2,10 @@
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { encodeBatches } from '../../../../protocols/kafka/record-mapping.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { RecordsError } from '../../../../protocols/kafka/records/errors.ts';
 import { checkBatchCrc, readRecordBatch } from '../../../../protocols/kafka/records/record-batch.ts';
+import { encodeBatches } from '../../../../protocols/kafka/records/record-mapping.ts';
 import { type MemoryBatch, type MemoryRecord, memoryRange } from './memory-records.ts';
 import { readBatches } from './read-batches.ts';
 

@@ -1,6 +1,6 @@
 // Records in memory, behind the port's writer and cursor: what the mapping is tested against without a store.
 
-import type { RecordCursor, RecordRange, RecordWriter } from '../../../../protocols/port.ts';
+import type { RecordCursor, RecordRange, RecordWriter } from '../../../../protocols/port/index.ts';
 
 export interface MemoryRecord {
   readonly offset: number;

@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { TransactionCoordinator } from '../../../../protocols/kafka/transactions/coordinator.ts';
-import type { Hub } from '../../../../protocols/port.ts';
+import type { Hub } from '../../../../protocols/port/index.ts';
 import { openTestKafka } from '../kafka-fixture.ts';
 
 const SETTINGS = {

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
-import type { Partition } from '../../../../protocols/port.ts';
+import type { Partition } from '../../../../protocols/port/index.ts';
 import { openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { clientOn, committedView, fetchOffset, type TransactionalClient } from './transaction-client.ts';
 

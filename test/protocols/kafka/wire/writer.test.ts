@@ -1,6 +1,6 @@
 // The writer's buffers: what was taken stays as it is until it is given back; large ones are used again.
 import { describe, expect, it } from 'vitest';
-import { type LastingBytes, LastingPool } from '../../../../protocols/kafka/wire/lasting-bytes.ts';
+import { type LastingBytes, LastingPool } from '../../../../protocols/kafka/wire/ref-counted-bytes.ts';
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
 
 const LARGE_BYTES = 200_000;

@@ -1,6 +1,6 @@
 // Mapping rules at work: what is published and what Kafka wrote, through one front end. The examples are those of the README.
 import { describe, expect, it } from 'vitest';
-import type { RecordCursor } from '../../../../protocols/port.ts';
+import type { RecordCursor } from '../../../../protocols/port/index.ts';
 import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { serve } from '../front-end-fixture.ts';
 import { mappingRule } from './rule-fixture.ts';

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { Mappings } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import { filterPattern, rulesReaching } from '../../../../protocols/mqtt/mapping/reach.ts';
 import type { MappingRule } from '../../../../protocols/mqtt/mapping/rule.ts';
-import { naiveMatches } from '../naive-matcher.ts';
+import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 import { mappingRule } from './rule-fixture.ts';
 
 const RULES: readonly MappingRule[] = [

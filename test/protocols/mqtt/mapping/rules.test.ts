@@ -17,7 +17,7 @@ import {
   topicOfDottedName,
   unescapeTopicPart,
 } from '../../../../protocols/mqtt/mapping/topic-escape.ts';
-import { naiveMatches } from '../naive-matcher.ts';
+import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 import { mappingRule } from './rule-fixture.ts';
 
 function there(rules: readonly MappingRule[], mqttTopic: string, clientId = 'c1') {

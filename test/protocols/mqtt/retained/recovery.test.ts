@@ -2,9 +2,9 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
-import { RecordFill } from '../../../../protocols/mqtt/record-fill.ts';
-import { encodeAttributes } from '../../../../protocols/mqtt/record-mapping.ts';
-import type { Partition } from '../../../../protocols/port.ts';
+import { RecordFill } from '../../../../protocols/mqtt/records/record-fill.ts';
+import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
+import type { Partition } from '../../../../protocols/port/index.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 import type { FakeStateLog } from '../../../helpers/fake-state-table.ts';

@@ -4,7 +4,7 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { crash, KEPT, ping, subscribe } from '../sessions/sessions-fixture.ts';
+import { crash, KEPT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = ['a', 'b', 'c', 'd', 'e'];
 const NARROW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };

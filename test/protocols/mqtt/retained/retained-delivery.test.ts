@@ -5,8 +5,8 @@ import {
   type RetainedDeliveryOptions,
 } from '../../../../protocols/mqtt/retained/retained-delivery.ts';
 import type { FoundMessage, StoredMessage } from '../../../../protocols/mqtt/retained/retained-table.ts';
-import { Slices } from '../../../../protocols/mqtt/retained/slices.ts';
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
+import { Slices } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
 import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
 import { eventually } from '../front-end-fixture.ts';

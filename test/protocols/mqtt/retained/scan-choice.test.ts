@@ -1,7 +1,7 @@
 // When a filter's messages are read in the order of the table's log, and what it costs to find that out.
 import { expect, it } from 'vitest';
 import { isScanCheaper, type ScanGrounds } from '../../../../protocols/mqtt/retained/scan-choice.ts';
-import { Slices } from '../../../../protocols/mqtt/retained/slices.ts';
+import { Slices } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
 import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
 

@@ -4,7 +4,7 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { KEPT, ping, subscribe } from '../sessions/sessions-fixture.ts';
+import { KEPT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = Array.from({ length: 120 }, (_, number) => `site/${number % 10}/${number}`);
 /** Every message has to be read from the log. */

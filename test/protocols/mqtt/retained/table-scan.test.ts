@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { encodeRetained } from '../../../../protocols/mqtt/retained/retained-record.ts';
 import { RETAINED_TABLE, RetainedTable } from '../../../../protocols/mqtt/retained/retained-table.ts';
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
-import type { StateTableOptions } from '../../../../protocols/port.ts';
+import type { StateTableOptions } from '../../../../protocols/port/index.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 
 const TOPICS = Array.from({ length: 200 }, (_, number) => `t/${number}`);

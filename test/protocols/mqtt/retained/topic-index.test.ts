@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RetainedEntry } from '../../../../protocols/mqtt/retained/topic-index.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
-import { naiveMatches } from '../naive-matcher.ts';
+import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 
 const SOURCE = { topicId: 'id', partition: 0 };
 

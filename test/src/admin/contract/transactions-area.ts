@@ -1,5 +1,5 @@
 // Calls of the contract test: transactions.
-import type { TransactionView } from '../../../../protocols/port.ts';
+import type { TransactionView } from '../../../../protocols/port/index.ts';
 import { type Area, pagedWrong, refused } from './area.ts';
 
 const STATES = [

@@ -1,6 +1,7 @@
 // A group of the consumer protocol with a simulated clock and simulated clients: each keeps its epoch and what it
 // owns, gives up what it is told to when it says so, and reports it with its next heartbeat.
 
+import type { JoinRequest } from '../../../../../protocols/kafka/groups/classic/group.ts';
 import {
   heartbeatClassic,
   joinClassic,
@@ -30,8 +31,7 @@ import type {
   ConsumerTurn,
   Fault,
   TopicInfo,
-} from '../../../../../protocols/kafka/groups/consumer/turn.ts';
-import type { JoinRequest } from '../../../../../protocols/kafka/groups/group.ts';
+} from '../../../../../protocols/kafka/groups/consumer/transition.ts';
 
 const SETTINGS: ConsumerSettings = { sessionTimeoutMs: 45_000, heartbeatIntervalMs: 5_000, membersMax: 8 };
 

@@ -1,0 +1,24 @@
+// The admin API's use of the time parser: adds `max-timestamp` and requires a zone with a time of day.
+import { type InvalidTime, parseTimeSpec } from '../../../protocols/time-spec.ts';
+
+export type TimeQuery =
+  | { readonly kind: 'earliest' | 'latest' | 'max-timestamp'; readonly query: string }
+  | { readonly kind: 'time'; readonly query: string; readonly timestampMs: number };
+
+export const TIME_FORMS =
+  'earliest, latest, max-timestamp, now, -1h, 2026-09-01, 2026-09-01T00:00:00Z or milliseconds since the epoch';
+
+export function parseTimeQuery(query: string, nowMs: number): TimeQuery | InvalidTime {
+  if (query.toLowerCase() === 'max-timestamp') return { kind: 'max-timestamp', query };
+  const time = parseTimeSpec(query, nowMs);
+  if ('message' in time) return time;
+  if (time.kind !== 'time') return { kind: time.kind, query };
+  if (time.isLocal) {
+    return {
+      message: `"${query}" is ambiguous without a time zone`,
+      hint: `write ${query}Z or an offset such as +02:00`,
+    };
+  }
+  // "At or after" a time between two milliseconds begins with the second one.
+  return { kind: 'time', query, timestampMs: time.timestampMs + (time.isRoundedDown ? 1 : 0) };
+}

@@ -1,0 +1,16 @@
+// Escapes control characters in output that a person reads. Output to a pipe or a file stays byte-exact.
+import { escapeControlCharacters } from '../../control-characters.ts';
+import type { Surroundings } from './cli-io.ts';
+
+/** Wraps `surroundings` to escape standard error, and standard output when it is a terminal. */
+export function withTerminalEscaping(surroundings: Surroundings): Surroundings {
+  const isTerminal = surroundings.columns !== undefined;
+  const escaped = (data: string | Buffer): string => escapeControlCharacters(data.toString(), '\n\t');
+  const writers: Pick<Surroundings, 'out' | 'outMuch' | 'err'> = {
+    out: (text) => surroundings.out(isTerminal ? escaped(text) : text),
+    outMuch: (data) => surroundings.outMuch(isTerminal ? escaped(data) : data),
+    err: (text) => surroundings.err(escaped(text)),
+  };
+  // Inherit instead of copying: reading `input` opens stdin, and reading `interrupted` installs a SIGINT handler.
+  return Object.setPrototypeOf(writers, surroundings);
+}

@@ -1,0 +1,100 @@
+// Maps topics to directories under `topics/`. Topic names are case-sensitive and many file systems are not, so a new topic
+// whose name differs only in case from an existing directory gets a numbered one: `plant`, `Plant+1`, `PLANT+2`. The rule
+// applies on every file system, so that a data directory can be copied between them. Directories are never renamed.
+import { join } from 'node:path';
+import { StorageError } from '../errors.ts';
+import { numberedDirectoryName, topicOfDirectoryName } from './file-names.ts';
+
+const PLAIN_LAYOUT_VERSION = 1;
+const NUMBERED_LAYOUT_VERSION = 2;
+/** The highest `formatVersion` in `node.json` that this release opens. */
+export const LAYOUT_VERSION_MAX = NUMBERED_LAYOUT_VERSION;
+
+interface Entry {
+  readonly name: string;
+  /** The incarnation that last reserved the directory; undefined if it was only found on disk. */
+  topicId: string | undefined;
+}
+
+export class TopicLayout {
+  readonly #root: string;
+  readonly #byTopic = new Map<string, Entry>();
+  /** Directories per lower-case name. Layout 1 may have several on a case-sensitive file system. */
+  readonly #counts = new Map<string, number>();
+
+  /** @param root the path of `topics/` */
+  constructor(root: string) {
+    this.#root = root;
+  }
+
+  /** The lowest version that describes the current directories, so that older releases can open them when possible. */
+  get version(): number {
+    const hasNumbered = [...this.#byTopic.keys()].some((topic) => this.isNumbered(topic));
+    return hasNumbered ? NUMBERED_LAYOUT_VERSION : PLAIN_LAYOUT_VERSION;
+  }
+
+  /** Registers the directories found on disk. @throws StorageError data-directory if a topic has two */
+  load(names: readonly string[]): void {
+    for (const name of names) {
+      const topic = topicOfDirectoryName(name);
+      const other = this.#byTopic.get(topic);
+      if (other !== undefined) {
+        throw new StorageError(
+          'data-directory',
+          `Topic "${topic}" has two directories, "${other.name}" and "${name}". Move one of them out of ${this.#root}.`,
+        );
+      }
+      this.#add(topic, name);
+    }
+  }
+
+  has(topic: string): boolean {
+    return this.#byTopic.has(topic);
+  }
+
+  isNumbered(topic: string): boolean {
+    return this.#nameOf(topic) !== topic;
+  }
+
+  /** The topic's directory, or the one that {@link reserve} would choose now. */
+  pathOf(topic: string): string {
+    return join(this.#root, this.#nameOf(topic));
+  }
+
+  reserve(topic: string, topicId: string): void {
+    const entry = this.#byTopic.get(topic) ?? this.#add(topic, this.#nameOf(topic));
+    entry.topicId = topicId;
+  }
+
+  /** Frees the name of a deleted directory, unless another incarnation of the topic has reserved it since. */
+  release(topic: string, topicId: string): void {
+    const entry = this.#byTopic.get(topic);
+    if (entry === undefined || (entry.topicId !== undefined && entry.topicId !== topicId)) return;
+    this.#byTopic.delete(topic);
+    this.#changeCount(entry.name, -1);
+  }
+
+  #nameOf(topic: string): string {
+    const entry = this.#byTopic.get(topic);
+    if (entry !== undefined) return entry.name;
+    let name = topic;
+    for (let number = 1; this.#counts.has(name.toLowerCase()); number++) {
+      name = numberedDirectoryName(topic, number);
+    }
+    return name;
+  }
+
+  #add(topic: string, name: string): Entry {
+    const entry: Entry = { name, topicId: undefined };
+    this.#byTopic.set(topic, entry);
+    this.#changeCount(name, 1);
+    return entry;
+  }
+
+  #changeCount(name: string, delta: number): void {
+    const key = name.toLowerCase();
+    const count = (this.#counts.get(key) ?? 0) + delta;
+    if (count === 0) this.#counts.delete(key);
+    else this.#counts.set(key, count);
+  }
+}

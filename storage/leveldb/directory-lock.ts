@@ -1,0 +1,107 @@
+// The exclusive lock on a data directory. Node has no file locking API, so it combines two locks, both of which the
+// kernel releases when the process dies:
+//
+// - An inode lock, which no file access can release: an abstract socket named after the directory's inode on Linux,
+//   flock(2) on macOS and the BSDs. An abstract socket is visible only in its own network namespace.
+// - An fcntl(2) lock on `lock/LOCK`, which also reaches other containers and hosts. A process loses it by closing any
+//   descriptor of that file, for example when it copies the directory, so it is taken second.
+//
+// Release 0.1.0 takes neither. LevelDB's own locks in `meta/` and `index/` exclude it.
+import { once } from 'node:events';
+import { constants, existsSync } from 'node:fs';
+import { open, readdir, rm, stat } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import { nodeFileSystem } from '../files/file-system.ts';
+import { lockedError } from './errors.ts';
+import { LevelHandle } from './handle.ts';
+
+const LOCK_DIRECTORY = 'lock';
+/** From <sys/fcntl.h> on macOS and the BSDs; Node does not export it. */
+const O_EXLOCK = 0x20;
+/** Size of `sun_path`. Node versions differ in whether they pad a shorter abstract name. */
+const SOCKET_NAME_BYTES = 108;
+
+/** Device and inode of each directory locked through this module. */
+const lockedInodes = new Set<string>();
+
+export interface DirectoryLock {
+  close(): Promise<void>;
+}
+
+/**
+ * Locks an existing data directory until the lock is closed.
+ * @param holder a `tool` does not create `lock/`, because it may run as a different user than the hub
+ * @throws StorageError locked, disk-full, io
+ */
+export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): Promise<DirectoryLock> {
+  const held: ({ close(): unknown } | undefined)[] = [];
+  const close = async (): Promise<void> => {
+    while (held.length > 0) await held.pop()?.close();
+  };
+  try {
+    const { dev, ino } = await stat(directory, { bigint: true });
+    const inode = `${dev}:${ino}`;
+    if (lockedInodes.has(inode)) {
+      throw new StorageError('locked', `this process has the data directory open already (${directory})`);
+    }
+    lockedInodes.add(inode);
+    held.push({ close: () => lockedInodes.delete(inode) });
+    // An open descriptor prevents reuse of the inode number if the directory is deleted.
+    held.push(await nodeFileSystem.open(directory, 'read'));
+    held.push(await lockInode(directory, inode));
+    const lockPath = join(directory, LOCK_DIRECTORY);
+    if (holder === 'hub' || existsSync(lockPath)) {
+      held.push(await lockFile(lockPath));
+      await removeDatabaseFiles(lockPath);
+    }
+    return { close };
+  } catch (error) {
+    await close();
+    throw storageErrorOf(error, `locking ${directory}`);
+  }
+}
+
+/** Returns undefined where the platform, a sandbox or the file system does not support the lock. */
+async function lockInode(directory: string, inode: string): Promise<DirectoryLock | undefined> {
+  try {
+    if (process.platform === 'linux') return await bindAbstractSocket(`polylog-lock:${inode}:`);
+    if (/^darwin$|bsd$/.test(process.platform)) {
+      return await open(directory, constants.O_RDONLY | constants.O_NONBLOCK | O_EXLOCK);
+    }
+  } catch (error) {
+    const code = errorCodeOf(error);
+    if (code === 'EADDRINUSE' || code === 'EAGAIN') throw lockedError(directory, error);
+  }
+  return undefined;
+}
+
+async function bindAbstractSocket(name: string): Promise<DirectoryLock> {
+  const server = createServer((socket) => socket.destroy()).unref();
+  // A failed accept does not affect the lock.
+  server.on('error', () => undefined);
+  // Without `exclusive`, cluster workers would share one socket.
+  server.listen({ path: `\0${name}`.padEnd(SOCKET_NAME_BYTES, '-'), exclusive: true });
+  await once(server, 'listening');
+  return { close: () => new Promise((resolve) => server.close(() => resolve())) };
+}
+
+/** Takes the fcntl lock by opening an empty LevelDB database, which is never written and so never reopened. */
+async function lockFile(lockPath: string): Promise<DirectoryLock> {
+  try {
+    return await LevelHandle.open(lockPath, {});
+  } catch (error) {
+    if (errorCodeOf(error) !== 'corrupt') throw error;
+    await removeDatabaseFiles(lockPath);
+    return LevelHandle.open(lockPath, {});
+  }
+}
+
+/** Leaves only the empty LOCK file, so that taking the lock does not change the directory's contents. */
+async function removeDatabaseFiles(lockPath: string): Promise<void> {
+  for (const name of await readdir(lockPath)) {
+    // Some network file systems refuse to remove an open file. Leftovers are harmless.
+    if (name !== 'LOCK') await rm(join(lockPath, name), { recursive: true }).catch(() => undefined);
+  }
+}

@@ -1,0 +1,119 @@
+// A LevelDB database that is reopened after a write error.
+//
+// After a failed append LevelDB keeps writing behind the partial record, and its next recovery drops those
+// acknowledged writes. After a failed sync or compaction it rejects every write. Reopening fixes both.
+import { join } from 'node:path';
+import { ClassicLevel, type DatabaseOptions } from 'classic-level';
+import { StorageError } from '../errors.ts';
+import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
+import { removeIfThere, writeWholeFile } from '../files/metadata-file.ts';
+import { levelErrorOf } from './errors.ts';
+
+/** Free space a reopen needs besides the rewritten logs and manifest. */
+const REOPEN_MARGIN_BYTES = 64 * 1024;
+
+type Operation<K, V, T> = (level: ClassicLevel<K, V>) => Promise<T>;
+
+/** All methods reject with a StorageError. */
+export class LevelHandle<K, V> {
+  readonly #level: ClassicLevel<K, V>;
+  readonly #fileSystem: FileSystem;
+  readonly #reads = new Set<Promise<unknown>>();
+  /** Writes run one at a time, so none is already queued inside LevelDB when another fails. */
+  #queue: Promise<unknown> = Promise.resolve();
+  /** `read-only`: a write failed. `unavailable`: a reopen is running or has failed. */
+  #state: 'writable' | 'read-only' | 'unavailable' | 'closed' = 'writable';
+
+  private constructor(level: ClassicLevel<K, V>, fileSystem: FileSystem) {
+    this.#level = level;
+    this.#fileSystem = fileSystem;
+  }
+
+  static async open<K, V>(
+    directory: string,
+    options: DatabaseOptions<K, V>,
+    fileSystem = nodeFileSystem,
+  ): Promise<LevelHandle<K, V>> {
+    const level = new ClassicLevel<K, V>(directory, options);
+    const handle = new LevelHandle(level, fileSystem);
+    await handle.#run(() => level.open());
+    return handle;
+  }
+
+  read<T>(operation: Operation<K, V, T>): Promise<T> {
+    if (this.#state === 'unavailable') {
+      return this.#enqueue(async (level) => {
+        if (this.#state === 'unavailable') await this.#reopen();
+        return operation(level);
+      });
+    }
+    const read = this.#run(operation).finally(() => this.#reads.delete(read));
+    this.#reads.add(read);
+    return read;
+  }
+
+  /** A rejected write may still take effect when the database is next opened. */
+  write(operation: Operation<K, V, void>): Promise<void> {
+    return this.#enqueue(async (level) => {
+      if (this.#state === 'read-only') await this.#checkDisk();
+      if (this.#state !== 'writable') await this.#reopen();
+      try {
+        await operation(level);
+      } catch (error) {
+        this.#state = 'read-only';
+        throw error;
+      }
+    });
+  }
+
+  async close(): Promise<void> {
+    if (this.#state === 'closed') return;
+    await this.#enqueue((level) => {
+      this.#state = 'closed';
+      return level.close();
+    });
+  }
+
+  #enqueue<T>(operation: Operation<K, V, T>): Promise<T> {
+    const result = this.#queue.then(() => this.#run(operation));
+    this.#queue = result.catch(() => undefined);
+    return result;
+  }
+
+  async #run<T>(operation: Operation<K, V, T>): Promise<T> {
+    if (this.#state === 'closed') throw new StorageError('closed', `${this.#level.location} is closed`);
+    try {
+      return await operation(this.#level);
+    } catch (error) {
+      throw levelErrorOf(error, this.#level.location);
+    }
+  }
+
+  /** Opening writes files. While the disk would refuse them, the database stays open and serves reads. */
+  async #checkDisk(): Promise<void> {
+    const fileSystem = this.#fileSystem;
+    const directory = this.#level.location;
+    let neededBytes = REOPEN_MARGIN_BYTES;
+    for (const name of await fileSystem.readdir(directory)) {
+      if (/\.log$|^MANIFEST-/.test(name)) neededBytes += (await fileSystem.stat(join(directory, name))).size;
+    }
+    if ((await fileSystem.freeBytes(directory)) < neededBytes) {
+      throw new StorageError(
+        'disk-full',
+        `${directory} needs ${neededBytes} free bytes to accept writes again`,
+      );
+    }
+    // Free space does not reveal an exhausted quota or a read-only mount.
+    const probe = join(directory, 'write-probe');
+    await writeWholeFile(fileSystem, probe, Buffer.alloc(REOPEN_MARGIN_BYTES), 'whole');
+    await removeIfThere(fileSystem, probe);
+  }
+
+  async #reopen(): Promise<void> {
+    this.#state = 'unavailable';
+    await Promise.allSettled(this.#reads);
+    await this.#level.close();
+    await this.#level.open({ createIfMissing: false });
+    this.#state = 'writable';
+  }
+}

@@ -1,0 +1,43 @@
+// What every partition of a store shares.
+
+import type { Clock, Log } from './base/environment.ts';
+import type { Gate } from './base/semaphore.ts';
+import type { BufferPool } from './cache/buffer-pool.ts';
+import type { ReadAheadBudget } from './cache/read-ahead.ts';
+import type { TailCache } from './cache/tail-cache.ts';
+import type { DiskSpace } from './files/disk-space.ts';
+import type { FileSystem } from './files/file-system.ts';
+import type { OpenFiles } from './files/open-files.ts';
+import type { IndexDatabase } from './indexes/database.ts';
+import type { IndexCache } from './indexes/row-cache.ts';
+import type { ProducerBudget } from './producers/budget.ts';
+import type { StoreCounters } from './store-counters.ts';
+import type { CommitScheduler } from './write/flush-scheduler.ts';
+
+export interface StoreParts {
+  readonly fileSystem: FileSystem;
+  readonly disk: DiskSpace;
+  readonly files: OpenFiles;
+  readonly cache: TailCache;
+  readonly pool: BufferPool;
+  readonly scheduler: CommitScheduler;
+  readonly index: IndexDatabase;
+  readonly indexCache: IndexCache;
+  readonly readAhead: ReadAheadBudget;
+  /** Producers that the logs remember, all together. */
+  readonly producers: ProducerBudget;
+  /** Recovery and indexing pass it, few at a time: each holds a large buffer. */
+  readonly scans: Gate;
+  /** Small files that nobody waits for pass it. */
+  readonly smallWrites: Gate;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly counters: StoreCounters;
+  readonly indexIntervalBytes: number;
+  readonly checkpointBytes: number;
+  readonly flushTimeoutMs: number;
+  readonly commitBesideBytes: number;
+  readonly roomAfterBytes: number;
+  /** Zeros ahead of logs that are on their way to the disk. */
+  readonly fills: { underWay: number };
+}

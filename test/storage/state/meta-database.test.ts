@@ -1,0 +1,128 @@
+// Detection of damaged metadata: LevelDB's file checksums and the checksum over all entries.
+import { readdirSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { ClassicLevel } from 'classic-level';
+import { expect, test } from 'vitest';
+import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/files/file-system.ts';
+import { verifyLevelFiles } from '../../../storage/leveldb/verify.ts';
+import { openMetaStore } from '../../../storage/state/meta-store.ts';
+import { temporaryDirectory } from '../../src/hub/hub-fixture.ts';
+
+async function putAndClose(directory: string, key: string): Promise<void> {
+  const meta = await openMetaStore(directory);
+  await meta.transact({ put: [{ key, value: 1000 }] });
+  await meta.close();
+}
+
+/** Writes as release 0.1.0 does, without updating the checksum. `null` deletes a key. */
+async function writeRaw(directory: string, rows: Record<string, string | null>): Promise<void> {
+  const level = new ClassicLevel(directory);
+  for (const [key, value] of Object.entries(rows))
+    await (value === null ? level.del(key) : level.put(key, value));
+  await level.close();
+}
+
+/** A database with one table and two log records, and a check of it with one file replaced in memory. */
+async function sampleFile(pattern: RegExp, lastValue = '2') {
+  const directory = temporaryDirectory();
+  await putAndClose(directory, 'a');
+  await writeRaw(directory, { b: '1', c: lastValue });
+  const files = new Map<string, Buffer>(
+    readdirSync(directory).map((name) => [name, readFileSync(join(directory, name))]),
+  );
+  const [name, original] = [...files].find(([each]) => pattern.test(each))!;
+  const fileSystem: FileSystem = {
+    ...nodeFileSystem,
+    readdir: async () => [...files.keys()],
+    stat: async (path) => ({ size: files.get(basename(path))!.length, isDirectory: false, mtimeMs: 0 }),
+    open: async (path) => {
+      const bytes = files.get(basename(path));
+      if (bytes === undefined) throw Object.assign(new Error(path), { code: 'ENOENT' });
+      const file: Partial<OpenFile> = { read: async (into) => bytes.copy(into), close: async () => {} };
+      return file as OpenFile;
+    },
+  };
+  const verifyWith = (bytes: Buffer): Promise<string> => {
+    files.set(name, bytes);
+    return verifyLevelFiles(fileSystem, directory).then(
+      () => 'valid',
+      (error) => error.code,
+    );
+  };
+  return { original, verifyWith };
+}
+
+test.each([/ldb$/, /log$/, /^MANIFEST/, /^CURRENT/])(
+  'every flipped bit in %s is detected',
+  async (pattern) => {
+    const { original, verifyWith } = await sampleFile(pattern);
+    expect(await verifyWith(original)).toBe('valid');
+    for (const [at, byte] of original.entries()) {
+      const isFooterPadding = pattern.test('ldb') && at >= original.length - 48 && byte === 0;
+      if (isFooterPadding) continue;
+      for (let bit = 0; bit < 8; bit++) {
+        const flipped = Buffer.from(original);
+        flipped[at] = byte ^ (1 << bit);
+        // A continuation bit before zero padding encodes the same number.
+        const isEquivalent =
+          pattern.test('ldb') && at >= original.length - 48 && bit === 7 && original[at + 1] === 0;
+        expect(await verifyWith(flipped), `byte ${at}, bit ${bit}`).toBe(isEquivalent ? 'valid' : 'corrupt');
+      }
+    }
+  },
+);
+
+test.each([
+  [/ldb$/, 'corrupt'],
+  [/^MANIFEST/, 'corrupt'],
+  [/log$/, 'valid'],
+])('%s truncated at any length is %s', async (pattern, expected) => {
+  const { original, verifyWith } = await sampleFile(pattern);
+  for (const length of original.keys()) expect(await verifyWith(original.subarray(0, length))).toBe(expected);
+});
+
+test('an unwritten sector is accepted in the last log record only', async () => {
+  const { original, verifyWith } = await sampleFile(/log$/, 'x'.repeat(70_000));
+  for (const at of [512, 32_768, 66_048]) {
+    expect(await verifyWith(Buffer.from(original).fill(0, at, at + 512))).toBe('valid');
+  }
+  const followed = Buffer.concat([original, original]).fill(0, 512, 1024);
+  expect(await verifyWith(followed)).toBe('corrupt');
+});
+
+test('a large database stays valid through compactions', async () => {
+  const directory = temporaryDirectory();
+  for (let round = 0; round < 8; round++) {
+    const meta = await openMetaStore(directory);
+    expect((await meta.get('topic/299'))?.revision).toBe(round || undefined);
+    const put = Array.from({ length: 300 }, (_, n) => ({
+      key: `topic/${n}`,
+      value: `${round}`.repeat(2000),
+    }));
+    await meta.transact({ put });
+    await meta.close();
+  }
+});
+
+test.each<[string, Record<string, string | null>]>([
+  ['a changed value', { 'e/a': '{"revision":1,"value":1001}' }],
+  ['a changed key', { 'e/a': null, 'e/c': '{"revision":1,"value":1000}' }],
+  ['a vanished entry', { 'e/a': null }],
+  ['a vanished revision', { 's/revision': null }],
+  ['invalid JSON', { 'e/a': '{' }],
+])('%s is detected although the file checksums are valid', async (_damage, rows) => {
+  const directory = temporaryDirectory();
+  await putAndClose(directory, 'a');
+  await writeRaw(directory, rows);
+  await expect(openMetaStore(directory)).rejects.toMatchObject({ code: 'corrupt' });
+});
+
+test('entries written after a downgrade are accepted, and covered from the next write', async () => {
+  const directory = temporaryDirectory();
+  await putAndClose(directory, 'a');
+  await writeRaw(directory, { 's/revision': '2', 'e/b': '{"revision":2,"value":1}' });
+  await putAndClose(directory, 'c');
+  await putAndClose(directory, 'd');
+  await writeRaw(directory, { 'e/b': null });
+  await expect(openMetaStore(directory)).rejects.toMatchObject({ code: 'corrupt' });
+});
