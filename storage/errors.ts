@@ -64,8 +64,3 @@ export function errorCodeOf(error: unknown): string | undefined {
   if (typeof error !== 'object' || error === null || !('code' in error)) return undefined;
   return typeof error.code === 'string' ? error.code : undefined;
 }
-
-/** For what cannot happen unless this program is wrong. */
-export function assert(condition: boolean, fact: string): asserts condition {
-  if (!condition) throw new Error(`assertion failed: ${fact}`);
-}

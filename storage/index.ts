@@ -2,11 +2,18 @@
 
 export type { Clock, Log, Random, Timer } from './base/environment.ts';
 export { Histogram } from './base/histogram.ts';
+export type {
+  BatchOptions,
+  BatchPosition,
+  RecordRange,
+  SegmentView,
+  StatePartitionState,
+  TimestampedOffset,
+} from './base/log-types.ts';
 export { StorageError, type StorageErrorCode } from './errors.ts';
 export type { NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
-export { BatchCursor, type RecordRange } from './format/batch-cursor.ts';
-export type { BatchOptions } from './format/batch-frame.ts';
+export { BatchCursor } from './format/batch-cursor.ts';
 export type { IndexDatabase } from './indexes/database.ts';
 export {
   type DumpedBatch,
@@ -38,8 +45,6 @@ export {
   type PartitionOptions,
 } from './log-store.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
-export type { BatchPosition, SegmentView } from './partition/reads.ts';
-export type { TimestampedOffset } from './read/time-lookup.ts';
 export {
   counterKeyOf,
   type MetaChange,
@@ -51,13 +56,7 @@ export {
   openMetaStore,
   type TransactResult,
 } from './state/meta-store.ts';
-export {
-  type StateLog,
-  type StatePartitionState,
-  type StateRecord,
-  StateTable,
-  type StateTableOptions,
-} from './state/state-table.ts';
+export { type StateLog, type StateRecord, StateTable, type StateTableOptions } from './state/state-table.ts';
 export type { StoreCounters } from './store-counters.ts';
 export type { LogStoreOptions } from './store-options.ts';
 export type { BatchWriter } from './write/batch-writer.ts';

@@ -1,11 +1,13 @@
 // Partitions by name: open, create, delete, close. Opens the data directory and owns what its partitions share.
 import { dirname, join } from 'node:path';
-import { Gate, nextTurn } from './base/semaphore.ts';
+import { assert } from './base/assert.ts';
+import { nextTurn } from './base/event-loop.ts';
+import { Gate } from './base/semaphore.ts';
 import { BufferPool } from './cache/buffer-pool.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
 import { Compaction, type CompactionOptions } from './compaction/compaction.ts';
-import { assert, StorageError, storageErrorOf } from './errors.ts';
+import { StorageError, storageErrorOf } from './errors.ts';
 import { identify, type NodeIdentity, prepareDirectory, writeIdentity } from './files/data-directory.ts';
 import { withinDescriptors } from './files/descriptor-budget.ts';
 import { DiskSpace } from './files/disk-space.ts';

@@ -5,7 +5,7 @@
 // First a round of what is quick, in which a log rolls by age and lets go of what it need not keep; then compaction,
 // which may take long, and for which the next round does not wait.
 import type { Clock, Log, Timer } from './base/environment.ts';
-import { nextTurn } from './base/semaphore.ts';
+import { nextTurn } from './base/event-loop.ts';
 import { MAINTENANCE_SLICE_MS } from './limits.ts';
 
 /** A log as its maintenance sees it. */

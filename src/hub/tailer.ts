@@ -1,6 +1,7 @@
 // Hands over a partition's committed records range by range. It sleeps on the partition's wake-up, so an idle
 // follower costs nothing; it reads the next range when the last one has been dealt with, so a slow one holds one
 // range and no more.
+
 import type {
   Clock,
   Followed,
@@ -10,6 +11,7 @@ import type {
   RecordRange,
   Timer,
 } from '../../protocols/port/index.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import {
   FOLLOW_BYTES,
   FOLLOW_RANGES_PER_TURN,
@@ -163,8 +165,4 @@ export class Follower implements Followed {
     });
     this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, FOLLOW_RETRY_DELAY_MAX_MS);
   }
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }

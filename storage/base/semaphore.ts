@@ -1,5 +1,5 @@
 // Turns: a gate that lets few through at a time, so that what each takes (memory, a thread, a descriptor) is bounded.
-import { assert } from '../errors.ts';
+import { assert } from './assert.ts';
 
 /** Lets a few through at a time, in the order of asking. */
 export class Gate {
@@ -54,9 +54,4 @@ export class Gate {
     if (next === undefined) this.#free++;
     else next();
   }
-}
-
-/** Lets whatever else is due have its turn. */
-export function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }

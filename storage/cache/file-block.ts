@@ -5,9 +5,8 @@
 // The memory goes back to the pool when everybody has let go who holds the block: whoever loaded it, read-ahead, and
 // each reader that got a range of it. A reader that never lets go leaves it to the garbage collector.
 
+import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import type { OpenFile } from '../files/file-system.ts';
-import type { AbortedTransaction } from '../format/aborted-batches.ts';
-import type { RecordRange } from '../format/batch-cursor.ts';
 import {
   BATCH_FRAME_BYTES,
   type BatchVerdict,

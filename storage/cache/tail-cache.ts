@@ -10,9 +10,8 @@
 // Bytes below `filled` do not change, so a reader may keep them for as long as it likes. The memory of an evicted chunk
 // is used again only if every reader that ever got a range of it has released that.
 
+import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { type Linked, UseOrder } from '../base/lru-list.ts';
-import type { AbortedTransaction } from '../format/aborted-batches.ts';
-import type { RecordRange } from '../format/batch-cursor.ts';
 import { viewOf } from '../format/frame.ts';
 import { CHUNK_BYTES_MAX, CHUNK_BYTES_MIN } from '../limits.ts';
 import type { RangePlace, Segment } from '../segments/segment.ts';

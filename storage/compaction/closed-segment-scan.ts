@@ -1,9 +1,10 @@
 // Steps through a closed segment batch by batch with a cursor, for compaction. What stands there has been flushed and
 // checked once: anything but good batches of the segment's epoch is damage.
 
+import type { RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
-import { BatchCursor, type RecordRange } from '../format/batch-cursor.ts';
+import { BatchCursor } from '../format/batch-cursor.ts';
 import { BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt } from '../format/frame.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
 import type { Segment } from '../segments/segment.ts';

@@ -2,10 +2,11 @@
 // this topic, whatever its name. A deleted topic is renamed away in one step and removed at leisure, so that the name
 // is free at once and a crash in between leaves nothing half deleted.
 import { join } from 'node:path';
+import { assert } from '../base/assert.ts';
 import { CoalescedWork } from '../base/coalesced-work.ts';
 import type { Log } from '../base/environment.ts';
 import { Gate } from '../base/semaphore.ts';
-import { assert, errorCodeOf } from '../errors.ts';
+import { errorCodeOf } from '../errors.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import { RENAMES_MAX } from '../limits.ts';
 import {

@@ -1,12 +1,7 @@
 // Whether batches are void, for whoever steps through them in offset order: it costs the same however many transactions
 // were aborted.
 
-/** The producer's batches from the first offset to the last, which is its control batch's, are void. */
-export interface AbortedTransaction {
-  readonly producerId: number;
-  readonly firstOffset: number;
-  readonly lastOffset: number;
-}
+import type { AbortedTransaction } from '../base/log-types.ts';
 
 export class AbortedBatches {
   readonly #transactions: readonly AbortedTransaction[];

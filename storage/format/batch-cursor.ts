@@ -2,8 +2,9 @@
 // object is made per batch or record. Ranges come checked from PartitionLog.read; lengths are checked against the
 // batch's end nevertheless, so that a fault elsewhere is an error here and not a read of other bytes.
 
+import type { RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
-import { AbortedBatches, type AbortedTransaction } from './aborted-batches.ts';
+import { AbortedBatches } from './aborted-batches.ts';
 import { type ControlRecord, controlRecordOf } from './control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -33,21 +34,6 @@ import {
   viewOf,
 } from './frame.ts';
 import { Prefix } from './message-pack.ts';
-
-/** Whole batches in offset order. The bytes stay as they are until `release` is called, which nobody has to. */
-export interface RecordRange {
-  readonly bytes: Buffer;
-  readonly start: number;
-  readonly end: number;
-  /** Where to read on: one past the last offset that the last batch covers; the offset asked for if empty. */
-  readonly nextOffset: number;
-  /** Transactions that were aborted and overlap the range, by first offset; set where whoever reads wants to know. */
-  readonly aborted?: readonly AbortedTransaction[] | undefined;
-  /** A cursor passes over control batches, and over those of the aborted transactions. */
-  readonly committedOnly?: boolean | undefined;
-  /** Says that neither `bytes` nor any view of it is looked at any more, so that the memory can be used again. */
-  release?(): void;
-}
 
 /** array(4), flags, int64, nil, array(0). */
 const METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;

@@ -1,4 +1,5 @@
 // The frame that opens a batch, as it is written when the records are there. FORMAT.md has the bytes.
+import type { BatchOptions } from '../base/log-types.ts';
 import {
   ATTRIBUTE_LOG_APPEND_TIME,
   ATTRIBUTE_TRANSACTIONAL,
@@ -24,21 +25,6 @@ import {
   FRAME_TOTAL_LEN_AT,
   writeInt64,
 } from './frame.ts';
-
-/** What a batch says about itself besides its records. Structurally a part of the port's BatchOptions. */
-export interface BatchOptions {
-  /** Leader epoch that the caller believes in; absent = the log's own. */
-  readonly leaderEpoch?: number;
-  readonly producerId?: number;
-  readonly producerEpoch?: number;
-  readonly baseSequence?: number;
-  /** How many records `fill` writes: a producer's batch is judged before it is encoded. Only with a producer id. */
-  readonly recordCount?: number;
-  readonly transactional?: boolean;
-  readonly logAppendTime?: boolean;
-  /** Upper bound of the encoded size in bytes: a hint, to find a chunk with enough room at once. */
-  readonly byteLengthHint?: number;
-}
 
 export const NO_OPTIONS: BatchOptions = {};
 

@@ -4,9 +4,8 @@
 //
 // A range without a transactional batch overlaps none that matters: nothing is looked up for it.
 
+import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
-import type { AbortedTransaction } from '../format/aborted-batches.ts';
-import type { RecordRange } from '../format/batch-cursor.ts';
 import {
   ATTRIBUTE_CONTROL,
   ATTRIBUTE_TRANSACTIONAL,

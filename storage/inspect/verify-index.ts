@@ -1,7 +1,8 @@
 // Checks what the index says of one log against the log. An index that is missing or behind is right: it is made anew
 // when somebody looks for it. One that leads astray is not.
 import { join } from 'node:path';
-import { assert, errorCodeOf, storageErrorOf } from '../errors.ts';
+import { assert } from '../base/assert.ts';
+import { errorCodeOf, storageErrorOf } from '../errors.ts';
 import { INDEX_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { readInt64, viewOf } from '../format/frame.ts';

@@ -4,9 +4,10 @@
 //
 // The newest segment is made by the first append of an opening, so that a log which is only read makes no file.
 
+import { assert } from '../base/assert.ts';
+import type { BatchOptions } from '../base/log-types.ts';
 import type { Chunk, DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
-import { assert } from '../errors.ts';
-import { type BatchOptions, NO_OPTIONS } from '../format/batch-frame.ts';
+import { NO_OPTIONS } from '../format/batch-frame.ts';
 import { controlValue } from '../format/control-record.ts';
 import { ATTRIBUTE_ABORTS, ATTRIBUTE_CONTROL } from '../format/frame.ts';
 import {

@@ -1,20 +1,19 @@
 // Ordered segments of one partition: append, read, roll, close. Three offsets, in this order: the high watermark (set
 // by the owner: what readers see), the flushed offset (what is on disk), the log end (what has been appended).
 
+import { assert } from '../base/assert.ts';
+import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { PartitionTail } from '../cache/tail-cache.ts';
-import { assert, StorageError } from '../errors.ts';
+import { StorageError } from '../errors.ts';
 import type { Manifest } from '../files/manifest.ts';
-import type { RecordRange } from '../format/batch-cursor.ts';
-import type { BatchOptions } from '../format/batch-frame.ts';
 import { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import { IndexCompletion } from '../indexes/rebuild.ts';
 import { type LogConfig, withinBounds } from '../log-config.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
-import type { TimestampedOffset } from '../read/time-lookup.ts';
 import type { LogFailure, RecoveredLog } from '../recovery/recovery.ts';
-import { type EpochEnd, endOfEpoch } from '../segments/leader-epochs.ts';
+import { endOfEpoch } from '../segments/leader-epochs.ts';
 import { SegmentList } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';

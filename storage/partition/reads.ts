@@ -1,10 +1,12 @@
 // The reading end of a log as a whole, made for its first reader: most logs have none at most times, and what is not
 // there takes no memory.
+
 import { basename } from 'node:path';
+import type { BatchPosition, RecordRange, SegmentView } from '../base/log-types.ts';
 import { FileRange } from '../cache/file-block.ts';
 import { ChunkRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
-import { BatchCursor, type RecordRange } from '../format/batch-cursor.ts';
+import { BatchCursor } from '../format/batch-cursor.ts';
 import { LogReader } from '../read/log-reader.ts';
 import { TimeLookup } from '../read/time-lookup.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -15,35 +17,6 @@ export interface ReadLog extends LogBody {
   logStartOffset(): number;
   foundCorrupt(error: StorageError, segment: Segment): void;
   read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
-}
-
-/** A file of the log, as it is now. */
-export interface SegmentView {
-  readonly file: string;
-  readonly leaderEpoch: number;
-  readonly baseOffset: number;
-  /** One past the last offset that its batches cover. */
-  readonly endOffset: number;
-  /** All batches, and those that are on disk. */
-  readonly byteSize: number;
-  readonly flushedBytes: number;
-  /** Undefined while its index does not tell. */
-  readonly firstTimestampMs: number | undefined;
-  readonly maxTimestampMs: number | undefined;
-  /** The next append goes to it. */
-  readonly active: boolean;
-}
-
-/** A batch and where it lies. */
-export interface BatchPosition {
-  readonly segmentBaseOffset: number;
-  readonly file: string;
-  readonly position: number;
-  readonly byteLength: number;
-  readonly leaderEpoch: number;
-  readonly baseOffset: number;
-  readonly lastOffset: number;
-  readonly recordCount: number;
 }
 
 export class LogReads {

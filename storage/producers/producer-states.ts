@@ -1,8 +1,9 @@
 // The producers that wrote to one log, and their open transactions. Made with the first producer of a log, so that a
 // log without any carries nothing. `judge` is asked before an append and changes nothing; `appended` is told after it.
 
-import { assert, StorageError } from '../errors.ts';
-import type { BatchOptions } from '../format/batch-frame.ts';
+import { assert } from '../base/assert.ts';
+import type { BatchOptions } from '../base/log-types.ts';
+import { StorageError } from '../errors.ts';
 import type { ProducerBudget } from './budget.ts';
 import {
   type ProducerOwner,

@@ -5,11 +5,12 @@
 // Segments may leave the list while their files are read (SegmentList): whatever came is forgotten then, bytes and
 // errors alike, and the read starts over from the list.
 
+import { assert } from '../base/assert.ts';
+import type { RecordRange } from '../base/log-types.ts';
 import { FileBlock, FileRange } from '../cache/file-block.ts';
 import { ReadAhead } from '../cache/read-ahead.ts';
 import { ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
-import { assert, StorageError, storageErrorOf } from '../errors.ts';
-import type { RecordRange } from '../format/batch-cursor.ts';
+import { StorageError, storageErrorOf } from '../errors.ts';
 import { batchByteLengthAt, batchLastOffsetAt } from '../format/frame.ts';
 import { type AbortedTransactions, transactionalSpan } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';

@@ -2,17 +2,12 @@
 // is always first by offset. Segments are chosen by their largest timestamp, the place in a segment by the index, and
 // the record by reading on from there. What it costs does not depend on how many segments there are: the largest
 // timestamp up to each closed segment is in memory, which can be searched by halves.
-import { BatchCursor, type RecordRange } from '../format/batch-cursor.ts';
+import type { RecordRange, TimestampedOffset } from '../base/log-types.ts';
+import { BatchCursor } from '../format/batch-cursor.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
 import type { IndexCompletion } from '../indexes/rebuild.ts';
 import type { Segment, SegmentList } from '../segments/segment.ts';
 import type { IndexEntry } from '../segments/segment-index.ts';
-
-export interface TimestampedOffset {
-  readonly offset: number;
-  readonly timestampMs: number;
-  readonly leaderEpoch: number;
-}
 
 export interface TimeLookupOptions {
   readonly segments: SegmentList;

@@ -1,17 +1,14 @@
 // Which leader epoch began at which offset, and so where an epoch ends. One segment holds one epoch, so the names of
 // the files say it all; leader-epochs.json beside them is for people and other tools, and is never trusted over them.
+
 import { join } from 'node:path';
+import type { EpochEnd } from '../base/log-types.ts';
 import { LEADER_EPOCHS_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { writeJsonFile } from '../files/metadata-file.ts';
 import type { SegmentList } from './segment.ts';
 
 export type EpochStart = readonly [epoch: number, startOffset: number];
-
-export interface EpochEnd {
-  readonly leaderEpoch: number;
-  readonly endOffset: number;
-}
 
 /** In order of epochs and of offsets. */
 export function epochStarts(segments: SegmentList): EpochStart[] {

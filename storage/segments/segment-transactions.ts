@@ -2,7 +2,7 @@
 // batches, in runs that have the bytes of their rows in the database (FORMAT.md, "Index"); and which transactions were
 // over by the end of the segment. In memory while the segment is appended to or indexed anew, and not there at all
 // without a control batch.
-import type { AbortedTransaction } from '../format/aborted-batches.ts';
+import type { AbortedTransaction } from '../base/log-types.ts';
 import type { ControlRecord } from '../format/control-record.ts';
 import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';
 

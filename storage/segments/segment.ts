@@ -1,7 +1,7 @@
 // One data file of a partition, and the partition's files in order. A segment holds one leader epoch and is appended
 // to only by the opening of the log that made it; after that it is closed for good.
 import { join } from 'node:path';
-import { assert } from '../errors.ts';
+import { assert } from '../base/assert.ts';
 import { segmentFileName } from '../files/file-names.ts';
 import type { SegmentIndex, SegmentTimes } from './segment-index.ts';
 

@@ -7,7 +7,9 @@
 //
 //   e/<key>     { "revision": number, "value": any }        an entry, as JSON
 //   s/revision  number                                      the counter
-import { assert, StorageError, storageErrorOf } from '../errors.ts';
+
+import { assert } from '../base/assert.ts';
+import { StorageError, storageErrorOf } from '../errors.ts';
 import { type MetaDatabase, type MetaOperation, openMetaDatabase, REVISION_KEY } from './meta-database.ts';
 
 export interface MetaEntry {

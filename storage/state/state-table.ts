@@ -5,14 +5,13 @@
 // A partition of a table is `loading` while it is replayed, then `serving`, and `gone` before and after. Each
 // loads and unloads alone, as its log comes to this node and leaves it.
 
+import { assert } from '../base/assert.ts';
 import type { Clock, Log } from '../base/environment.ts';
-import { assert, StorageError, storageErrorOf } from '../errors.ts';
-import { BatchCursor, type RecordRange } from '../format/batch-cursor.ts';
-import type { BatchOptions } from '../format/batch-frame.ts';
+import type { BatchOptions, RecordRange, StatePartitionState } from '../base/log-types.ts';
+import { StorageError, storageErrorOf } from '../errors.ts';
+import { BatchCursor } from '../format/batch-cursor.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';
 import type { Append } from '../write/write-group.ts';
-
-export type StatePartitionState = 'loading' | 'serving' | 'gone';
 
 export interface StateRecord {
   readonly key: Uint8Array;

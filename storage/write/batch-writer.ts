@@ -5,9 +5,11 @@
 // The open batch is invisible until `finish`, so whatever goes wrong before that is undone by forgetting it. When
 // the chunk is too small the open batch moves to a larger one; what was finished stays where it is.
 
+import { assert } from '../base/assert.ts';
+import type { BatchOptions } from '../base/log-types.ts';
 import type { Chunk } from '../cache/tail-cache.ts';
-import { assert, StorageError } from '../errors.ts';
-import { type BatchOptions, NO_OPTIONS, writeBatchFrame } from '../format/batch-frame.ts';
+import { StorageError } from '../errors.ts';
+import { NO_OPTIONS, writeBatchFrame } from '../format/batch-frame.ts';
 import { BATCH_FRAME_BYTES, MSGPACK_NIL } from '../format/frame.ts';
 import {
   PREFIX_BYTES_MAX,

@@ -1,8 +1,8 @@
 // Builds a small log that uses every storage feature, and reads corrupted copies of it.
 
+import type { BatchOptions } from '../../storage/base/log-types.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
-import type { BatchOptions } from '../../storage/format/batch-frame.ts';
 import { withChecksums } from '../../storage/indexes/checksums.ts';
 import type { IndexRow } from '../../storage/indexes/database.ts';
 import type { LogStore } from '../../storage/log-store.ts';

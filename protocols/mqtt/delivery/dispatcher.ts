@@ -1,5 +1,6 @@
 // Reads each new record of one partition once and sends it to every live session whose subscriptions match. It waits for
 // nobody: a session that cannot keep up leaves the live path here and catches up on its own, see catch-up.ts.
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Followed, Hub, Partition, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
@@ -247,8 +248,4 @@ export class Dispatcher implements LogSource {
   #where(): object {
     return { topic: this.partition.topic, partition: this.partition.partition };
   }
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }

@@ -2,6 +2,7 @@
 // appended. A key or value that is JSON is stored as the text it was sent in.
 
 import * as z from 'zod';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { decodeBody } from '../http/body-text.ts';
 import { bytesOf } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
@@ -172,10 +173,6 @@ function headerOf(
   const valueBytes = value === null ? EMPTY : bytesOf(value, valueEncoding ?? 'utf8', `${field}.value`);
   const bytes = Buffer.concat([nameBytes, valueBytes]);
   return { bytes, nameEnd: nameBytes.length, isNull: value === null };
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }
 
 function fieldOf(at: string, name: string): string {

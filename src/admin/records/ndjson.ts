@@ -2,6 +2,7 @@
 // line says how the read ended, and where the next one goes on.
 
 import * as z from 'zod';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import { AdminError } from '../http/errors.ts';
 import { count } from '../http/schemas.ts';
@@ -89,8 +90,4 @@ export async function* recordLines(read: RecordLines): AsyncGenerator<string, vo
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
   yield `${chunk}${JSON.stringify({ end })}\n`;
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }

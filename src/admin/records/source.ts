@@ -1,6 +1,8 @@
 // One partition's part of a read: from an offset up to an end that was settled when the read began, range by range. It
 // may let go of what it has read and read it again: then only the place of its next record stays in memory.
+
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { AdminError } from '../http/errors.ts';
 import { refusalError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
@@ -167,8 +169,4 @@ export class RecordSource {
   #failure(result: Parameters<typeof refusalError>[0]): AdminError {
     return refusalError(result, { field: 'partition', hint: 'ask for the others with partition=' });
   }
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,6 +1,7 @@
 // A gate that lets few through at a time, and nobody while it is held.
 import { describe, expect, it } from 'vitest';
-import { Gate, nextTurn } from '../../../storage/base/semaphore.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { Gate } from '../../../storage/base/semaphore.ts';
 
 describe('a gate', () => {
   it('that is held lets nobody through, then as many as ever, in the order of asking', async () => {

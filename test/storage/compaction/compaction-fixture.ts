@@ -1,8 +1,8 @@
 // Logs for tests of compaction: small segments, verbs for records by key, and what is left afterwards.
 
+import type { BatchOptions } from '../../../storage/base/log-types.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
-import type { BatchOptions } from '../../../storage/format/batch-frame.ts';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';

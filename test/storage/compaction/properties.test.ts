@@ -2,9 +2,9 @@
 // latest record of each key is the map's; what is kept has its offset, its bytes and its order.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import type { BatchOptions } from '../../../storage/base/log-types.ts';
 import { SLOT_BYTES } from '../../../storage/compaction/key-offset-map.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
-import type { BatchOptions } from '../../../storage/format/batch-frame.ts';
 import { append, type ReadRecord, readAll, recordsOf, type TestRecord } from '../../helpers/store-fixture.ts';
 import { CompactedDisk } from './compaction-fixture.ts';
 

@@ -1,6 +1,6 @@
 // Topics whose names differ only in case, in the store and in the offline tools.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/semaphore.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { findInspectionTarget } from '../../../storage/inspect/targets.ts';
 import { findTopicsOnDisk } from '../../../storage/inspect/topics.ts';
 import type { LogStore } from '../../../storage/log-store.ts';

@@ -2,9 +2,10 @@
 // with a coded error.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import type { RecordRange } from '../../../storage/base/log-types.ts';
 import { Chunk } from '../../../storage/cache/tail-cache.ts';
 import { StorageError } from '../../../storage/errors.ts';
-import { BatchCursor, type RecordRange } from '../../../storage/format/batch-cursor.ts';
+import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import { NO_OPTIONS } from '../../../storage/format/batch-frame.ts';
 import { BatchWriter } from '../../../storage/write/batch-writer.ts';
 import { recordsOf, type TestRecord, write } from '../../helpers/store-fixture.ts';

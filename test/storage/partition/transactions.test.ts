@@ -4,7 +4,8 @@
 // Seeds are fixed, so that a failure repeats; POLYLOG_TRANSACTION_RUNS sets how many run, POLYLOG_TRANSACTION_SEED runs
 // one.
 import { describe, expect, it } from 'vitest';
-import { BatchCursor, type RecordRange } from '../../../storage/format/batch-cursor.ts';
+import type { RecordRange } from '../../../storage/base/log-types.ts';
+import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {

@@ -2,8 +2,9 @@
 // batches have no record left. Against a model that knows which batches there are.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import type { RecordRange } from '../../../storage/base/log-types.ts';
 import { BatchCompactor } from '../../../storage/compaction/batch-compactor.ts';
-import { BatchCursor, type RecordRange } from '../../../storage/format/batch-cursor.ts';
+import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {

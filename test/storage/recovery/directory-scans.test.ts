@@ -1,6 +1,6 @@
 // What an opening knows of a directory because somebody has asked for its epochs: it is of this opening or not used.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/semaphore.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {

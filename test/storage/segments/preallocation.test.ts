@@ -1,7 +1,7 @@
 // Room ahead in a segment's file: made behind the commits, never over a batch, cut before a successor and at the close,
 // and nothing that anybody misses when it cannot be made.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/semaphore.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { inspectBatches } from '../../../storage/inspect/batches.ts';
 import { DAMAGE, dumpFrames } from '../../../storage/inspect/dump.ts';

@@ -1,6 +1,6 @@
 // Commits of one log: one begins when the one before is done, or beside it when enough waits.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/semaphore.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {

@@ -1,6 +1,6 @@
 // What a log that has failed and was closed still has on its way: nothing of it reaches the files of its successor.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/semaphore.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { readManifest } from '../../../storage/files/manifest.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';

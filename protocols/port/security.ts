@@ -1,0 +1,16 @@
+// Principals and authorization.
+
+export interface Principal {
+  readonly name: string;
+  readonly listener: string;
+  readonly remoteAddress: string;
+}
+
+export type Operation = 'read' | 'write' | 'create' | 'delete' | 'alter' | 'describe';
+
+export type ResourceKind = 'topic' | 'group' | 'cluster' | 'transactional-id';
+
+/** One access rule binds every door. This build has the allow-all policy only. */
+export interface Access {
+  allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean;
+}

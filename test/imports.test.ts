@@ -1,0 +1,126 @@
+// Enforces the import direction and the absence of import cycles. Type-only imports count.
+import { readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path/posix';
+import { describe, expect, it } from 'vitest';
+
+/**
+ * The sub-folders of each folder, from the highest layer to the lowest. A layer may import only the layers after it.
+ * Files directly in the folder are either above all sub-folders or shared by them; the cycle check covers those.
+ */
+const LAYERS = {
+  '': 'test src protocols storage',
+  'storage/':
+    'inspect state compaction partition recovery read write producers indexes cache segments leveldb files format base',
+  'protocols/': 'kafka mqtt net port',
+  'protocols/kafka/': 'network handlers requests configs fetch groups transactions records messages wire',
+  'protocols/mqtt/':
+    'admin handlers transports system share retained persistence delivery publish session state-records subscriptions output mapping records packets',
+  'src/admin/': 'openapi node mqtt transactions groups tail records topics http',
+  'src/cli/': 'bench log messages admin server terminal',
+};
+
+/** The only imports from `src/` into a protocol's folder, as [importer, imported] patterns. */
+const PROTOCOL_IMPORTS = [
+  [/^src\/broker\.ts$/, /./],
+  [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
+  [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
+  [/^src\/cli\/bench\//, /^protocols\/kafka\/(wire\/|messages\/|records\/|error-codes)/],
+];
+
+/** Returns the rule that an import breaks, if any. */
+function brokenRule(from, to) {
+  for (const [parent, layers] of Object.entries(LAYERS)) {
+    const folders = [from, to].map((path) => new RegExp(`^${parent}([^/]+)/`).exec(path)?.[1]);
+    if (folders.includes(undefined)) continue;
+    const [source, target] = folders.map((folder) => layers.split(' ').indexOf(folder));
+    if (source < 0 || target < 0) return `a sub-folder of ${parent} is missing from LAYERS`;
+    if (source > target) return 'a layer imports only lower layers';
+  }
+  if (to.startsWith('storage/base/')) return undefined;
+  if (from.startsWith('storage/base/')) return 'the base layer imports nothing else';
+  if (to.startsWith('storage/') && !from.startsWith('storage/')) {
+    if (from.startsWith('protocols/')) return 'protocols reach the store through the port';
+    if (!to.endsWith('/index.ts')) return 'src imports the store through an index file';
+  }
+  const protocol = /^protocols\/(kafka|mqtt)\//.exec(to)?.[0];
+  if (protocol === undefined || from.startsWith(protocol)) return undefined;
+  const isAllowed = PROTOCOL_IMPORTS.some(([source, target]) => source.test(from) && target.test(to));
+  return isAllowed ? undefined : 'only the composition root imports a protocol';
+}
+
+function specifiersOf(text) {
+  const code = text.replace(/^\s*(\/\/|\/?\*).*/gm, '');
+  const pattern = /(?:^(?:import|export)\b(?:[\w\s{},*$]*?\bfrom)?|\bimport\()\s*'([^']+)'/gm;
+  return [...code.matchAll(pattern)].map((match) => match[1]);
+}
+
+function cyclesOf(graph) {
+  const cycles = [];
+  const visited = new Set();
+  const visit = (file, trail) => {
+    if (trail.includes(file)) cycles.push([...trail.slice(trail.indexOf(file)), file].join(' → '));
+    if (visited.has(file)) return;
+    visited.add(file);
+    for (const target of graph.get(file) ?? []) visit(target, [...trail, file]);
+  };
+  for (const file of graph.keys()) visit(file, []);
+  return cycles;
+}
+
+describe('the source', () => {
+  const sources = ['src', 'protocols', 'storage']
+    .flatMap((folder) => readdirSync(folder, { recursive: true }).map((file) => join(folder, file)))
+    .filter((file) => file.endsWith('.ts'))
+    .map((file) => [file, specifiersOf(readFileSync(file, 'utf8'))]);
+  const graph = new Map(
+    sources.map(([file, specifiers]) => [
+      file,
+      specifiers.filter((name) => name.startsWith('.')).map((name) => join(dirname(file), name)),
+    ]),
+  );
+
+  it('imports in one direction', () => {
+    const violations = [...graph].flatMap(([from, targets]) =>
+      targets.filter((to) => brokenRule(from, to)).map((to) => `${from} → ${to}: ${brokenRule(from, to)}`),
+    );
+    expect(violations).toEqual([]);
+  });
+
+  it('has no import cycles', () => {
+    expect(cyclesOf(graph)).toEqual([]);
+  });
+
+  it('imports only declared runtime dependencies', () => {
+    const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
+    const packages = sources
+      .flatMap(([, specifiers]) => specifiers.filter((name) => !/^(\.|node:)/.test(name)))
+      .map((name) => /^(@[^/]+\/)?[^/]+/.exec(name)[0]);
+    expect(packages).toContain('classic-level');
+    expect(packages.filter((name) => !(name in dependencies))).toEqual([]);
+  });
+});
+
+describe('the checks', () => {
+  it.each([
+    ['storage/a.ts', 'protocols/port/index.ts'],
+    ['storage/format/a.ts', 'storage/write/b.ts'],
+    ['storage/unlisted/a.ts', 'storage/write/b.ts'],
+    ['storage/base/a.ts', 'storage/errors.ts'],
+    ['protocols/kafka/a.ts', 'protocols/mqtt/b.ts'],
+    ['protocols/kafka/a.ts', 'storage/index.ts'],
+    ['src/hub/a.ts', 'storage/segments/b.ts'],
+    ['src/hub/a.ts', 'protocols/kafka/b.ts'],
+    ['src/a.ts', 'test/helpers/b.ts'],
+  ])('reject %s → %s', (from, to) => {
+    expect(brokenRule(from, to)).toBeDefined();
+  });
+
+  it('detect a cycle', () => {
+    expect(cyclesOf(new Map(Object.entries({ a: ['b'], b: ['c'], c: ['b'] })))).toEqual(['b → c → b']);
+  });
+
+  it('read every form of import and ignore comments', () => {
+    const text = `import type {\n  A,\n} from 'a';\nexport type * from 'b';\nimport 'c';\nawait import('d');\n// import('e')`;
+    expect(specifiersOf(text)).toEqual(['a', 'b', 'c', 'd']);
+  });
+});
