@@ -86,7 +86,9 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const read = readConfig(stringify(withoutUndefined(config)), loading);
   if (read.config === undefined) throw new PolylogConfigError(read.issues);
   const configuration = new Configuration({
-    ...{ loaded: read.config, options: loading, log },
+    loaded: read.config,
+    options: loading,
+    log,
     apply: async () => {
       throw new Error('the options of a hub are those that it was started with');
     },
@@ -98,7 +100,10 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
     startAdmin: async (target, listeners) => {
       const { startAdmin } = await import('./admin/start-admin.ts');
       return startAdmin({
-        ...{ target, listeners, log, version: packageVersion() },
+        target,
+        listeners,
+        log,
+        version: packageVersion(),
         // The log is the application's, and so are its levels.
         operations: { configuration },
       });

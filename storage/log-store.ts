@@ -109,7 +109,10 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       cache,
       pool,
       readAhead: new ReadAheadBudget({
-        ...{ files, pool, clock: options.clock, counters },
+        files,
+        pool,
+        clock: options.clock,
+        counters,
         onKept: (bytes) => cache.keepElsewhere(bytes),
       }),
       scheduler: new CommitScheduler(),

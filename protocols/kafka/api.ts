@@ -170,7 +170,10 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
   }
 
   return {
-    ...{ key, name, min, max },
+    key,
+    name,
+    min,
+    max,
     isRefused: definition.isRefused ?? false,
     overlaps: definition.overlaps ?? 'others',
     answerUnserved: definition.answerUnserved,

@@ -75,7 +75,8 @@ async function openListener(
   let configured = listener;
   const { buildHttpServer } = await import('./server.ts');
   const server = await buildHttpServer({
-    ...{ ...options, listener: name },
+    ...options,
+    listener: name,
     isOwnHost: (header) => isOwnHost(header, configured),
   });
   const change = (next: ListenerConfig): void => {

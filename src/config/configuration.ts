@@ -121,7 +121,8 @@ export class Configuration {
       const problems = result.issues.map(formatIssue);
       const { applied } = result;
       this.#log.error('config-refused', {
-        ...{ file: this.file, problems },
+        file: this.file,
+        problems,
         ...(applied.length === 0 ? {} : { applied }),
       });
       return;

@@ -75,7 +75,12 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   checkDefaults(live.defaults);
   const onLogFailed = (partition: HubPartition): void => reopening.failed(partition);
   const topicStore = new TopicStore({
-    ...{ metaStore, store, nodeId, clock, log, onLogFailed },
+    metaStore,
+    store,
+    nodeId,
+    clock,
+    log,
+    onLogFailed,
     get defaultConfig() {
       return live.defaults.config;
     },
@@ -83,7 +88,11 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   const loaded = await topicStore.load();
   const topics = new HubTopics(
     {
-      ...{ topicStore, declared, random, clock, log },
+      topicStore,
+      declared,
+      random,
+      clock,
+      log,
       isDiskShort: () => store.isDiskShort,
       get defaults() {
         return live.defaults;

@@ -3,8 +3,7 @@
 
 /** Upper ends of ranges of durations, in seconds: 0.1 ms to 30 s. */
 export const SECONDS: readonly number[] = [
-  ...[0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1],
-  ...[0.25, 0.5, 1, 2.5, 5, 10, 30],
+  0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30,
 ];
 
 export class Histogram {

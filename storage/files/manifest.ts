@@ -61,7 +61,9 @@ export async function readCheckpoint(
   const { segmentBase, bytePosition, logEndOffset, producers, stableOffset } = fields;
   if (!isOffset(segmentBase) || !isOffset(bytePosition) || !isOffset(logEndOffset)) return undefined;
   return {
-    ...{ segmentBase, bytePosition, logEndOffset },
+    segmentBase,
+    bytePosition,
+    logEndOffset,
     ...(typeof producers === 'boolean' ? { producers } : {}),
     ...(isOffset(stableOffset) ? { stableOffset } : {}),
   };

@@ -60,9 +60,13 @@ export class LogReads {
     cursor.nextBatch();
     const { segment, position } = place;
     const found = {
-      ...{ segmentBaseOffset: segment.baseOffset, file: basename(segment.path), position },
-      ...{ byteLength: cursor.batchByteLength, leaderEpoch: cursor.batchLeaderEpoch },
-      ...{ baseOffset: cursor.batchBaseOffset, lastOffset: cursor.batchLastOffset },
+      segmentBaseOffset: segment.baseOffset,
+      file: basename(segment.path),
+      position,
+      byteLength: cursor.batchByteLength,
+      leaderEpoch: cursor.batchLeaderEpoch,
+      baseOffset: cursor.batchBaseOffset,
+      lastOffset: cursor.batchLastOffset,
       recordCount: cursor.batchRecordCount,
     };
     range.release?.();
@@ -79,7 +83,14 @@ function viewOf(segment: Segment, active: boolean): SegmentView {
   const { path, leaderEpoch, baseOffset, endOffset, byteSize, flushedBytes } = segment;
   const times = segment.times ?? segment.index?.times;
   return {
-    ...{ file: basename(path), leaderEpoch, baseOffset, endOffset, byteSize, flushedBytes, active },
-    ...{ firstTimestampMs: times?.firstTimestampMs, maxTimestampMs: times?.maxTimestampMs },
+    file: basename(path),
+    leaderEpoch,
+    baseOffset,
+    endOffset,
+    byteSize,
+    flushedBytes,
+    active,
+    firstTimestampMs: times?.firstTimestampMs,
+    maxTimestampMs: times?.maxTimestampMs,
   };
 }

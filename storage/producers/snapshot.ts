@@ -181,8 +181,15 @@ function readProducer(reader: SnapshotReader, hasEnds: boolean): KnownProducer {
     });
   }
   return {
-    ...{ producerId, epoch, usedAtMs, lastSequence, covered, transactionStart },
-    ...{ coordinatorEpoch, controlOffset, batches },
+    producerId,
+    epoch,
+    usedAtMs,
+    lastSequence,
+    covered,
+    transactionStart,
+    coordinatorEpoch,
+    controlOffset,
+    batches,
   };
 }
 

@@ -109,7 +109,10 @@ export async function recoverLog(
   } else {
     await producers.begin(startOfScan(newest, checkpoint).offset);
     const tail = {
-      ...{ directory, logId, file: newest, checkpoint },
+      directory,
+      logId,
+      file: newest,
+      checkpoint,
       flushedBytes: failure?.flushedBytesOf(newest.baseOffset),
       provenOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
     };
@@ -155,7 +158,12 @@ export async function recoverLog(
       checkpoint.bytePosition === last.byteSize &&
       checkpoint.producers !== undefined);
   return {
-    ...{ segments, logStartOffset, logEndOffset, manifest, checkpointAtEnd, corrupt: newestEnd?.corrupt },
+    segments,
+    logStartOffset,
+    logEndOffset,
+    manifest,
+    checkpointAtEnd,
+    corrupt: newestEnd?.corrupt,
     producers: await producers.finish(logEndOffset),
     producersRebuilt: producers.isRebuilt,
   };
@@ -204,7 +212,11 @@ async function recoverUpTo(
   const producers = new ProducerRecovery(parts, { directory, files, checkpoint, names });
   await producers.begin(baseOffset);
   return {
-    ...{ segments, logStartOffset, logEndOffset, manifest, checkpointAtEnd: true },
+    segments,
+    logStartOffset,
+    logEndOffset,
+    manifest,
+    checkpointAtEnd: true,
     corrupt: new StorageError('corrupt', message),
     producers: await producers.finish(logEndOffset),
     producersRebuilt: false,

@@ -24,19 +24,31 @@ const log = {
   error: (event, fields) => report(`e ${event} ${fields}`),
 };
 const CONFIG = {
-  ...{ segmentBytes: 8192, segmentMs: Infinity, indexBytesMax: 1 << 20, flushMessages: 1, flushMs: 1000 },
-  ...{ deletes: false, retentionMs: Infinity, retentionBytes: Infinity, compacts: false },
-  ...{
-    minCleanableDirtyRatio: 0.2,
-    minCompactionLagMs: 0,
-    maxCompactionLagMs: Infinity,
-    deleteRetentionMs: 1e9,
-  },
+  segmentBytes: 8192,
+  segmentMs: Infinity,
+  indexBytesMax: 1 << 20,
+  flushMessages: 1,
+  flushMs: 1000,
+  deletes: false,
+  retentionMs: Infinity,
+  retentionBytes: Infinity,
+  compacts: false,
+
+  minCleanableDirtyRatio: 0.2,
+  minCompactionLagMs: 0,
+  maxCompactionLagMs: Infinity,
+  deleteRetentionMs: 1e9,
 };
 
 const store = await openLogStore({
-  ...{ directory, nodeId: 1, clock, log, random: { uuid: randomUUID }, checkIntervalMs: 0 },
-  ...{ checkpointBytes: 20_000, indexIntervalBytes: 500 },
+  directory,
+  nodeId: 1,
+  clock,
+  log,
+  random: { uuid: randomUUID },
+  checkIntervalMs: 0,
+  checkpointBytes: 20_000,
+  indexIntervalBytes: 500,
 });
 const plain = await open('plain', 1, CONFIG);
 const compacted = await open('compacted', 2, { ...CONFIG, compacts: true });

@@ -20,7 +20,12 @@ type AllowedPayloads = Map<string, string[]>;
 async function connectClient(port: number, clientId: string): Promise<RawMqtt> {
   const client = await rawMqtt(port, 5);
   client.send({
-    ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clientId, clean: true, keepalive: 0 },
+    cmd: 'connect',
+    protocolId: 'MQTT',
+    protocolVersion: 5,
+    clientId,
+    clean: true,
+    keepalive: 0,
     properties: { receiveMaximum: 1000 },
   });
   await client.expect('connack');

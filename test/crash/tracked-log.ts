@@ -127,7 +127,10 @@ export class TrackedLog {
       // The log assigns the timestamp of a control batch.
       const timestampMs = control ? nowMs : record.timestampMs;
       model.push({
-        ...{ ...record, timestampMs, appendedAtMs: nowMs, control },
+        ...record,
+        timestampMs,
+        appendedAtMs: nowMs,
+        control,
         ...(producer.transactional ? { transaction: sent.baseOffset } : {}),
       });
     }

@@ -135,8 +135,10 @@ class Program {
   async #createTopics(): Promise<void> {
     const config = { 'segment.bytes': '1024', 'retention.ms': '-1' };
     const compact = {
-      ...{ 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': '0', 'delete.retention.ms': '0' },
-      ...{ 'min.compaction.lag.ms': '0' },
+      'cleanup.policy': 'compact',
+      'min.cleanable.dirty.ratio': '0',
+      'delete.retention.ms': '0',
+      'min.compaction.lag.ms': '0',
     };
     const { topics } = this.#world.process.hub;
     const plain = {
@@ -144,10 +146,16 @@ class Program {
       ...(this.#traits.defersFlush ? { 'flush.messages': '6' } : {}),
     };
     await topics.create({
-      ...{ name: 'plain', partitions: 2, replicationFactor: -1, config: { ...config, ...plain } },
+      name: 'plain',
+      partitions: 2,
+      replicationFactor: -1,
+      config: { ...config, ...plain },
     });
     const created = await topics.create({
-      ...{ name: 'compacted', partitions: 1, replicationFactor: -1, config: { ...config, ...compact } },
+      name: 'compacted',
+      partitions: 1,
+      replicationFactor: -1,
+      config: { ...config, ...compact },
     });
     check(!('error' in created), () => JSON.stringify(created));
     if (this.#traits.deletes) await this.#makeDoomed();
@@ -169,9 +177,19 @@ class Program {
     const producerEpoch = LAST_CLIENT_EPOCH - this.#randomInt(5);
     this.#addTrace(`${id.id}: begins at epoch ${producerEpoch}`);
     const code = await store.write(store.create(id.id), {
-      ...{ transactionalId: id.id, state: 'empty', producerId, producerEpoch, lastProducerEpoch: -1 },
-      ...{ previousProducerId: -1, nextProducerId: -1, timeoutMs: 15_000, clientVersion: 0 },
-      ...{ partitions: new Map(), groups: new Set(), startedAtMs: -1, updatedAtMs: this.#world.clock.now() },
+      transactionalId: id.id,
+      state: 'empty',
+      producerId,
+      producerEpoch,
+      lastProducerEpoch: -1,
+      previousProducerId: -1,
+      nextProducerId: -1,
+      timeoutMs: 15_000,
+      clientVersion: 0,
+      partitions: new Map(),
+      groups: new Set(),
+      startedAtMs: -1,
+      updatedAtMs: this.#world.clock.now(),
     });
     check(code === 0, () => `${id.id}: state write failed with ${errorName(code)}`);
     this.#setIdentity(id, producerId, producerEpoch);
@@ -277,7 +295,10 @@ class Program {
     for (;;) {
       const { producerId, epoch } = resumes ? owner : { producerId: -1, epoch: -1 };
       const response = await this.#world.request(api.initProducerId, 5, {
-        ...{ transactionalId: id.id, transactionTimeoutMs: timeoutMs, producerId, producerEpoch: epoch },
+        transactionalId: id.id,
+        transactionTimeoutMs: timeoutMs,
+        producerId,
+        producerEpoch: epoch,
       });
       const status = this.#statusOf(response.errorCode);
       if (status === 'CONCURRENT_TRANSACTIONS') {
@@ -296,8 +317,13 @@ class Program {
       if (id.owner !== undefined) this.#fence(id, id.owner);
       this.#setIdentity(id, response.producerId, response.producerEpoch);
       id.owner = {
-        ...{ id: id.id, kind, timeoutMs, producerId: response.producerId, epoch: response.producerEpoch },
-        ...{ sequences: new Map(), unacknowledged: new Map() },
+        id: id.id,
+        kind,
+        timeoutMs,
+        producerId: response.producerId,
+        epoch: response.producerEpoch,
+        sequences: new Map(),
+        unacknowledged: new Map(),
       };
       id.inFlight = undefined;
       return;
@@ -375,13 +401,16 @@ class Program {
   ): Promise<readonly { readonly status: string; readonly baseOffset: number }[]> {
     const topics = [...new Set(sent.map(({ partition }) => partition.topic))];
     const response = await this.#world.request(api.produce, producer.kind === 1 ? 11 : 12, {
-      ...{ transactionalId: producer.id ?? null, acks: -1, timeoutMs: 10_000 },
+      transactionalId: producer.id ?? null,
+      acks: -1,
+      timeoutMs: 10_000,
       topicData: topics.map((name) => ({
         name,
         partitionData: sent
           .filter(({ partition }) => partition.topic === name)
           .map(({ partition: { partition: index, topicPartition }, records }) => ({
-            ...{ index, records: this.#batchOf(producer, topicPartition, records) },
+            index,
+            records: this.#batchOf(producer, topicPartition, records),
           })),
       })),
     });
@@ -398,11 +427,11 @@ class Program {
     );
     return rawBatch(encoded, {
       attributes: producer.id === undefined ? 0 : 0x10,
-      ...{ producerId: BigInt(producer.producerId), producerEpoch: producer.epoch },
-      ...{
-        baseSequence: producer.sequences.get(topicPartition) ?? 0,
-        baseTimestamp: BigInt(this.#world.clock.now()),
-      },
+      producerId: BigInt(producer.producerId),
+      producerEpoch: producer.epoch,
+
+      baseSequence: producer.sequences.get(topicPartition) ?? 0,
+      baseTimestamp: BigInt(this.#world.clock.now()),
     });
   }
 
@@ -410,7 +439,8 @@ class Program {
     this.#addTrace(`${id}, epoch ${epoch}: add ${topic}-${partition}`);
     const response = await this.#world.request(api.addPartitionsToTxn, 3, {
       v3AndBelowTransactionalId: id ?? '',
-      ...{ v3AndBelowProducerId: producerId, v3AndBelowProducerEpoch: epoch },
+      v3AndBelowProducerId: producerId,
+      v3AndBelowProducerEpoch: epoch,
       v3AndBelowTopics: [{ name: topic, partitions: [partition] }],
     });
     return this.#statusOf(response.resultsByTopicV3AndBelow[0]!.resultsByPartition[0]!.partitionErrorCode);
@@ -434,7 +464,9 @@ class Program {
     }
     transaction.pending = [...before, offset];
     const response = await this.#world.request(api.txnOffsetCommit, kind === 1 ? 3 : 5, {
-      ...{ ...identity, generationIdOrMemberEpoch: -1, memberId: '' },
+      ...identity,
+      generationIdOrMemberEpoch: -1,
+      memberId: '',
       topics: [this.#offsetCommitTopic(id, offset)],
     });
     const status = this.#statusOf(response.topics[0]!.partitions[0]!.errorCode);
@@ -452,7 +484,9 @@ class Program {
     this.#addTrace(`${id.id}: commit offset ${offset}`);
     id.offsets = [...id.offsets, offset];
     const response = await this.#world.request(api.offsetCommit, 8, {
-      ...{ groupId: GROUP, generationIdOrMemberEpoch: -1, memberId: '' },
+      groupId: GROUP,
+      generationIdOrMemberEpoch: -1,
+      memberId: '',
       topics: [this.#offsetCommitTopic(id, offset)],
     });
     const status = this.#statusOf(response.topics[0]!.partitions[0]!.errorCode);
@@ -506,7 +540,10 @@ class Program {
   async #sendEndTxn(producer: Producer, outcome: 'commit' | 'abort') {
     const { id, producerId, epoch: producerEpoch, kind } = producer;
     const response = await this.#world.request(api.endTxn, kind === 1 ? 3 : 5, {
-      ...{ transactionalId: id ?? '', producerId, producerEpoch, committed: outcome === 'commit' },
+      transactionalId: id ?? '',
+      producerId,
+      producerEpoch,
+      committed: outcome === 'commit',
     });
     const { errorCode, producerId: nextId, producerEpoch: epoch } = response;
     return { status: this.#statusOf(errorCode), producerId: nextId, epoch };
@@ -562,8 +599,13 @@ class Program {
       const request = { transactionalId: null, transactionTimeoutMs: 0, producerId: -1, producerEpoch: -1 };
       const { producerId, producerEpoch: epoch } = await this.#world.request(api.initProducerId, 4, request);
       producer = {
-        ...{ id: undefined, kind: 1, producerId, epoch, timeoutMs: 0 },
-        ...{ sequences: new Map(), unacknowledged: new Map() },
+        id: undefined,
+        kind: 1,
+        producerId,
+        epoch,
+        timeoutMs: 0,
+        sequences: new Map(),
+        unacknowledged: new Map(),
       };
       this.#idempotent.unshift(producer);
     }
@@ -1088,7 +1130,8 @@ class Program {
     let [lastStableOffset, highWatermark] = [-1, -1];
     for (let offset = logStartOffset; ; ) {
       const options = {
-        ...{ partition: partition.partition, isolationLevel },
+        partition: partition.partition,
+        isolationLevel,
         partitionMaxBytes: this.#oneIn(3) ? 1 + this.#randomInt(6000) : 1 << 20,
       };
       const response = await this.#world.request(api.fetch, 11, fetchOf(partition.topic, offset, options));

@@ -29,10 +29,17 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
   const client = new FakeClient(
     (sink) =>
       new Session({
-        ...{ clientId: 'subscriber', version: 5, counters, access: hub.access, log: hub.log },
+        clientId: 'subscriber',
+        version: 5,
+        counters,
+        access: hub.access,
+        log: hub.log,
         principal: { name: 'subscriber', listener: 'mqtt', remoteAddress: '127.0.0.1' },
         output: new Output(sink, new OutputBuffers(), queue),
-        ...{ inflightMax: 100, packetBytesMax: BYTES_MAX, outputBytesMax: BYTES_MAX, topicAliasMaximum: 0 },
+        inflightMax: 100,
+        packetBytesMax: BYTES_MAX,
+        outputBytesMax: BYTES_MAX,
+        topicAliasMaximum: 0,
       }),
     5,
     hub.clock,
@@ -40,8 +47,13 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
   client.session.lag = new CatchUp(client.session, { ...shared, reader: newReader() });
   dispatchers.subscribe([
     {
-      ...{ subscriber: client.session, filter: '#', qos: 0, noLocal: false, retainAsPublished: false },
-      ...{ identifier: 0, from },
+      subscriber: client.session,
+      filter: '#',
+      qos: 0,
+      noLocal: false,
+      retainAsPublished: false,
+      identifier: 0,
+      from,
     },
   ]);
   return client;

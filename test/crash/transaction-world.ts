@@ -67,13 +67,23 @@ export class TransactionWorld {
     const log = new TestLog();
     const environment = { clock: this.#clockOf(isAlive), random: this.#randomness(), log };
     const store = await openLogStore({
-      ...{ directory: '/data', nodeId: 7, ...environment },
-      ...{ fileSystem: this.#files.process(), index: this.#index, checkIntervalMs: 0 },
-      ...{ tailCacheBytes: 256 * 1024, compactionMapBytes: 64 * 1024 },
+      directory: '/data',
+      nodeId: 7,
+      ...environment,
+      fileSystem: this.#files.process(),
+      index: this.#index,
+      checkIntervalMs: 0,
+      tailCacheBytes: 256 * 1024,
+      compactionMapBytes: 64 * 1024,
     });
     const metaStore = this.#metaStore.process(isAlive);
     const hub = await openHub({
-      ...{ store, metaStore, nodeId: 7, rack: undefined, declaredTopics: [], advertised: new Map() },
+      store,
+      metaStore,
+      nodeId: 7,
+      rack: undefined,
+      declaredTopics: [],
+      advertised: new Map(),
       topics: { ...TOPIC_DEFAULTS, statePartitions: this.#statePartitions },
       ...environment,
     });
@@ -136,7 +146,10 @@ export class TransactionWorld {
     readRequestHeader(reader);
     const served = SERVED.find(api.key, version) as Api;
     const { later, write } = await served.handle(reader, {
-      ...{ kafka, version, clientId: 'test', reached: { host: 'localhost', port: 1 } },
+      kafka,
+      version,
+      clientId: 'test',
+      reached: { host: 'localhost', port: 1 },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },
       onHurry: () => () => {},
     });

@@ -29,17 +29,25 @@ class Scenario {
     const response = await this.world.request(api.initProducerId, 5, request);
     Object.assign(this, { producerId: response.producerId, producerEpoch: response.producerEpoch });
     const records = rawBatch([simpleRecord(0, null, Buffer.from('kept'))], {
-      ...{ attributes: 0x10, producerId: BigInt(this.producerId), baseSequence: 0 },
+      attributes: 0x10,
+      producerId: BigInt(this.producerId),
+      baseSequence: 0,
       producerEpoch: this.producerEpoch,
     });
     await this.world.request(api.produce, 12, {
-      ...{ transactionalId: ID, acks: -1, timeoutMs: 10_000 },
+      transactionalId: ID,
+      acks: -1,
+      timeoutMs: 10_000,
       topicData: [{ name: 'plain', partitionData: [{ index: 0, records }] }],
     });
     const { producerId, producerEpoch } = this;
     await this.world.request(api.txnOffsetCommit, 5, {
-      ...{ transactionalId: ID, groupId: GROUP, producerId, producerEpoch },
-      ...{ generationIdOrMemberEpoch: -1, memberId: '' },
+      transactionalId: ID,
+      groupId: GROUP,
+      producerId,
+      producerEpoch,
+      generationIdOrMemberEpoch: -1,
+      memberId: '',
       topics: [
         { name: 'plain', partitions: [{ partitionIndex: 0, committedOffset: 7, committedMetadata: '' }] },
       ],

@@ -48,10 +48,15 @@ class Worker {
   async #produce(client: TransactionalClient, number: number): Promise<void> {
     const { producerId, producerEpoch } = client;
     const records = rawBatch([simpleRecord(0, null, Buffer.from(`${this.id}/${number}`))], {
-      ...{ attributes: 0x10, producerId: BigInt(producerId), producerEpoch, baseSequence: 0 },
+      attributes: 0x10,
+      producerId: BigInt(producerId),
+      producerEpoch,
+      baseSequence: 0,
     });
     const response = await client.socket.ask(api.produce, 12, {
-      ...{ transactionalId: this.id, acks: -1, timeoutMs: 10_000 },
+      transactionalId: this.id,
+      acks: -1,
+      timeoutMs: 10_000,
       topicData: [{ name: TOPIC, partitionData: PARTITIONS.map((index) => ({ index, records })) }],
     });
     const codes = response.responses[0]?.partitionResponses.map(({ errorCode }) => errorName(errorCode));
@@ -67,7 +72,10 @@ class PersistentSession {
 
   async connect(port: number): Promise<void> {
     const client = connect(`mqtt://127.0.0.1:${port}`, {
-      ...{ clientId: 'stays', clean: false, protocolVersion: 5, reconnectPeriod: 0 },
+      clientId: 'stays',
+      clean: false,
+      protocolVersion: 5,
+      reconnectPeriod: 0,
       properties: { sessionExpiryInterval: 3600 },
     });
     this.#client = client;
@@ -155,7 +163,8 @@ async function compare(
     requireStable: true,
   });
   expect(response.groups[0]?.topics[0]?.partitions[0]).toMatchObject({
-    ...{ errorCode: 0, committedOffset: first.at(-1) ?? -1 },
+    errorCode: 0,
+    committedOffset: first.at(-1) ?? -1,
   });
   return first;
 }

@@ -112,7 +112,11 @@ describe('delivery', () => {
     const statistics = (): number => kafka.frontEnd.transactionStatistics().aborted;
     while (statistics() === 0) await new Promise((resolve) => setImmediate(resolve));
     expect(kafka.frontEnd.transactionStatistics()).toMatchObject({
-      ...{ open: 0, oldestOpenMs: 0, ending: 0, markersPending: 0, aborted: 1 },
+      open: 0,
+      oldestOpenMs: 0,
+      ending: 0,
+      markersPending: 0,
+      aborted: 1,
     });
   });
 

@@ -6,20 +6,36 @@ import { openLogStore } from '../../dist/storage/index.js';
 const [directory = ''] = process.argv.slice(2);
 const silent = () => undefined;
 const CONFIG = {
-  ...{ segmentBytes: 1 << 20, segmentMs: Infinity, indexBytesMax: 1 << 20, flushMessages: 1, flushMs: 1000 },
-  ...{ deletes: false, retentionMs: Infinity, retentionBytes: Infinity, compacts: false },
-  ...{ minCleanableDirtyRatio: 0.5, minCompactionLagMs: 0, maxCompactionLagMs: Infinity },
+  segmentBytes: 1 << 20,
+  segmentMs: Infinity,
+  indexBytesMax: 1 << 20,
+  flushMessages: 1,
+  flushMs: 1000,
+  deletes: false,
+  retentionMs: Infinity,
+  retentionBytes: Infinity,
+  compacts: false,
+  minCleanableDirtyRatio: 0.5,
+  minCompactionLagMs: 0,
+  maxCompactionLagMs: Infinity,
   deleteRetentionMs: 1e9,
 };
 
 try {
   const store = await openLogStore({
-    ...{ directory, nodeId: 1, random: { uuid: randomUUID } },
+    directory,
+    nodeId: 1,
+    random: { uuid: randomUUID },
     clock: { now: () => 0, monotonic: () => 0, setTimer: () => ({ cancel: silent }) },
     log: { debug: silent, info: silent, warn: silent, error: silent },
   });
   const log = await store.openPartition({
-    ...{ topic: 'events', topicId: 'incarnation-1', partition: 0, logId: 1, leaderEpoch: 1, config: CONFIG },
+    topic: 'events',
+    topicId: 'incarnation-1',
+    partition: 0,
+    logId: 1,
+    leaderEpoch: 1,
+    config: CONFIG,
   });
   const value = Buffer.from('held');
   const held = log.append({}, (writer) => {

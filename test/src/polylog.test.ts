@@ -71,7 +71,10 @@ it('shows its options as the configuration that it has; reading a file again is 
   const shown = await ask('config');
   expect(shown).toMatchObject({ status: 200, body: { file: 'options' } });
   expect(shown.body.values).toContainEqual({
-    ...{ key: 'listener.h.bind', value: '127.0.0.1:0', source: 'options', restart: true },
+    key: 'listener.h.bind',
+    value: '127.0.0.1:0',
+    source: 'options',
+    restart: true,
   });
   expect(await ask('config:reload', 'POST')).toMatchObject({
     status: 409,

@@ -106,7 +106,12 @@ describe('a topic that is deleted', () => {
     const [log] = await openTopic(store, 'old', 1);
     const appended = append(log!, [record('a')]);
     const opening = store.openPartition({
-      ...{ topic: 'events', topicId: 'old', partition: 7, logId: 8, leaderEpoch: 9, config },
+      topic: 'events',
+      topicId: 'old',
+      partition: 7,
+      logId: 8,
+      leaderEpoch: 9,
+      config,
     });
     const round = store.maintain();
     await store.deleteTopic('events', 'old');

@@ -150,7 +150,9 @@ function ofGroups(call: Call): BrokerConfig[] {
       'How long a member of the consumer protocol may be silent before it is out.',
     ]),
     {
-      ...{ ...text, name: 'group.consumer.migration.policy', value: 'bidirectional' },
+      ...text,
+      name: 'group.consumer.migration.policy',
+      value: 'bidirectional',
       documentation: 'Groups turn from one protocol to the other with their members.',
       byDefault: 'bidirectional',
     },

@@ -42,7 +42,8 @@ export async function alterResources<Asked extends Resource>(
       return {
         errorCode: fault?.code ?? ERROR_CODES.NONE,
         errorMessage: fault?.message ?? null,
-        ...{ resourceType, resourceName },
+        resourceType,
+        resourceName,
       };
     }),
   );

@@ -245,8 +245,14 @@ export class EncodedStretches {
       this.#readers.set(partition, known);
     }
     known[upTo] ??= {
-      ...{ kept: new Map(), beginnings: [], oldest: 0, mayKeep: 0 },
-      ...{ ends: [], runs: [], oldestEnd: 0, ahead: new Set() },
+      kept: new Map(),
+      beginnings: [],
+      oldest: 0,
+      mayKeep: 0,
+      ends: [],
+      runs: [],
+      oldestEnd: 0,
+      ahead: new Set(),
     };
     return known[upTo];
   }

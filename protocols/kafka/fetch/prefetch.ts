@@ -74,7 +74,13 @@ function itemOf({ item, offset, bytesMax }: NextStretch): FetchItem {
   return {
     ...item,
     request: { ...item.request, fetchOffset: offset, partitionMaxBytes: bytesMax },
-    ...{ errorCode: ERROR_CODES.NONE, diverging: undefined },
-    ...{ encoded: [], encodedUpTo: offset, ranges: [], leaderEpoch: -1, compactionCount: -1, emptyUpTo: -1 },
+    errorCode: ERROR_CODES.NONE,
+    diverging: undefined,
+    encoded: [],
+    encodedUpTo: offset,
+    ranges: [],
+    leaderEpoch: -1,
+    compactionCount: -1,
+    emptyUpTo: -1,
   };
 }

@@ -208,7 +208,9 @@ export class ConsumerCoordinator {
       nowMs: this.#hub.clock.now(),
       settings: this.#settings,
       topics: this.#topics,
-      ...{ records: [], undo: [], timers: [] },
+      records: [],
+      undo: [],
+      timers: [],
     };
   }
 

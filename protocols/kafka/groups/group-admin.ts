@@ -109,7 +109,10 @@ function consumerView(group: ConsumerGroup, topics: Topics): GroupView {
     protocol: assignorOf(group),
     generation: groupEpochOf(group),
     members: [...group.members.values()].map(({ memberId, instanceId, clientId, clientHost }) => ({
-      ...{ memberId, groupInstanceId: instanceId, clientId, clientHost: clientHost.replace(/^\//, '') },
+      memberId,
+      groupInstanceId: instanceId,
+      clientId,
+      clientHost: clientHost.replace(/^\//, ''),
       assignment: [...currentOf(group, memberId).assigned].flatMap(([topicId, partitions]) => {
         const topic = topics.getById(topicId)?.name;
         return topic === undefined ? [] : [{ topic, partitions }];

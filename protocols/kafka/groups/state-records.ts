@@ -151,7 +151,13 @@ function encodeOffsetValue(
   { producerEpoch = NO_EPOCH, coordinatorEpoch = NO_EPOCH, commitOffset = -1 }: OffsetTags,
 ): Buffer {
   return encodeStored(OFFSET_VALUE_VERSION, OffsetValue, {
-    ...{ offset, leaderEpoch, metadata, topicId, producerEpoch, coordinatorEpoch, commitOffset },
+    offset,
+    leaderEpoch,
+    metadata,
+    topicId,
+    producerEpoch,
+    coordinatorEpoch,
+    commitOffset,
     commitTimestamp: committedAtMs,
   });
 }
@@ -205,7 +211,11 @@ export function decodeOffset(bytesOfValue: Buffer, recordOffset: number): Commit
       version,
     );
     return {
-      ...{ offset, leaderEpoch, metadata, committedAtMs: commitTimestamp, topicId },
+      offset,
+      leaderEpoch,
+      metadata,
+      committedAtMs: commitTimestamp,
+      topicId,
       recordOffset: commitOffset < 0 ? recordOffset : commitOffset,
     };
   });
@@ -217,8 +227,14 @@ export function decodePendingOffset(bytesOfValue: Buffer, recordOffset: number):
     const { offset, leaderEpoch, metadata, commitTimestamp, topicId, producerEpoch, coordinatorEpoch } =
       OffsetValue.read(reader, version);
     return {
-      ...{ offset, leaderEpoch, metadata, committedAtMs: commitTimestamp, topicId, recordOffset },
-      ...{ producerEpoch, coordinatorEpoch },
+      offset,
+      leaderEpoch,
+      metadata,
+      committedAtMs: commitTimestamp,
+      topicId,
+      recordOffset,
+      producerEpoch,
+      coordinatorEpoch,
     };
   });
 }

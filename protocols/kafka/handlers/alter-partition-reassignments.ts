@@ -46,7 +46,9 @@ function reassign(
 ): PartitionAnswer {
   const { topics, cluster } = call.kafka.hub;
   const refused = (errorCode: ErrorCode, errorMessage: string | null) => ({
-    ...{ partitionIndex, errorCode, errorMessage },
+    partitionIndex,
+    errorCode,
+    errorMessage,
   });
   if (topics.partition(topic, partitionIndex) === undefined) {
     const message = `there is no partition ${topic}-${partitionIndex}`;

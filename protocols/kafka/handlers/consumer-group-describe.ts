@@ -80,7 +80,11 @@ function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): Mem
   const { memberId, instanceId, rackId, clientId, clientHost } = member;
   const { epoch, assigned, pendingRevocation } = currentOf(group, memberId);
   return {
-    ...{ memberId, instanceId, rackId, clientId, clientHost },
+    memberId,
+    instanceId,
+    rackId,
+    clientId,
+    clientHost,
     memberEpoch: epoch,
     subscribedTopicNames: member.topicNames,
     // Kafka never says null here, whatever the schema allows.
@@ -102,7 +106,12 @@ function named(call: Call, assignment: Assignment): MemberAnswer['assignment']['
 
 function refused(groupId: string, errorCode: ErrorCode, errorMessage: string | null = null): GroupAnswer {
   return {
-    ...{ errorCode, errorMessage, groupId, groupState: '', groupEpoch: 0, assignmentEpoch: 0 },
+    errorCode,
+    errorMessage,
+    groupId,
+    groupState: '',
+    groupEpoch: 0,
+    assignmentEpoch: 0,
     assignorName: '',
     members: [],
   };

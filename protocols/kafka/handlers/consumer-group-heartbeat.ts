@@ -90,7 +90,10 @@ function heartbeatOf(request: ConsumerGroupHeartbeatRequest, call: Call): Heartb
   const { memberId, memberEpoch, instanceId, rackId, serverAssignor } = request;
   const names = request.subscribedTopicNames;
   return {
-    ...{ memberEpoch, instanceId, rackId, serverAssignor },
+    memberEpoch,
+    instanceId,
+    rackId,
+    serverAssignor,
     memberId: memberId === '' ? call.kafka.hub.random.uuid() : memberId,
     clientId: call.clientId ?? '',
     clientHost: clientHostOf(call),

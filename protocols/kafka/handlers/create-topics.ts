@@ -116,7 +116,10 @@ function answerOf(call: Call, topic: TopicRequest, made: TopicView | TopicError 
     numPartitions: made.partitions.length,
     replicationFactor: Math.max(1, topic.replicationFactor),
     configs: call.kafka.hub.topics.describeNewConfig(ownConfigOf(topic)).map(({ name, value, source }) => ({
-      ...{ name, value, readOnly: false, isSensitive: false },
+      name,
+      value,
+      readOnly: false,
+      isSensitive: false,
       configSource: CONFIG_SOURCES[source],
     })),
   };

@@ -71,7 +71,10 @@ function describeResource(
   const keys = resource.configurationKeys ?? [];
   const asked = keys.length === 0 ? described : described.filter(({ name }) => keys.includes(name));
   return {
-    ...{ errorCode: ERROR_CODES.NONE, errorMessage: '', resourceType, resourceName },
+    errorCode: ERROR_CODES.NONE,
+    errorMessage: '',
+    resourceType,
+    resourceName,
     configs: asked.map((config) => ({
       ...config,
       synonyms: request.includeSynonyms ? config.synonyms : [],
@@ -140,7 +143,11 @@ function topicConfigAnswer(entry: TopicConfigEntry): ConfigAnswer {
       synonyms.push({ name: brokerName, value: defaultValue, source: CONFIG_SOURCES.default });
   }
   return {
-    ...{ name, value, readOnly: false, isSensitive: false, synonyms },
+    name,
+    value,
+    readOnly: false,
+    isSensitive: false,
+    synonyms,
     configSource: CONFIG_SOURCES[source],
     configType: CONFIG_TYPES[entry.type],
     documentation: entry.documentation,
@@ -154,7 +161,11 @@ function brokerConfigAnswer(config: BrokerConfig, readOnly: boolean): ConfigAnsw
   if (isConfigured && value !== null) synonyms.push({ name, value, source: CONFIG_SOURCES.hub });
   if (byDefault !== null) synonyms.push({ name, value: byDefault, source: CONFIG_SOURCES.default });
   return {
-    ...{ name, value, readOnly, isSensitive: false, synonyms },
+    name,
+    value,
+    readOnly,
+    isSensitive: false,
+    synonyms,
     configSource: isConfigured ? CONFIG_SOURCES.hub : CONFIG_SOURCES.default,
     configType: CONFIG_TYPES[config.type],
     documentation: config.documentation,

@@ -61,7 +61,10 @@ function described(group: Group): GroupAnswer {
 function memberOf(group: Group, member: Member, isStable: boolean): GroupAnswer['members'][number] {
   const { memberId, groupInstanceId, clientId, clientHost } = member;
   return {
-    ...{ memberId, groupInstanceId, clientId, clientHost },
+    memberId,
+    groupInstanceId,
+    clientId,
+    clientHost,
     memberMetadata: isStable ? metadataOf(member, group.protocolName) : NO_ASSIGNMENT,
     // Between two rounds, what it had in the last one.
     memberAssignment: member.assignment,

@@ -31,7 +31,8 @@ async function handleDescribeLogDirs(
     return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, results: [] };
   const space = call.version >= SPACE_VERSION_MIN ? await hub.diskSpace() : undefined;
   const directory: DirectoryAnswer = {
-    ...{ errorCode: ERROR_CODES.NONE, logDir: hub.settings.dataDirectory },
+    errorCode: ERROR_CODES.NONE,
+    logDir: hub.settings.dataDirectory,
     topics: topicsOf(request, call),
     ...(space ?? {}),
   };

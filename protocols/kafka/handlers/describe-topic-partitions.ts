@@ -87,10 +87,15 @@ function describeTopic(
     return { ...refused(name, code), topicAuthorizedOperations };
   }
   return {
-    ...{ errorCode: ERROR_CODES.NONE, name, topicId: topic.topicId, isInternal: topic.internal },
+    errorCode: ERROR_CODES.NONE,
+    name,
+    topicId: topic.topicId,
+    isInternal: topic.internal,
     partitions: topic.partitions.slice(from, to).map((partition) => ({
       ...partitionAnswer(cluster, partition),
-      ...{ eligibleLeaderReplicas: [], lastKnownElr: [], offlineReplicas: [] },
+      eligibleLeaderReplicas: [],
+      lastKnownElr: [],
+      offlineReplicas: [],
     })),
     topicAuthorizedOperations,
   };

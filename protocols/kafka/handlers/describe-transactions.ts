@@ -50,14 +50,21 @@ function describe(call: Call, transactionalId: string): Described {
     transactionState: STATE_NAMES[state],
     transactionTimeoutMs: timeoutMs,
     transactionStartTimeMs: startedAtMs,
-    ...{ producerId, producerEpoch },
+    producerId,
+    producerEpoch,
     topics: topics.map(([topic, ofTopic]) => ({ topic, partitions: [...ofTopic] })),
   };
 }
 
 function refused(transactionalId: string, errorCode: ErrorCode): Described {
   return {
-    ...{ errorCode, transactionalId, transactionState: '', transactionTimeoutMs: 0 },
-    ...{ transactionStartTimeMs: 0, producerId: 0, producerEpoch: 0, topics: [] },
+    errorCode,
+    transactionalId,
+    transactionState: '',
+    transactionTimeoutMs: 0,
+    transactionStartTimeMs: 0,
+    producerId: 0,
+    producerEpoch: 0,
+    topics: [],
   };
 }

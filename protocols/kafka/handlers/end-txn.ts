@@ -26,7 +26,8 @@ async function handleEndTxn(request: EndTxnRequest, call: Call): Promise<EndTxnR
     return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
   const raisesEpoch = call.version >= RAISES_EPOCH_VERSION_MIN;
   const answer = await call.kafka.transactions.end(transactionalId, {
-    ...{ producerId, producerEpoch },
+    producerId,
+    producerEpoch,
     outcome: committed ? 'commit' : 'abort',
     clientVersion: raisesEpoch ? 2 : 0,
   });

@@ -195,7 +195,9 @@ function watchedOf(item: FetchItem): Watched {
   const partition = item.partition as Partition;
   const { asked, request } = item;
   return {
-    ...{ partition, asked, fetchOffset: request.fetchOffset },
+    partition,
+    asked,
+    fetchOffset: request.fetchOffset,
     countedUpTo: item.ranges.at(-1)?.nextOffset ?? Math.max(item.emptyUpTo, item.encodedUpTo),
   };
 }

@@ -29,7 +29,8 @@ function handleListTransactions(request: ListTransactionsRequest, call: Call): L
   if (typeof matches !== 'function')
     return {
       errorCode: ERROR_CODES.INVALID_REGULAR_EXPRESSION,
-      ...{ unknownStateFilters: [], transactionStates: [] },
+      unknownStateFilters: [],
+      transactionStates: [],
     };
   const listed = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
     transaction !== undefined &&
@@ -42,7 +43,8 @@ function handleListTransactions(request: ListTransactionsRequest, call: Call): L
     errorCode: ERROR_CODES.NONE,
     unknownStateFilters: stateFilters.filter((state) => !STATES.has(state)),
     transactionStates: listed.map(({ transactionalId, producerId, state }) => ({
-      ...{ transactionalId, producerId },
+      transactionalId,
+      producerId,
       transactionState: STATE_NAMES[state],
     })),
   };

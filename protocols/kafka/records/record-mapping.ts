@@ -72,7 +72,9 @@ export function batchOptionsOf(
   const byteLengthHint = STORED_BATCH_BYTES + section.length + recordCount * STORED_RECORD_BYTES;
   if (batch.producerId < 0) return { acks, logAppendTime, byteLengthHint };
   return {
-    ...{ acks, logAppendTime, byteLengthHint },
+    acks,
+    logAppendTime,
+    byteLengthHint,
     producerId: batch.producerId,
     producerEpoch: batch.producerEpoch,
     baseSequence: batch.baseSequence,

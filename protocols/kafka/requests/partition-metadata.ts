@@ -20,7 +20,10 @@ export function partitionAnswer(
   const replicas = cluster.replicasOf(topic, partition);
   return {
     errorCode: leaderId < 0 ? ERROR_CODES.LEADER_NOT_AVAILABLE : ERROR_CODES.NONE,
-    ...{ partitionIndex: partition, leaderId, leaderEpoch },
-    ...{ replicaNodes: replicas, isrNodes: replicas },
+    partitionIndex: partition,
+    leaderId,
+    leaderEpoch,
+    replicaNodes: replicas,
+    isrNodes: replicas,
   };
 }

@@ -126,7 +126,8 @@ function prepared(
     kind: 'next',
     next: {
       ...next,
-      ...{ producerEpoch: producerEpoch + 1, lastProducerEpoch: producerEpoch },
+      producerEpoch: producerEpoch + 1,
+      lastProducerEpoch: producerEpoch,
       nextProducerId: isLast && freshId !== undefined ? freshId : NO_PRODUCER_ID,
     },
   };
@@ -140,8 +141,14 @@ export function completed(prepared: Transaction, nowMs: number): Transaction {
     producerId === prepared.producerId ? prepared.previousProducerId : prepared.producerId;
   return {
     ...prepared,
-    ...{ state, producerId, producerEpoch, previousProducerId, nextProducerId: NO_PRODUCER_ID },
-    ...{ partitions: NO_PARTITIONS, groups: NO_GROUPS, updatedAtMs: nowMs },
+    state,
+    producerId,
+    producerEpoch,
+    previousProducerId,
+    nextProducerId: NO_PRODUCER_ID,
+    partitions: NO_PARTITIONS,
+    groups: NO_GROUPS,
+    updatedAtMs: nowMs,
   };
 }
 

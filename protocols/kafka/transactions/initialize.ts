@@ -76,8 +76,13 @@ function raised(
     return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
   const next: Transaction = {
     ...current,
-    ...{ state: 'empty', timeoutMs, partitions: NO_PARTITIONS, groups: NO_GROUPS },
-    ...{ nextProducerId: NO_PRODUCER_ID, startedAtMs: -1, updatedAtMs: nowMs },
+    state: 'empty',
+    timeoutMs,
+    partitions: NO_PARTITIONS,
+    groups: NO_GROUPS,
+    nextProducerId: NO_PRODUCER_ID,
+    startedAtMs: -1,
+    updatedAtMs: nowMs,
   };
   const told = expected === undefined ? NO_EPOCH : expected.producerEpoch;
   if (producerEpoch > LAST_CLIENT_EPOCH || (producerEpoch === LAST_CLIENT_EPOCH && isCurrent)) {
@@ -98,8 +103,10 @@ export function fenced(current: Transaction, nowMs: number): Transaction {
   const { producerEpoch } = current;
   return {
     ...current,
-    ...{ state: 'prepare-abort', updatedAtMs: nowMs },
-    ...{ producerEpoch: producerEpoch + 1, lastProducerEpoch: producerEpoch },
+    state: 'prepare-abort',
+    updatedAtMs: nowMs,
+    producerEpoch: producerEpoch + 1,
+    lastProducerEpoch: producerEpoch,
   };
 }
 
@@ -109,15 +116,19 @@ function firstOf(
   nowMs: number,
 ): Transaction {
   return {
-    ...{ transactionalId, producerId, timeoutMs },
-    ...{ state: 'empty', producerEpoch: 0, lastProducerEpoch: NO_EPOCH },
-    ...{ previousProducerId: NO_PRODUCER_ID, nextProducerId: NO_PRODUCER_ID },
-    ...{
-      partitions: NO_PARTITIONS,
-      groups: NO_GROUPS,
-      startedAtMs: -1,
-      updatedAtMs: nowMs,
-      clientVersion: 0,
-    },
+    transactionalId,
+    producerId,
+    timeoutMs,
+    state: 'empty',
+    producerEpoch: 0,
+    lastProducerEpoch: NO_EPOCH,
+    previousProducerId: NO_PRODUCER_ID,
+    nextProducerId: NO_PRODUCER_ID,
+
+    partitions: NO_PARTITIONS,
+    groups: NO_GROUPS,
+    startedAtMs: -1,
+    updatedAtMs: nowMs,
+    clientVersion: 0,
   };
 }

@@ -63,7 +63,10 @@ type Attempt = () => Promise<ErrorCode | Refused['refused'] | undefined>;
 
 export class MarkerWriter {
   readonly counters: MarkerCounters = {
-    ...{ markersWritten: 0, markersRefused: 0, markersOfGoneTopics: 0, markersGivenUp: 0 },
+    markersWritten: 0,
+    markersRefused: 0,
+    markersOfGoneTopics: 0,
+    markersGivenUp: 0,
   };
   readonly #hub: Hub;
   readonly #offsets: OffsetsOfTransactions;

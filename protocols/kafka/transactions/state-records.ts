@@ -91,8 +91,15 @@ export function decodeValue(transactionalId: string, bytes: Buffer): Transaction
     const { producerId, producerEpoch, previousProducerId, nextProducerId, lastProducerEpoch, timeoutMs } =
       value;
     return {
-      ...{ transactionalId, state, producerId, producerEpoch, previousProducerId, nextProducerId },
-      ...{ lastProducerEpoch, timeoutMs, clientVersion },
+      transactionalId,
+      state,
+      producerId,
+      producerEpoch,
+      previousProducerId,
+      nextProducerId,
+      lastProducerEpoch,
+      timeoutMs,
+      clientVersion,
       partitions: new Map(
         (value.partitions ?? []).map(({ topic, partitionIds }) => [topic, new Set(partitionIds)]),
       ),

@@ -47,8 +47,12 @@ export function transactionStatistics(
   for (const { transaction } of store.entries())
     if (transaction !== undefined && isPrepared(transaction)) ending++;
   return {
-    ...{ ids: store.size, open, oldestOpenMs: nowMs - oldestMs, ending },
-    ...{ markersPending: markers.pending, offsetsPending: offsets.pendingCount },
+    ids: store.size,
+    open,
+    oldestOpenMs: nowMs - oldestMs,
+    ending,
+    markersPending: markers.pending,
+    offsetsPending: offsets.pendingCount,
     ...counters,
     ...markers.counters,
     ...offsets.counters,

@@ -43,7 +43,12 @@ function viewOf(transaction: Transaction): TransactionView {
   const { transactionalId, producerId, producerEpoch, state, timeoutMs, updatedAtMs, groups } = transaction;
   const isOpen = state === 'ongoing' || isPrepared(transaction);
   return {
-    ...{ transactionalId, producerId, producerEpoch, state, timeoutMs, updatedAtMs },
+    transactionalId,
+    producerId,
+    producerEpoch,
+    state,
+    timeoutMs,
+    updatedAtMs,
     startedAtMs: isOpen ? transaction.startedAtMs : -1,
     // Where the offsets of its groups are is nobody's concern: the groups are listed.
     partitions: [...transaction.partitions]

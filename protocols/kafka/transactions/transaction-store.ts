@@ -109,7 +109,9 @@ export class TransactionStore {
     rest(entry);
     if (refused === undefined) return ERROR_CODES.NONE;
     this.#hub.log.warn('transaction-state-not-written', {
-      ...{ transactionalId, refused: refused.refused, reason: refused.message },
+      transactionalId,
+      refused: refused.refused,
+      reason: refused.message,
     });
     return coordinatorCode(refused.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
   }
@@ -122,8 +124,13 @@ export class TransactionStore {
 
   #createAt(transactionalId: string, statePartition: number): TransactionEntry {
     const entry: TransactionEntry = {
-      ...{ transactionalId, statePartition, transaction: undefined, isChanging: false },
-      ...{ waiters: new Set<() => void>(), madeBy: undefined, committedNothing: undefined },
+      transactionalId,
+      statePartition,
+      transaction: undefined,
+      isChanging: false,
+      waiters: new Set<() => void>(),
+      madeBy: undefined,
+      committedNothing: undefined,
     };
     this.#entries.set(transactionalId, entry);
     return entry;

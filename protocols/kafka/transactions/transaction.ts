@@ -125,7 +125,9 @@ export function added(
   for (const [topic, ofTopic] of copies) partitions.set(topic, ofTopic);
   return {
     ...before,
-    ...{ state: 'ongoing', partitions, clientVersion },
+    state: 'ongoing',
+    partitions,
+    clientVersion,
     groups: new Set([...(isOpen ? before.groups : NO_GROUPS), ...groups]),
     startedAtMs: isOpen ? before.startedAtMs : nowMs,
     updatedAtMs: nowMs,

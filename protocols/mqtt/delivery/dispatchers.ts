@@ -139,7 +139,12 @@ export class Dispatchers {
       }
       const isPending = session.retained?.isPending(filter) === true;
       stored.push({
-        ...{ filter, qos, noLocal, retainAsPublished, identifier, starts },
+        filter,
+        qos,
+        noLocal,
+        retainAsPublished,
+        identifier,
+        starts,
         ...(isPending ? { isRetainedPending: true } : {}),
       });
     }

@@ -116,7 +116,10 @@ export class QueueLimits {
     this.#options.counters.droppedQueueLimit += skipped;
     this.#options.log.warn('mqtt-queue-limit', {
       clientId: session.clientId,
-      ...{ topic, partition, fromOffset, toOffset },
+      topic,
+      partition,
+      fromOffset,
+      toOffset,
     });
     session.own.skipped += skipped;
   }

@@ -209,7 +209,9 @@ export class RetainFollower {
   #follow(visibility: 'lastStable' | 'highWatermark', fromOffset: number): Followed {
     const isAhead = visibility !== this.#visibility;
     return this.#options.hub.follow(this.partition, {
-      ...{ fromOffset, maxBytes: FOLLOW_BYTES, visibility },
+      fromOffset,
+      maxBytes: FOLLOW_BYTES,
+      visibility,
       onRange: (range) => this.#inTurn(() => this.#look(range, isAhead)),
       onSkip: (_from, to) => (isAhead ? undefined : this.#moveTo(to, 0)),
       onError: (_refusal, message) => this.#refuse(Number.POSITIVE_INFINITY, { refused: 'storage', message }),

@@ -103,11 +103,18 @@ function itemOf(view: ClientView): z.output<typeof itemShape> {
   const { clientId, listener, remoteAddress, protocolVersion, connectedAtMs, keepaliveSeconds } = view;
   const { cleanStart, expirySeconds, subscriptions, inflight, partitionsBehind, pendingBytes } = view;
   return {
-    ...{ clientId, listener, remoteAddress },
+    clientId,
+    listener,
+    remoteAddress,
     // The three that there are.
     protocolVersion: protocolVersion as '3.1' | '3.1.1' | '5',
-    ...{ connectedAtMs, keepaliveSeconds, cleanStart },
+    connectedAtMs,
+    keepaliveSeconds,
+    cleanStart,
     expirySeconds: finiteOrNull(expirySeconds),
-    ...{ subscriptions, inflight, partitionsBehind, pendingBytes },
+    subscriptions,
+    inflight,
+    partitionsBehind,
+    pendingBytes,
   };
 }

@@ -157,9 +157,14 @@ function topicAnswerOf(mqttTopic: string, clientId: string, mappings: MappingDir
   }
   const { rule, topic, partition, key, publishes, delivers } = mapping;
   return {
-    ...{ asked: 'topic' as const, mqttTopic, rule: indexOrNull(rule), topic: topic ?? null },
+    asked: 'topic' as const,
+    mqttTopic,
+    rule: indexOrNull(rule),
+    topic: topic ?? null,
     partition: indexOrNull(partition),
-    ...{ key, publishes, delivers },
+    key,
+    publishes,
+    delivers,
   };
 }
 
@@ -180,8 +185,13 @@ function recordAnswerOf(kafkaTopic: string, asked: Question, mappings: MappingDi
   const named = mqttTopicHeader === undefined ? undefined : Buffer.from(mqttTopicHeader);
   const { messageTopic, by, rule, delivers, qos } = mappings.ofRecord(kafkaTopic, bytes, named);
   return {
-    ...{ asked: 'record' as const, topic: kafkaTopic, mqttTopic: messageTopic, by },
-    ...{ rule: indexOrNull(rule), delivers, qos },
+    asked: 'record' as const,
+    topic: kafkaTopic,
+    mqttTopic: messageTopic,
+    by,
+    rule: indexOrNull(rule),
+    delivers,
+    qos,
   };
 }
 
@@ -192,7 +202,16 @@ function indexOrNull(index: number): number | null {
 function itemOf(view: MappingView, index: number): z.output<typeof mappingShape> {
   const { match, preset, topic, key, qos, retain, direction, isolation, replay, declaredAt } = view;
   return {
-    ...{ index, match, preset: preset ?? null, topic: topic ?? null, key, qos, retain, direction },
-    ...{ isolation, replay, from: declaredAt ?? null },
+    index,
+    match,
+    preset: preset ?? null,
+    topic: topic ?? null,
+    key,
+    qos,
+    retain,
+    direction,
+    isolation,
+    replay,
+    from: declaredAt ?? null,
   };
 }

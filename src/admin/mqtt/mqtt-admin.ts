@@ -62,7 +62,12 @@ export const subscriptionShape = z
 export function subscriptionItem(view: SubscriptionView): z.output<typeof subscriptionShape> {
   const { clientId, connected, filter, qos, noLocal, retainAsPublished, identifier, share } = view;
   return {
-    ...{ clientId, connected, filter, qos, noLocal, retainAsPublished },
+    clientId,
+    connected,
+    filter,
+    qos,
+    noLocal,
+    retainAsPublished,
     identifier: identifier === 0 ? null : identifier,
     share: share ?? null,
   };

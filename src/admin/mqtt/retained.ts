@@ -97,7 +97,10 @@ function itemOf(message: RetainedMessageView, asked?: TextEncoding): z.output<ty
   const { topic, qos, payload, timestampMs, expiresAtMs, clientId } = message;
   const { text, encoding } = textOf(payload, asked);
   return {
-    ...{ topic, qos, bytes: payload.length, timestampMs },
+    topic,
+    qos,
+    bytes: payload.length,
+    timestampMs,
     expiresAtMs: finiteOrNull(expiresAtMs),
     clientId: clientId ?? null,
     value: text,

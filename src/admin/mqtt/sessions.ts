@@ -111,10 +111,12 @@ function noSession(clientId: string): AdminError {
 function itemOf(view: SessionView): z.output<typeof itemShape> {
   const { clientId, connected, expirySeconds, expiresAtMs, subscriptions, inflight } = view;
   return {
-    ...{ clientId, connected },
+    clientId,
+    connected,
     expirySeconds: finiteOrNull(expirySeconds),
     expiresAtMs: finiteOrNull(expiresAtMs),
-    ...{ subscriptions, inflight },
+    subscriptions,
+    inflight,
   };
 }
 
@@ -146,9 +148,17 @@ function partitionItems(
   return cursors.filter(isRead).map(({ topic, partition, offset }) => {
     const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
     return {
-      ...{ topic, partition, committed: offset, logEnd },
+      topic,
+      partition,
+      committed: offset,
+      logEnd,
       lag: logEnd === null ? null : Math.max(0, logEnd - offset),
-      ...{ metadata: null, leaderEpoch: null, committedAtMs: null, memberId: null, clientId, host: null },
+      metadata: null,
+      leaderEpoch: null,
+      committedAtMs: null,
+      memberId: null,
+      clientId,
+      host: null,
     };
   });
 }

@@ -41,7 +41,11 @@ export class LazyMetrics {
     const { hub, startedAtMs, recovery, storeCounters, groups } = target;
     return new Metrics(
       {
-        ...{ hub, startedAtMs, recovery, storeCounters, groups },
+        hub,
+        startedAtMs,
+        recovery,
+        storeCounters,
+        groups,
         listeners: () => target.listeners(),
         ready: () => target.ready(),
         collect: (sink: MetricSink) => {

@@ -19,8 +19,14 @@ const ignored = z.unknown().optional().meta({ description: 'Ignored: as a record
 
 /** What a record that was read has more: it can be sent again as it is. */
 const AS_SHOWN = {
-  ...{ topic: ignored, offset: ignored, timestampType: ignored, producerId: ignored, producerEpoch: ignored },
-  ...{ sequence: ignored, transactional: ignored, mqtt: ignored },
+  topic: ignored,
+  offset: ignored,
+  timestampType: ignored,
+  producerId: ignored,
+  producerEpoch: ignored,
+  sequence: ignored,
+  transactional: ignored,
+  mqtt: ignored,
 };
 
 export const recordInputShape = z

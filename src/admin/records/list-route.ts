@@ -119,8 +119,12 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, slots: Hu
       const merge = new RecordMerge(sources, budget, reading.heldBytesMax);
       await merge.open();
       const lines = recordLines({
-        ...{ topic: topic.name, topicId: topic.topicId, merge, budget },
-        ...{ bytesMax: reading.scannedBytesMax, limit: query.limit ?? Number.POSITIVE_INFINITY },
+        topic: topic.name,
+        topicId: topic.topicId,
+        merge,
+        budget,
+        bytesMax: reading.scannedBytesMax,
+        limit: query.limit ?? Number.POSITIVE_INFINITY,
         counted: server.counted,
         shownAs: query,
         onFault: (error) => hub.log.error('admin-read-failed', { topic: topic.name, error }),

@@ -97,7 +97,13 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, slots: HubSl
       if (reply.raw.destroyed) output.destroy();
       const tail = new Tail(
         {
-          ...{ hub, topic: followed, position, filter, output, shownAs: query, counted: server.counted },
+          hub,
+          topic: followed,
+          position,
+          filter,
+          output,
+          shownAs: query,
+          counted: server.counted,
           followsNew: query.partition === undefined,
           visibility: visibilityOf(query),
           overflow: query.overflow ?? 'drop',

@@ -224,8 +224,15 @@ function segmentItem(segment: SegmentView): z.output<typeof segmentShape> {
   const { firstTimestampMs = null, maxTimestampMs = null } = segment;
   const bytes = byteSize;
   return {
-    ...{ file, leaderEpoch, baseOffset, endOffset, bytes, flushedBytes, active },
-    ...{ firstTimestampMs, maxTimestampMs },
+    file,
+    leaderEpoch,
+    baseOffset,
+    endOffset,
+    bytes,
+    flushedBytes,
+    active,
+    firstTimestampMs,
+    maxTimestampMs,
   };
 }
 

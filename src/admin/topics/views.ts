@@ -61,16 +61,25 @@ export function topicItem(topic: TopicView, topics: Topics): z.output<typeof top
     records += Math.max(0, partition.highWatermark - partition.logStartOffset);
   }
   return {
-    ...{ topic: topic.name, topicId: topic.topicId, partitions: topic.partitions.length },
-    ...{ internal: topic.internal, declared: topics.declaredAt(topic.name) !== undefined },
-    ...{ cleanupPolicy: topic.config.cleanupPolicy, bytes, segments, records },
+    topic: topic.name,
+    topicId: topic.topicId,
+    partitions: topic.partitions.length,
+    internal: topic.internal,
+    declared: topics.declaredAt(topic.name) !== undefined,
+    cleanupPolicy: topic.config.cleanupPolicy,
+    bytes,
+    segments,
+    records,
   };
 }
 
 export function topicDetail(topic: TopicView, topics: Topics): z.output<typeof topicShape> {
   const config = (topics.describeConfig(topic.name) ?? []).map(
     ({ name, value, source, hubValue, defaultValue }) => ({
-      ...{ name, value, source, default: hubValue ?? defaultValue },
+      name,
+      value,
+      source,
+      default: hubValue ?? defaultValue,
     }),
   );
   return { ...topicItem(topic, topics), config };

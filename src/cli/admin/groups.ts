@@ -155,8 +155,14 @@ export function addGroupCommands(line: CommandLine): void {
 /** How far somebody is in each partition: a group, or an MQTT session. */
 export function consumedTable(partitions: readonly ConsumedPartition[], columns?: number): string {
   const rows = partitions.map((each): readonly Cell[] => [
-    ...[each.topic, each.partition, each.committed, each.logEnd, each.lag, time(each.committedAtMs)],
-    ...[each.clientId, each.host],
+    each.topic,
+    each.partition,
+    each.committed,
+    each.logEnd,
+    each.lag,
+    time(each.committedAtMs),
+    each.clientId,
+    each.host,
   ]);
   return table(['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'SINCE', 'CLIENT', 'HOST'], rows, columns);
 }

@@ -184,7 +184,12 @@ export function addOffsetsCommand(line: CommandLine): void {
 function offsetsTable({ partitions }: Offsets, columns?: number): string {
   const asked = partitions[0]?.at.map((each) => each.query.toUpperCase()) ?? [];
   const rows = partitions.map((each) => [
-    ...[each.partition, each.logStart, each.logEnd, each.highWatermark, each.lastStable, size(each.bytes)],
+    each.partition,
+    each.logStart,
+    each.logEnd,
+    each.highWatermark,
+    each.lastStable,
+    size(each.bytes),
     ...each.at.map(({ offset, reason, recordTimestampMs }) => {
       if (reason === 'end') return `${offset} (end)`;
       return recordTimestampMs === null ? offset : `${offset} (${time(recordTimestampMs)})`;

@@ -157,10 +157,14 @@ export class Load {
       return latencyMs === undefined ? null : rounded(latencyMs, 3);
     };
     return {
-      ...{ sent, arrived: this.#arrived, seconds: rounded(seconds, 3) },
+      sent,
+      arrived: this.#arrived,
+      seconds: rounded(seconds, 3),
       recordsPerSecond: Math.round(recordsPerSecond),
       megabytesPerSecond: rounded((recordsPerSecond * this.#options.size) / 1e6, 3),
-      ...{ p50Ms: quantile(0.5), p99Ms: quantile(0.99), maxMs: quantile(1) },
+      p50Ms: quantile(0.5),
+      p99Ms: quantile(0.99),
+      maxMs: quantile(1),
     };
   }
 }

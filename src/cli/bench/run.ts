@@ -17,7 +17,9 @@ export async function bench(
   const ends = new OpenEnds(options, surroundings);
   try {
     const load = new Load({
-      ...{ records: options.records, size: options.size, rate: options.rate },
+      records: options.records,
+      size: options.size,
+      rate: options.rate,
       interrupted: surroundings.interrupted,
       progress: (arrived) => surroundings.progress?.(`${arrived} of ${options.records}`),
     });

@@ -271,8 +271,11 @@ class Consumer {
   get #filter(): Readonly<Record<string, string | undefined>> {
     const { match, contains, uncommitted, key, value } = this.#options;
     return {
-      ...{ key: match, contains, isolation: uncommitted === true ? 'read_uncommitted' : undefined },
-      ...{ keyEncoding: match === undefined ? ENCODINGS[key] : undefined, valueEncoding: ENCODINGS[value] },
+      key: match,
+      contains,
+      isolation: uncommitted === true ? 'read_uncommitted' : undefined,
+      keyEncoding: match === undefined ? ENCODINGS[key] : undefined,
+      valueEncoding: ENCODINGS[value],
     };
   }
 }

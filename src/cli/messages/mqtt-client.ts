@@ -186,7 +186,10 @@ export async function connectMqtt(
   const { connectAsync } = await import('mqtt');
   const password = environment['POLYLOG_MQTT_PASSWORD'];
   const settings: IClientOptions = {
-    ...{ protocolVersion: 5, clean: true, reconnectPeriod: 0, connectTimeout: CONNECT_MS },
+    protocolVersion: 5,
+    clean: true,
+    reconnectPeriod: 0,
+    connectTimeout: CONNECT_MS,
     ...(id === undefined ? { clientId: '' } : { clientId: id }),
     ...(username === undefined ? {} : { username }),
     ...(username === undefined || password === undefined ? {} : { password }),
@@ -353,11 +356,13 @@ function jsonOf({ topic, payload, qos, retain, properties }: IPublishPacket): st
   const isText = isUtf8(bytes);
   const { userProperties, contentType, responseTopic } = properties ?? {};
   return `${JSON.stringify({
-    ...{
-      topic,
-      payload: bytes.toString(isText ? 'utf8' : 'base64'),
-      payloadEncoding: isText ? 'utf8' : 'base64',
-    },
-    ...{ qos, retain, contentType, responseTopic, userProperties },
+    topic,
+    payload: bytes.toString(isText ? 'utf8' : 'base64'),
+    payloadEncoding: isText ? 'utf8' : 'base64',
+    qos,
+    retain,
+    contentType,
+    responseTopic,
+    userProperties,
   })}\n`;
 }

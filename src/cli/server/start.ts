@@ -24,7 +24,9 @@ export async function start(told: ConfigOptions, surroundings: Surroundings): Pr
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const running: { broker?: Broker } = {};
   const configuration = new Configuration({
-    ...{ loaded: config, options, log },
+    loaded: config,
+    options,
+    log,
     apply: async (next, { level }) => {
       if (running.broker === undefined) throw new Error('the hub is starting');
       await running.broker.reconfigure(next);

@@ -108,7 +108,11 @@ export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues)
     const hubValue = written === defaultValue ? undefined : written;
     const isOwn = Object.hasOwn(topic, name);
     return {
-      ...{ name, type, documentation, defaultValue, hubValue },
+      name,
+      type,
+      documentation,
+      defaultValue,
+      hubValue,
       hasEffect: honoured,
       value: valueInEffect(name, topic, defaults),
       source: isOwn ? 'topic' : hubValue === undefined ? 'default' : 'hub',

@@ -40,7 +40,9 @@ export async function rebuildTopics(
   const entries = topics.map(({ name, topicId, partitions }) => {
     const internal = isReservedTopicName(name) || name.startsWith(AEDES_PREFIX);
     const record: TopicRecord = {
-      ...{ topicId, state: 'live' as const, internal },
+      topicId,
+      state: 'live' as const,
+      internal,
       config: internal ? STATE_TOPIC_CONFIG : KEEP_ALL,
       logIds: Array.from({ length: partitions }, () => nextLogId++),
     };

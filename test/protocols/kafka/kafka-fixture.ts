@@ -60,7 +60,12 @@ export async function openKafka(options: KafkaFixtureOptions = {}): Promise<Test
   });
   const metaStore = await openMetaStore(path.join(directory, 'meta'));
   const hub = await openHub({
-    ...{ store, metaStore, nodeId: 7, rack: undefined, declaredTopics: [], advertised: new Map() },
+    store,
+    metaStore,
+    nodeId: 7,
+    rack: undefined,
+    declaredTopics: [],
+    advertised: new Map(),
     topics: { ...TOPIC_DEFAULTS, ...topics },
     ...surroundings,
   });
@@ -77,7 +82,12 @@ export async function openKafka(options: KafkaFixtureOptions = {}): Promise<Test
     if (options.directory === undefined) rmSync(directory, { recursive: true, force: true });
   };
   return {
-    ...{ hub, store, log, frontEnd, port, directory },
+    hub,
+    store,
+    log,
+    frontEnd,
+    port,
+    directory,
     connect: () => KafkaSocket.connect(port),
     async createTopic(name, config = {}, partitions = 1) {
       const made = await hub.topics.create({ name, partitions, replicationFactor: -1, config });

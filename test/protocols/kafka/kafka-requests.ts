@@ -254,7 +254,8 @@ export function produceOf(
 ) {
   const { acks = -1, partition = 0 } = options;
   return {
-    ...{ acks, timeoutMs: 10_000 },
+    acks,
+    timeoutMs: 10_000,
     topicData: [{ name: topic, partitionData: [{ index: partition, records: batch }] }],
   };
 }

@@ -46,7 +46,10 @@ async function produce(topic: string, values: readonly string[], options: Produc
 function openConsumer(groupId: string, options: Partial<TextConsumerOptions> = {}): TextConsumer {
   // Of the two kinds of options only one can be told by its type.
   const consumer = new Consumer({
-    ...{ ...connection(), groupId, maxWaitTime: 200, heartbeatInterval: 50 },
+    ...connection(),
+    groupId,
+    maxWaitTime: 200,
+    heartbeatInterval: 50,
     ...options,
   } as TextConsumerOptions);
   onTestFinished(async () => {

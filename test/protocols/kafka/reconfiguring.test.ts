@@ -22,18 +22,19 @@ async function reconfigured(options: KafkaOptions): Promise<{ kafka: TestKafka; 
 const batch = (value: string): Buffer => recordBatch([{ key: null, value: Buffer.from(value), headers: [] }]);
 
 const join = (groupId: string) => ({
-  ...{
-    groupId,
-    sessionTimeoutMs: 10_000,
-    rebalanceTimeoutMs: 10_000,
-    memberId: '',
-    protocolType: 'consumer',
-  },
+  groupId,
+  sessionTimeoutMs: 10_000,
+  rebalanceTimeoutMs: 10_000,
+  memberId: '',
+  protocolType: 'consumer',
   protocols: [{ name: 'range', metadata: Buffer.alloc(0) }],
 });
 
 const initOf = (transactionalId: string, transactionTimeoutMs = 1_000) => ({
-  ...{ transactionalId, transactionTimeoutMs, producerId: -1, producerEpoch: -1 },
+  transactionalId,
+  transactionTimeoutMs,
+  producerId: -1,
+  producerEpoch: -1,
 });
 
 test('connections of one address: those that were there count, and stay', async () => {
@@ -105,7 +106,8 @@ test('how long a transaction may last, and how often that is looked at', async (
   const topics = [{ name: 't', partitions: [0] }];
   const ids = { v3AndBelowTransactionalId: 'a', v3AndBelowProducerId: producerId };
   const added = await early.ask(api.addPartitionsToTxn, 0, {
-    ...{ ...ids, v3AndBelowProducerEpoch: producerEpoch },
+    ...ids,
+    v3AndBelowProducerEpoch: producerEpoch,
     v3AndBelowTopics: topics,
   });
   expect(added.resultsByTopicV3AndBelow[0]?.resultsByPartition[0]?.partitionErrorCode).toBe(0);

@@ -22,15 +22,13 @@ async function granted(serving: Serving, ...topics: string[]): Promise<ISubackPa
 }
 
 const message = (topic: string, more: object = {}) => ({
-  ...{
-    cmd: 'publish' as const,
-    topic,
-    payload: 'x',
-    qos: 1 as const,
-    messageId: 1,
-    dup: false,
-    retain: false,
-  },
+  cmd: 'publish' as const,
+  topic,
+  payload: 'x',
+  qos: 1 as const,
+  messageId: 1,
+  dup: false,
+  retain: false,
   ...more,
 });
 

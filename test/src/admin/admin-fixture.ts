@@ -198,11 +198,17 @@ async function joinGroup(groups: GroupCoordinator, groupId: string, topic: strin
     Buffer.from([0xff, 0xff, 0xff, 0xff]),
   ]);
   const answer = await groups.join(groupId, {
-    ...{ memberId: '', newMemberId: `${groupId}-member`, groupInstanceId: null, clientId: 'a client' },
-    ...{ clientHost: '/127.0.0.1', protocolType: 'consumer' },
+    memberId: '',
+    newMemberId: `${groupId}-member`,
+    groupInstanceId: null,
+    clientId: 'a client',
+    clientHost: '/127.0.0.1',
+    protocolType: 'consumer',
     protocols: [{ name: 'range', metadata: subscription }],
-    ...{ sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 },
-    ...{ requiresKnownMemberId: false, supportsSkippingAssignment: false },
+    sessionTimeoutMs: 30_000,
+    rebalanceTimeoutMs: 30_000,
+    requiresKnownMemberId: false,
+    supportsSkippingAssignment: false,
   });
   if (answer.errorCode !== 0) throw new Error(`joining ${groupId}: ${answer.errorCode}`);
 }

@@ -17,7 +17,9 @@ export async function openOperations(directory: string, text: string): Promise<O
   const { config, issues } = await loadConfig(options);
   if (config === undefined) throw new Error(issues.map(formatIssue).join('\n'));
   const configuration = new Configuration({
-    ...{ loaded: config, options, log: SILENT },
+    loaded: config,
+    options,
+    log: SILENT,
     apply: async () => undefined,
   });
   const levels = new LogLevels('info', {

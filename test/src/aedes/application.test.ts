@@ -30,7 +30,10 @@ async function application(polylog: Polylog): Promise<Application> {
     aedes,
     client: async (clientId, options = {}) => {
       const client = connect(`mqtt://127.0.0.1:${port}`, {
-        ...{ clientId, clean: false, reconnectPeriod: 0, ...options },
+        clientId,
+        clean: false,
+        reconnectPeriod: 0,
+        ...options,
       });
       onTestFinished(() => void client.end(true));
       // Before it is connected: what waits comes right behind CONNACK.

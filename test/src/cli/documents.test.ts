@@ -58,7 +58,9 @@ beforeAll(async () => {
   await admin.append('plant', 0, [record]);
   await admin.commit('billing', 'plant', 0, 0);
   boiler = await connectAsync(mqttUrl, {
-    ...{ clientId: 'boiler-7', protocolVersion: 5, reconnectPeriod: 0 },
+    clientId: 'boiler-7',
+    protocolVersion: 5,
+    reconnectPeriod: 0,
     properties: { sessionExpiryInterval: 3600 },
   });
   await boiler.subscribeAsync('plant/+/state', { qos: 1 });

@@ -23,7 +23,9 @@ async function open(text: string, environment: Record<string, string> = {}) {
   const applied: BrokerConfig[] = [];
   const faults: Error[] = [];
   const configuration = new Configuration({
-    ...{ loaded: config, options, log },
+    loaded: config,
+    options,
+    log,
     apply: async (broker) => {
       const fault = faults.pop();
       if (fault !== undefined) throw fault;
@@ -112,7 +114,8 @@ it('what declares a topic or a rule is told to the hub with its line', async () 
   expect(hub.applied[0]).toMatchObject({
     declaredTopics: [
       {
-        ...{ name: 't', partitions: 4 },
+        name: 't',
+        partitions: 4,
         origin: {
           topic: 'polylog.toml:6',
           partitions: 'POLYLOG__TOPIC__t__PARTITIONS',
@@ -130,7 +133,8 @@ it('another text is checked with the variables of the file in use, and with no o
   const check = (text: string) => configuration.check(text).issues?.map(formatIssue);
   expect(check(`${LISTENER}[server]\nrack = "\${POLYLOG_RACK}"\n`)).toBeUndefined();
   expect(configuration.check(`${LISTENER}[server]\nrack = "x"\n`)).toMatchObject({
-    ...{ applied: [], needsRestart: ['server.rack'] },
+    applied: [],
+    needsRestart: ['server.rack'],
   });
   const told = check(`${LISTENER}[mqtt]\nreceive_maximum = "\${DATABASE_PASSWORD}"\n`);
   expect(told).toEqual([

@@ -46,7 +46,9 @@ describe('resolved values', () => {
     });
     expect(broker.declaredTopics).toEqual([
       {
-        ...{ name: 'a', partitions: -1, config: { 'segment.bytes': '1000000' } },
+        name: 'a',
+        partitions: -1,
+        config: { 'segment.bytes': '1000000' },
         origin: {
           topic: 'polylog.toml:14',
           partitions: 'polylog.toml:13',

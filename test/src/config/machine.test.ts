@@ -56,7 +56,11 @@ it.skipIf(process.platform !== 'linux')(
   async () => {
     const directory = temporaryDirectory();
     const store = await openLogStore({
-      ...{ directory, nodeId: 1, clock: SYSTEM_CLOCK, random: SYSTEM_RANDOM, log: new TestLog() },
+      directory,
+      nodeId: 1,
+      clock: SYSTEM_CLOCK,
+      random: SYSTEM_RANDOM,
+      log: new TestLog(),
     });
     const port = await takenPort();
     expect(await lockHolder(path.join(directory, 'index', 'LOCK'))).toBe(process.pid);

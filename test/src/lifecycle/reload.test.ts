@@ -96,7 +96,10 @@ test('a disk that fails half way: what is in effect all the same is named', asyn
     return (await answer.json()) as Record<string, unknown>; // of the API's schema
   };
   expect(await reload()).toMatchObject({
-    ...{ ok: false, applied: ['topic.a'], needsRestart: [], unchanged: [] },
+    ok: false,
+    applied: ['topic.a'],
+    needsRestart: [],
+    unchanged: [],
     problems: [
       { message: expect.stringMatching(/"b": .*; topics that were changed before that stay so: a$/) },
     ],
@@ -150,7 +153,9 @@ test('what the file declares of a topic is changed at no door, and each says the
   const message = 'topic t has retention.ms=5000 declared at polylog.toml:15: change it there, and reload';
 
   const { results } = await client.ask(api.createPartitions, 0, {
-    ...{ topics: [{ name: 't', count: 3, assignments: null }], timeoutMs: 5000, validateOnly: false },
+    topics: [{ name: 't', count: 3, assignments: null }],
+    timeoutMs: 5000,
+    validateOnly: false,
   });
   expect(results).toMatchObject([
     {
@@ -175,7 +180,8 @@ test('what the file declares of a topic is changed at no door, and each says the
   expect(deleted.responses).toMatchObject([{ errorCode: POLICY_VIOLATION, errorMessage: taken }]);
 
   const patched = await fetch(`${hub.adminUrl}/api/v1/topics/t`, {
-    ...{ method: 'PATCH', headers: { 'content-type': 'application/json' } },
+    method: 'PATCH',
+    headers: { 'content-type': 'application/json' },
     body: JSON.stringify({ config: { 'retention.ms': '1' } }),
   });
   expect([patched.status, await patched.json()]).toEqual([

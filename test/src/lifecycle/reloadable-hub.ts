@@ -38,7 +38,9 @@ export async function startReloadable(text: string): Promise<ReloadableHub> {
   const log = await openLog({ ...config.log, format: 'json', output });
   const running: { broker?: Broker } = {};
   const configuration = new Configuration({
-    ...{ loaded: config, options, log },
+    loaded: config,
+    options,
+    log,
     apply: async (next, { level }) => {
       await running.broker?.reconfigure(next);
       log.levels.configure(level);
@@ -54,7 +56,11 @@ export async function startReloadable(text: string): Promise<ReloadableHub> {
   onTestFinished(() => broker.stop());
   const portOf = (name: string) => broker.listeners().find((each) => each.name === name)?.port ?? -1;
   return {
-    ...{ broker, directory, events, portOf, write },
+    broker,
+    directory,
+    events,
+    portOf,
+    write,
     adminUrl: `http://127.0.0.1:${portOf('admin')}`,
     reload: async (next) => {
       write(next);

@@ -65,7 +65,10 @@ describe('levels', () => {
     expect(levels.writes('storage', 'debug')).toBe(true);
     advance(1);
     expect(view('storage')).toEqual({
-      ...{ name: 'storage', level: 'error', source: 'runtime', untilMs: undefined },
+      name: 'storage',
+      level: 'error',
+      source: 'runtime',
+      untilMs: undefined,
     });
     expect(told).toEqual(['storage error runtime', 'storage debug runtime', 'storage error runtime']);
   });

@@ -28,7 +28,11 @@ const COUNT = 5;
 async function writeAborted(log: PartitionLog): Promise<void> {
   for (let sequence = 0; sequence < COUNT; sequence++) {
     append(log, [record('void')], {
-      ...{ producerId: 1, producerEpoch: 0, baseSequence: sequence, recordCount: 1, transactional: true },
+      producerId: 1,
+      producerEpoch: 0,
+      baseSequence: sequence,
+      recordCount: 1,
+      transactional: true,
     });
     const end = { producerId: 1, producerEpoch: 0, aborts: true, coordinatorEpoch: 0 };
     await log.endTransaction(end).flushed;
@@ -36,7 +40,9 @@ async function writeAborted(log: PartitionLog): Promise<void> {
 }
 
 const ABORTED = Array.from({ length: COUNT }, (_, index) => ({
-  ...{ producerId: 1, firstOffset: 2 * index, lastOffset: 2 * index + 1 },
+  producerId: 1,
+  firstOffset: 2 * index,
+  lastOffset: 2 * index + 1,
 }));
 
 async function abortedOf(log: PartitionLog) {

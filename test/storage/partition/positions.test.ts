@@ -39,8 +39,12 @@ async function expectPlaces(log: PartitionLog, directory: string): Promise<void>
       const found = await log.reads.positionOf(offset, log.flushedOffset);
       const baseOffset = offset - (offset % 2);
       expect(found).toMatchObject({
-        ...{ segmentBaseOffset: segment.baseOffset, file: segment.file, leaderEpoch: segment.leaderEpoch },
-        ...{ baseOffset, lastOffset: baseOffset + 1, recordCount: 2 },
+        segmentBaseOffset: segment.baseOffset,
+        file: segment.file,
+        leaderEpoch: segment.leaderEpoch,
+        baseOffset,
+        lastOffset: baseOffset + 1,
+        recordCount: 2,
       });
       // A batch begins with the offset of its first record.
       expect(Number(bytes.readBigUInt64BE(found!.position))).toBe(baseOffset);

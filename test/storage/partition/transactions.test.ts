@@ -115,8 +115,11 @@ class Program {
       producerId < 0
         ? {}
         : {
-            ...{ producerId, producerEpoch: epoch, baseSequence },
-            ...{ recordCount: records.length, transactional: true },
+            producerId,
+            producerEpoch: epoch,
+            baseSequence,
+            recordCount: records.length,
+            transactional: true,
           };
     const timestampMs = this.#clock.now();
     const { baseOffset, flushed } = append(
@@ -139,7 +142,10 @@ class Program {
     const ends = this.#below(2) === 0 ? 'commit' : 'abort';
     const aborts = ends === 'abort';
     const { baseOffset, flushed } = this.#log.endTransaction({
-      ...{ producerId, producerEpoch: epoch, aborts, coordinatorEpoch: 3 },
+      producerId,
+      producerEpoch: epoch,
+      aborts,
+      coordinatorEpoch: 3,
     });
     this.trace.push(`${producerId} e${epoch} ${ends} at ${baseOffset}`);
     this.#batches.push({ offset: baseOffset, records: [], producerId, epoch, ends });

@@ -61,7 +61,8 @@ export class ProducerLog {
 
   async openPartition(): Promise<void> {
     this.log = await this.fixture.store.openPartition({
-      ...{ ...PARTITION, config: this.#config },
+      ...PARTITION,
+      config: this.#config,
       leaderEpoch: ++this.#epoch,
     });
     const { log } = this;
@@ -93,7 +94,11 @@ export class ProducerLog {
       record(`${producerId}/${baseSequence}+${index}`),
     );
     return append(this.log, records, {
-      ...{ producerId, producerEpoch: epoch, baseSequence, recordCount: count, transactional },
+      producerId,
+      producerEpoch: epoch,
+      baseSequence,
+      recordCount: count,
+      transactional,
     });
   }
 

@@ -116,7 +116,12 @@ class Program {
     }
     expect(told, this.#why()).toBe(`at ${this.#end}`);
     this.#batches.push({
-      ...{ producerId, epoch, sequence: -1, count: 1, offset: this.#end, transactional: true },
+      producerId,
+      epoch,
+      sequence: -1,
+      count: 1,
+      offset: this.#end,
+      transactional: true,
     });
     this.#end++;
   }

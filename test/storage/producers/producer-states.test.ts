@@ -318,7 +318,11 @@ describe('what is known after an opening', () => {
     const producers = await written();
     await producers.fixture.store.deleteTopic('events', 'incarnation-1');
     const log = await producers.fixture.store.openPartition({
-      ...{ topic: 'events', topicId: 'incarnation-2', partition: 0, logId: 2, leaderEpoch: 1 },
+      topic: 'events',
+      topicId: 'incarnation-2',
+      partition: 0,
+      logId: 2,
+      leaderEpoch: 1,
       config: producers.log.config,
     });
     producers.log = log;

@@ -40,11 +40,19 @@ it('the example is written', () => {
 it('the example is read, by us and by any MessagePack library', async () => {
   const snapshot = await read(example);
   expect(snapshot).toEqual({
-    ...{ leaderEpoch: 2, logEndOffset: 10 },
+    leaderEpoch: 2,
+    logEndOffset: 10,
     producers: [
       {
-        ...{ producerId: 1000, epoch: 3, usedAtMs: 1_764_000_000_006, lastSequence: 44, covered: 3 },
-        ...{ transactionStart: 7, coordinatorEpoch: -1, controlOffset: -1, batches: [batch] },
+        producerId: 1000,
+        epoch: 3,
+        usedAtMs: 1_764_000_000_006,
+        lastSequence: 44,
+        covered: 3,
+        transactionStart: 7,
+        coordinatorEpoch: -1,
+        controlOffset: -1,
+        batches: [batch],
       },
     ],
   });

@@ -68,7 +68,10 @@ const plan = fc
     const start = from % (source.length + 1);
     // The first key and attributes are the usual ones.
     return {
-      ...{ source, start, end: Math.min(start + length, source.length), timestampMs },
+      source,
+      start,
+      end: Math.min(start + length, source.length),
+      timestampMs,
       key: KEYS[Math.max(0, key - 3)]!,
       attributes: ATTRIBUTES[Math.max(0, attributes - 3)]!,
     };

@@ -222,7 +222,10 @@ describe('a commit beside another one', () => {
   it('is what a repeated batch waits for that it holds, and no later one', async () => {
     const { files, log } = await hanging();
     const batch = (baseSequence: number) => ({
-      ...{ producerId: 7, producerEpoch: 0, baseSequence, recordCount: 1 },
+      producerId: 7,
+      producerEpoch: 0,
+      baseSequence,
+      recordCount: 1,
     });
     append(log, [record('second')], batch(0));
     await isWritten(files, 'second');

@@ -125,7 +125,13 @@ function memberOfRecord(record: GroupRecord, recorded: RecordedMember): Member {
   const { memberId, groupInstanceId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs } = recorded;
   const protocols = [{ name: record.protocolName ?? '', metadata: recorded.subscription }];
   return {
-    ...{ memberId, groupInstanceId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs, protocols },
+    memberId,
+    groupInstanceId,
+    clientId,
+    clientHost,
+    sessionTimeoutMs,
+    rebalanceTimeoutMs,
+    protocols,
     assignment: recorded.assignment,
     joinTicket: undefined,
     syncTicket: undefined,

@@ -96,7 +96,10 @@ export function classicMember(
   subscription: Subscription,
 ): ConsumerMember {
   return {
-    ...{ memberId, clientId, clientHost, rebalanceTimeoutMs },
+    memberId,
+    clientId,
+    clientHost,
+    rebalanceTimeoutMs,
     instanceId: groupInstanceId,
     rackId: subscription.rackId,
     topicNames: [...new Set(subscription.topics)].sort(),

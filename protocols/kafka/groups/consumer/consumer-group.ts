@@ -53,8 +53,11 @@ export const STATIC_LEAVE_EPOCH = -2;
 
 /** Of a member that has not been told anything yet. */
 const JOINING: CurrentAssignment = {
-  ...{ epoch: 0, previousEpoch: 0, state: 'stable' },
-  ...{ assigned: NO_PARTITIONS, pendingRevocation: NO_PARTITIONS },
+  epoch: 0,
+  previousEpoch: 0,
+  state: 'stable',
+  assigned: NO_PARTITIONS,
+  pendingRevocation: NO_PARTITIONS,
 };
 
 export interface ResolvedRegex {

@@ -138,7 +138,9 @@ function updateMember(group: ConsumerGroup, request: HeartbeatRequest, turn: Con
 function updated(before: ConsumerMember | undefined, request: HeartbeatRequest): ConsumerMember {
   const { memberId, clientId, clientHost, topicRegex } = request;
   return {
-    ...{ memberId, clientId, clientHost },
+    memberId,
+    clientId,
+    clientHost,
     instanceId: request.instanceId ?? before?.instanceId ?? null,
     rackId: request.rackId ?? before?.rackId ?? null,
     topicNames: request.topicNames ?? before?.topicNames ?? [],

@@ -59,7 +59,10 @@ function leaveForAWhile(group: ConsumerGroup, memberId: string, turn: ConsumerTu
       ] as const,
   );
   const value = {
-    ...{ epoch: STATIC_LEAVE_EPOCH, previousEpoch: epoch, state: 'stable' as const, assigned },
+    epoch: STATIC_LEAVE_EPOCH,
+    previousEpoch: epoch,
+    state: 'stable' as const,
+    assigned,
     sinceEpochs: new Map(since),
   };
   write(group, turn, { kind: 'current', memberId, value: { ...value, pendingRevocation: NO_PARTITIONS } });

@@ -83,7 +83,10 @@ export function downgraded(group: ConsumerGroup, topics: TopicImage, nowMs: numb
     classic,
   } of group.members.values()) {
     members.push({
-      ...{ memberId, clientId, clientHost, rebalanceTimeoutMs },
+      memberId,
+      clientId,
+      clientHost,
+      rebalanceTimeoutMs,
       groupInstanceId: instanceId,
       sessionTimeoutMs: classic?.sessionTimeoutMs ?? 0,
       subscription: classic?.protocols[0]?.metadata ?? Buffer.alloc(0),

@@ -101,7 +101,8 @@ function changed(
     sameAssignment(current.pendingRevocation, next.pendingRevocation);
   if (isSame) return current;
   return {
-    ...{ ...next, sinceEpochs: sinceEpochs(current, next) },
+    ...next,
+    sinceEpochs: sinceEpochs(current, next),
     previousEpoch: current.epoch === next.epoch ? current.previousEpoch : current.epoch,
   };
 }

@@ -268,7 +268,8 @@ function listOf(assignment: Assignment): TopicPartitionsValue[] {
 
 function listWithEpochs(current: CurrentAssignment, assignment: Assignment) {
   return [...assignment].map(([topicId, partitions]) => ({
-    ...{ topicId, partitions },
+    topicId,
+    partitions,
     assignmentEpochs: partitions.map(
       (partition) => sinceEpochOf(current, topicId, partition) ?? current.epoch,
     ),

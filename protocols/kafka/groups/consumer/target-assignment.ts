@@ -95,7 +95,9 @@ function resolve(group: ConsumerGroup, topics: TopicImage): ResolvedSubscription
     byKey.set(subscriptionKey(member), list);
   }
   const resolved = {
-    ...{ topicsVersion: topics.version, subscriptionsVersion, byKey },
+    topicsVersion: topics.version,
+    subscriptionsVersion,
+    byKey,
     metadataHash: hashOf([...all.values()]),
   };
   RESOLVED.set(group, resolved);

@@ -246,7 +246,8 @@ describe('IncrementalAlterConfigs', () => {
     const { name, client } = await topicOf();
     const other = await topicOf();
     const resourceOf = (resourceName: string) => ({
-      ...{ resourceType: TOPIC, resourceName },
+      resourceType: TOPIC,
+      resourceName,
       configs: [{ name: 'retention.ms', configOperation: SET, value: '5' }],
     });
     const resources = [resourceOf(name), resourceOf(other.name), resourceOf(name)];
@@ -338,10 +339,12 @@ describe('CreatePartitions', () => {
   ) {
     const { results } = await client.ask(api.createPartitions, version, {
       topics: topics.map(([name, count, assignments]) => ({
-        ...{ name, count },
+        name,
+        count,
         assignments: assignments?.map((brokerIds) => ({ brokerIds })) ?? null,
       })),
-      ...{ timeoutMs: 5000, validateOnly },
+      timeoutMs: 5000,
+      validateOnly,
     });
     return results.map(({ name, errorCode }) => [name, errorCode]);
   }

@@ -303,7 +303,8 @@ describe('over sockets', () => {
   async function fill(client: KafkaSocket, topic: string, batches = BATCHES): Promise<void> {
     const requests = Array.from({ length: batches }, (_, batch) => {
       const records = Array.from({ length: BATCH_RECORDS }, (_record, index) => ({
-        ...{ key: null, headers: [] },
+        key: null,
+        headers: [],
         value: Buffer.alloc(VALUE_BYTES, batch * BATCH_RECORDS + index),
       }));
       return [api.produce, 7, produceOf(topic, recordBatch(records))] as const;

@@ -28,17 +28,17 @@ const cursor = {
 function fetchOf(read: (range: ReadResult) => ReadResult) {
   let released = 0;
   const partition = {
-    ...{
-      deleted: false,
-      leaderEpoch: 1,
-      compactionCount: 0,
-      logStartOffset: 0,
-      logEndOffset: 100,
-      highWatermark: 100,
-    },
+    deleted: false,
+    leaderEpoch: 1,
+    compactionCount: 0,
+    logStartOffset: 0,
+    logEndOffset: 100,
+    highWatermark: 100,
     read: async ({ offset }: { offset: number }) =>
       read({
-        ...{ bytes: Buffer.alloc(RANGE_BYTES), start: 0, end: RANGE_BYTES },
+        bytes: Buffer.alloc(RANGE_BYTES),
+        start: 0,
+        end: RANGE_BYTES,
         nextOffset: offset + RANGE_OFFSETS,
         release: () => void released++,
       }),
@@ -51,11 +51,21 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     ...asked,
     asked,
     partition: partition as unknown as Partition, // as below
-    ...{ errorCode: 0, diverging: undefined, encoded: [], encodedUpTo: 0 },
-    ...{ ranges: [], leaderEpoch: -1, compactionCount: -1, emptyUpTo: -1 },
+    errorCode: 0,
+    diverging: undefined,
+    encoded: [],
+    encodedUpTo: 0,
+    ranges: [],
+    leaderEpoch: -1,
+    compactionCount: -1,
+    emptyUpTo: -1,
   };
   const fetch: FetchReading = {
-    ...{ items: [item], upTo: 'highWatermark', bytesMax: 1e6, isById: false, cursor },
+    items: [item],
+    upTo: 'highWatermark',
+    bytesMax: 1e6,
+    isById: false,
+    cursor,
     stretches: new EncodedStretches({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
   };
   // What is looked at is there, and may be changed.

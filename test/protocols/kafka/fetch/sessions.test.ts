@@ -41,10 +41,16 @@ interface Ask {
 function requestOf(sessionId: number, sessionEpoch: number, ask: Ask = {}) {
   const { topic = '', topicId = ZERO_UUID, offsets = {}, forget = [], maxBytes = 1 << 20 } = ask;
   const partitions = Object.entries(offsets).map(([partition, fetchOffset]) => ({
-    ...{ partition: Number(partition), fetchOffset, partitionMaxBytes: 1 << 20 },
+    partition: Number(partition),
+    fetchOffset,
+    partitionMaxBytes: 1 << 20,
   }));
   return {
-    ...{ maxWaitMs: 0, minBytes: 1, maxBytes, sessionId, sessionEpoch },
+    maxWaitMs: 0,
+    minBytes: 1,
+    maxBytes,
+    sessionId,
+    sessionEpoch,
     topics: partitions.length > 0 ? [{ topic, topicId, partitions }] : [],
     forgottenTopicsData: forget.length > 0 ? [{ topic, topicId, partitions: forget }] : [],
   };
@@ -54,7 +60,8 @@ async function fetch(client: KafkaSocket, id: number, epoch: number, ask: Ask = 
   const { errorCode, sessionId, responses } = await client.ask(api.fetch, version, requestOf(id, epoch, ask));
   const answered = responses.flatMap(({ partitions }) => partitions);
   return {
-    ...{ errorCode, sessionId },
+    errorCode,
+    sessionId,
     partitions: answered.map(({ partitionIndex }) => partitionIndex),
     withRecords: answered.filter(({ records }) => records?.length).map((each) => each.partitionIndex),
   };
@@ -99,8 +106,10 @@ describe('a session', () => {
     const { name, client } = await topicOf();
     const { sessionId: id } = await fetch(client, 0, 0, { topic: name, offsets: { 0: 0 } });
     expect(await fetch(client, id, 2)).toEqual({
-      ...{ errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, sessionId: 0 },
-      ...{ partitions: [], withRecords: [] },
+      errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH,
+      sessionId: 0,
+      partitions: [],
+      withRecords: [],
     });
     expect((await fetch(client, id, 1, {}, 13)).errorCode).toBe(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
     expect((await fetch(client, id, 1)).errorCode).toBe(0);

@@ -31,7 +31,9 @@ afterAll(() => kafka.close());
 const newGroup = (): string => `group-${groupNumber++}`;
 
 const JOIN = {
-  ...{ memberEpoch: 0, rebalanceTimeoutMs: 60_000, subscribedTopicNames: ['t'] },
+  memberEpoch: 0,
+  rebalanceTimeoutMs: 60_000,
+  subscribedTopicNames: ['t'],
   topicPartitions: [] as { topicId: string; partitions: number[] }[],
 };
 
@@ -104,15 +106,22 @@ describe('heartbeats', () => {
       topicPartitions: [{ topicId, topicName: 't', partitions }],
     });
     expect(await described(client, groupId)).toMatchObject({
-      ...{ errorCode: 0, groupState: 'Stable', groupEpoch: 3, assignmentEpoch: 3, assignorName: 'uniform' },
+      errorCode: 0,
+      groupState: 'Stable',
+      groupEpoch: 3,
+      assignmentEpoch: 3,
+      assignorName: 'uniform',
       members: [
         {
-          ...{ memberId: 'a', memberEpoch: 3, clientId: 'test', clientHost: '/127.0.0.1', memberType: 1 },
-          ...{
-            subscribedTopicNames: ['t'],
-            assignment: assignment(0, 1),
-            targetAssignment: assignment(0, 1),
-          },
+          memberId: 'a',
+          memberEpoch: 3,
+          clientId: 'test',
+          clientHost: '/127.0.0.1',
+          memberType: 1,
+
+          subscribedTopicNames: ['t'],
+          assignment: assignment(0, 1),
+          targetAssignment: assignment(0, 1),
         },
         { memberId: 'b', assignment: assignment(2, 3) },
       ],
@@ -372,7 +381,10 @@ describe('a group that changes its protocol', () => {
     const rejoined = await client.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     expect(rejoined).toMatchObject({ errorCode: 0, memberId, leader: '', members: [] });
     const synced = await client.ask(api.syncGroup, 3, {
-      ...{ groupId, memberId, generationId: rejoined.generationId, assignments: [] },
+      groupId,
+      memberId,
+      generationId: rejoined.generationId,
+      assignments: [],
     });
     expect(decodeAssignment(synced.assignment)).toEqual([{ topic: 't', partitions: [0, 1] }]);
     const epoch = rejoined.generationId;

@@ -59,12 +59,19 @@ describe('DescribeGroups', () => {
     const { groupId, memberId } = await stableMember(client, newGroup(), more, assignment);
     for (const version of [0, 3, 4, 5, 6]) {
       expect(await describeGroup(groupId, version)).toMatchObject({
-        ...{ errorCode: 0, groupId, groupState: 'Stable', protocolType: 'consumer', protocolData: 'range' },
+        errorCode: 0,
+        groupId,
+        groupState: 'Stable',
+        protocolType: 'consumer',
+        protocolData: 'range',
         members: [
           {
-            ...{ memberId, clientId: 'test', clientHost: '/127.0.0.1' },
+            memberId,
+            clientId: 'test',
+            clientHost: '/127.0.0.1',
             groupInstanceId: version >= 4 ? 'one' : null,
-            ...{ memberMetadata: metadata, memberAssignment: assignment },
+            memberMetadata: metadata,
+            memberAssignment: assignment,
           },
         ],
       });

@@ -7,7 +7,11 @@ import { api } from '../kafka-requests.ts';
 
 export function joinOf(groupId: string, memberId = '', more: object = {}) {
   return {
-    ...{ groupId, memberId, sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 10_000, protocolType: 'consumer' },
+    groupId,
+    memberId,
+    sessionTimeoutMs: 10_000,
+    rebalanceTimeoutMs: 10_000,
+    protocolType: 'consumer',
     protocols: [{ name: 'range', metadata: Buffer.from('topics') }],
     ...more,
   };

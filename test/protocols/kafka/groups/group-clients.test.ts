@@ -42,8 +42,12 @@ interface Reader {
 /** A member of the consumer protocol, and what it reads. */
 async function read(groupId: string, topic: string, groupInstanceId?: string): Promise<Reader> {
   const consumer = new Consumer({
-    ...{ clientId: 'new', groupId, bootstrapBrokers: [`127.0.0.1:${kafka.port}`], autocommit: 50 },
-    ...{ groupProtocol: 'consumer' as const, maxWaitTime: 50 },
+    clientId: 'new',
+    groupId,
+    bootstrapBrokers: [`127.0.0.1:${kafka.port}`],
+    autocommit: 50,
+    groupProtocol: 'consumer' as const,
+    maxWaitTime: 50,
     ...(groupInstanceId === undefined ? {} : { groupInstanceId }),
   });
   const stream = await consumer.consume({

@@ -233,7 +233,9 @@ describe('what is not needed any more', () => {
   test('offsets expire once their group has been empty for long enough, and the group with them', async () => {
     const clock = new SkippingClock();
     const { connect, createTopic, frontEnd } = await openTestKafka({
-      ...{ clock, offsetsRetentionMs: 2 * DAY_MS, idleTimeoutMs: 0 },
+      clock,
+      offsetsRetentionMs: 2 * DAY_MS,
+      idleTimeoutMs: 0,
     });
     await createTopic('t');
     const client = await connect();

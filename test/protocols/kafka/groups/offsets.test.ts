@@ -11,17 +11,17 @@ const TOPIC_ID = '00000000-0000-0000-0000-000000000001';
 const DAY_MS = 86_400_000;
 const NOBODY = { memberId: '', groupInstanceId: null, generation: -1, version: 8, clientHost: '' };
 const FIRST_JOIN = {
-  ...{
-    memberId: '',
-    newMemberId: 'm1',
-    groupInstanceId: null,
-    clientId: '',
-    clientHost: '',
-    protocolType: 'consumer',
-  },
+  memberId: '',
+  newMemberId: 'm1',
+  groupInstanceId: null,
+  clientId: '',
+  clientHost: '',
+  protocolType: 'consumer',
   protocols: [{ name: 'range', metadata: Buffer.alloc(0) }],
-  ...{ sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 10_000 },
-  ...{ requiresKnownMemberId: true, supportsSkippingAssignment: false },
+  sessionTimeoutMs: 10_000,
+  rebalanceTimeoutMs: 10_000,
+  requiresKnownMemberId: true,
+  supportsSkippingAssignment: false,
 };
 
 class HeldTable implements StateTable {

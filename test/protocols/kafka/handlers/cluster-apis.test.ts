@@ -103,8 +103,14 @@ describe('DescribeTopicPartitions', () => {
     expect(nextCursor).toBeNull();
     expect(topics[2]?.topicId).toBe(kafka.hub.topics.get(name)?.topicId);
     expect(topics[2]?.partitions[1]).toMatchObject({
-      ...{ errorCode: 0, leaderId: 7, leaderEpoch: 0, replicaNodes: [7], isrNodes: [7] },
-      ...{ eligibleLeaderReplicas: [], lastKnownElr: [], offlineReplicas: [] },
+      errorCode: 0,
+      leaderId: 7,
+      leaderEpoch: 0,
+      replicaNodes: [7],
+      isrNodes: [7],
+      eligibleLeaderReplicas: [],
+      lastKnownElr: [],
+      offlineReplicas: [],
     });
   });
 

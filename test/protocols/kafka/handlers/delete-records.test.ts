@@ -132,7 +132,10 @@ describe('finished clients', () => {
     await admin.fetchTopicOffsets(name);
     await admin.deleteTopicRecords({ topic: name, partitions: [{ partition: 0, offset: '3' }] });
     expect(await admin.fetchTopicOffsets(name)).toContainEqual({
-      ...{ partition: 0, offset: '6', low: '3', high: '6' },
+      partition: 0,
+      offset: '6',
+      low: '3',
+      high: '6',
     });
     for (const client of npmKafkaClients) {
       const records = await client.consume(kafka.port, `rest-of-${name}-${client.name}`, name, 3);

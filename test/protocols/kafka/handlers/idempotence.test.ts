@@ -28,7 +28,9 @@ function batchOf(producerId: number, sequence: number, count = 1, epoch = 0, fie
     simpleRecord(index, null, Buffer.from(`${producerId}/${sequence}+${index}`)),
   );
   return rawBatch(records, {
-    ...{ producerId: BigInt(producerId), producerEpoch: epoch, baseSequence: sequence },
+    producerId: BigInt(producerId),
+    producerEpoch: epoch,
+    baseSequence: sequence,
     ...fields,
   });
 }
@@ -218,8 +220,10 @@ test('InitProducerId: half an identity is refused, a whole one gets another id',
   const client = await kafka.connect();
   const ask = (producerId: number, producerEpoch: number) =>
     client.ask(api.initProducerId, 5, {
-      ...{ transactionalId: null, transactionTimeoutMs: 1 },
-      ...{ producerId, producerEpoch },
+      transactionalId: null,
+      transactionTimeoutMs: 1,
+      producerId,
+      producerEpoch,
     });
   expect(await ask(5, -1)).toMatchObject({ errorCode: INVALID_REQUEST, producerId: -1 });
   expect(await ask(-1, 5)).toMatchObject({ errorCode: INVALID_REQUEST, producerId: -1 });

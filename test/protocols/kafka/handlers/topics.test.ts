@@ -149,7 +149,9 @@ describe('CreateTopics', () => {
     const client = await kafka.connect();
     const name = newName();
     expect(await create(client, { name, numPartitions: 3 }, { validateOnly: true })).toMatchObject({
-      ...{ errorCode: 0, numPartitions: 3, topicId: expect.any(String) },
+      errorCode: 0,
+      numPartitions: 3,
+      topicId: expect.any(String),
     });
     expect(kafka.hub.topics.get(name)).toBeUndefined();
   });
@@ -211,7 +213,11 @@ describe('CreateTopics', () => {
     const client = await kafka.connect();
     const [good, twice] = [newName(), newName()];
     const topics = [good, twice, 'a/b', twice].map((name) => ({
-      ...{ name, numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] },
+      name,
+      numPartitions: 1,
+      replicationFactor: 1,
+      assignments: [],
+      configs: [],
     }));
     const answer = await client.ask(api.createTopics, 2, { topics, timeoutMs: 10_000, validateOnly: false });
     expect(answer.topics.map(({ name, errorCode }) => [name, errorCode])).toEqual([
@@ -245,7 +251,9 @@ describe('DeleteTopics', () => {
     const { topicId } = partition;
     const unknown = '00000000-0000-0000-0000-000000000112';
     const topics = [{ topicId }, { topicId: unknown }, {}, { name: 'x', topicId: unknown }].map((topic) => ({
-      ...{ name: null, topicId: '00000000-0000-0000-0000-000000000000', ...topic },
+      name: null,
+      topicId: '00000000-0000-0000-0000-000000000000',
+      ...topic,
     }));
     const { responses } = await client.ask(api.deleteTopics, 6, { topics, timeoutMs: 5_000 });
     expect(responses.map(({ errorCode }) => errorCode)).toEqual([

@@ -282,7 +282,8 @@ describe('bad input closes its connection, says why, and touches no other', () =
     const client = await (await openWithTopic()).connect();
     for (const version of [0, 1, 2]) {
       const { responses } = await client.ask(api.legacyProduce, version, {
-        ...{ acks: 1, timeoutMs: 1000 },
+        acks: 1,
+        timeoutMs: 1000,
         topicData: [{ name: 't', partitionData: [{ index: 0, records: Buffer.alloc(30) }] }],
       });
       expect(responses[0]?.partitionResponses[0]).toMatchObject({

@@ -7,8 +7,15 @@ import type { Hub } from '../../../../protocols/port/index.ts';
 import { openTestKafka } from '../kafka-fixture.ts';
 
 const SETTINGS = {
-  ...{ timeoutMaxMs: 900_000, idExpirationMs: 900_000, abortCheckMs: 900_000, expirationCheckMs: 900_000 },
-  ...{ idsMax: 2, idsPerClientMax: 2, partitionsMax: 5, heldBytesMax: 1e6, concurrentWaitMs: 1 },
+  timeoutMaxMs: 900_000,
+  idExpirationMs: 900_000,
+  abortCheckMs: 900_000,
+  expirationCheckMs: 900_000,
+  idsMax: 2,
+  idsPerClientMax: 2,
+  partitionsMax: 5,
+  heldBytesMax: 1e6,
+  concurrentWaitMs: 1,
 };
 const NO_OFFSETS = { topic: 'none', endTransaction: () => Promise.resolve(ERROR_CODES.NONE) };
 

@@ -53,7 +53,8 @@ test.each(['commit', 'abort'] as const)('ongoing: the producer goes on and can %
   expect(await next.end(outcome)).toBe('epoch 1');
   await next.completed();
   expect(await committedView(next.socket, 't')).toMatchObject({
-    ...{ lastStableOffset: 3, aborted: outcome === 'abort' ? 1 : 0 },
+    lastStableOffset: 3,
+    aborted: outcome === 'abort' ? 1 : 0,
   });
   expect(await fetchOffset(next.socket)).toBe(outcome === 'commit' ? 7 : -1);
 });

@@ -12,7 +12,10 @@ export function transactionalBatch(
 ): Buffer {
   const { producerId, producerEpoch } = producer;
   return rawBatch([simpleRecord(0, null, Buffer.from('v'))], {
-    ...{ attributes: 0x10, producerId: BigInt(producerId), producerEpoch, baseSequence },
+    attributes: 0x10,
+    producerId: BigInt(producerId),
+    producerEpoch,
+    baseSequence,
     ...fields,
   });
 }
@@ -40,7 +43,8 @@ export class TransactionalClient {
   /** Another one that says the same of itself. */
   copy(changes: { readonly producerId?: number; readonly producerEpoch?: number } = {}): TransactionalClient {
     return Object.assign(new TransactionalClient(this.socket, this.id), {
-      ...{ producerId: this.producerId, producerEpoch: this.producerEpoch },
+      producerId: this.producerId,
+      producerEpoch: this.producerEpoch,
       ...changes,
     });
   }
@@ -52,7 +56,10 @@ export class TransactionalClient {
     const { expected = false, timeoutMs = 60_000, version = 5 } = options;
     const { producerId, producerEpoch } = expected ? this : { producerId: -1, producerEpoch: -1 };
     const answer = await this.socket.ask(api.initProducerId, version, {
-      ...{ transactionalId: this.id, transactionTimeoutMs: timeoutMs, producerId, producerEpoch },
+      transactionalId: this.id,
+      transactionTimeoutMs: timeoutMs,
+      producerId,
+      producerEpoch,
     });
     return this.#take(answer);
   }
@@ -96,7 +103,9 @@ export class TransactionalClient {
     version = 12,
   ): Promise<string[]> {
     const answer = await this.socket.ask(api.produce, version, {
-      ...{ transactionalId: this.id, acks: -1, timeoutMs: 10_000 },
+      transactionalId: this.id,
+      acks: -1,
+      timeoutMs: 10_000,
       topicData: [
         {
           name: topic,
@@ -111,7 +120,10 @@ export class TransactionalClient {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const committed = outcome === 'commit';
     const answer = await this.socket.ask(api.endTxn, version, {
-      ...{ transactionalId, producerId, producerEpoch, committed },
+      transactionalId,
+      producerId,
+      producerEpoch,
+      committed,
     });
     return version < 5 ? errorName(answer.errorCode) : this.#take(answer);
   }
@@ -134,7 +146,10 @@ export class TransactionalClient {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const partitions = [{ partitionIndex: partition, committedOffset: offset, committedMetadata: 'm' }];
     const answer = await this.socket.ask(api.txnOffsetCommit, version, {
-      ...{ transactionalId, groupId, producerId, producerEpoch },
+      transactionalId,
+      groupId,
+      producerId,
+      producerEpoch,
       ...(version < 3 ? {} : { generationIdOrMemberEpoch: generation, memberId }),
       topics: [{ name: topic, partitions }],
     });
@@ -150,10 +165,17 @@ export class TransactionalClient {
   ): Promise<string[]> {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const partitions = partitionIndexes.map((partitionIndex) => ({
-      ...{ partitionIndex, committedOffset, committedMetadata: '' },
+      partitionIndex,
+      committedOffset,
+      committedMetadata: '',
     }));
     const answer = await this.socket.ask(api.txnOffsetCommit, 5, {
-      ...{ transactionalId, groupId, producerId, producerEpoch, generationIdOrMemberEpoch: -1, memberId: '' },
+      transactionalId,
+      groupId,
+      producerId,
+      producerEpoch,
+      generationIdOrMemberEpoch: -1,
+      memberId: '',
       topics: [{ name: topic, partitions }],
     });
     return [...new Set(answer.topics[0]!.partitions.map(({ errorCode }) => errorName(errorCode)))];

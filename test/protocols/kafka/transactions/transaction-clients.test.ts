@@ -57,8 +57,10 @@ const producers: readonly (readonly [string, Produce])[] = [
     '@platformatic/kafka',
     async (topic) => {
       const producer = new Producer<Buffer, Buffer, Buffer, Buffer>({
-        ...{ clientId: 'platformatic', bootstrapBrokers: [`127.0.0.1:${kafka.port}`] },
-        ...{ idempotent: true, transactionalId: `of-${topic}` },
+        clientId: 'platformatic',
+        bootstrapBrokers: [`127.0.0.1:${kafka.port}`],
+        idempotent: true,
+        transactionalId: `of-${topic}`,
       });
       for (let round = 0; round < ROUNDS; round++) {
         const transaction = await producer.beginTransaction();
@@ -76,7 +78,9 @@ const readers: readonly (readonly [string, Read])[] = [
     'kafkajs',
     async (topic, count) => {
       const consumer = kafkajsOn(kafka.port).consumer({
-        ...{ groupId: `kafkajs-on-${topic}`, readUncommitted: false, maxWaitTimeInMs: 200 },
+        groupId: `kafkajs-on-${topic}`,
+        readUncommitted: false,
+        maxWaitTimeInMs: 200,
       });
       await consumer.connect();
       await consumer.subscribe({ topic, fromBeginning: true });
@@ -95,11 +99,14 @@ const readers: readonly (readonly [string, Read])[] = [
     '@platformatic/kafka',
     async (topic, count) => {
       const consumer = new Consumer({
-        ...{ clientId: 'platformatic', bootstrapBrokers: [`127.0.0.1:${kafka.port}`] },
+        clientId: 'platformatic',
+        bootstrapBrokers: [`127.0.0.1:${kafka.port}`],
         groupId: `platformatic-on-${topic}`,
       });
       const stream = await consumer.consume({
-        ...{ topics: [topic], mode: 'earliest', maxWaitTime: 200 },
+        topics: [topic],
+        mode: 'earliest',
+        maxWaitTime: 200,
         isolationLevel: FetchIsolationLevels.READ_COMMITTED,
       });
       const values: string[] = [];

@@ -310,7 +310,10 @@ describe('administration', () => {
     await producer.addOffsets('g');
     expect(transactions?.list().map(({ transactionalId }) => transactionalId)).toContain(producer.id);
     expect(transactions?.get(producer.id)).toMatchObject({
-      ...{ state: 'ongoing', producerEpoch: 0, timeoutMs: 60_000, groups: ['g'] },
+      state: 'ongoing',
+      producerEpoch: 0,
+      timeoutMs: 60_000,
+      groups: ['g'],
       partitions: [{ topic, partition: 0 }],
     });
     expect(await transactions?.abort(producer.id)).toBeUndefined();

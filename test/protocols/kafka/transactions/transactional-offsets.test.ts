@@ -96,8 +96,12 @@ test('a member of the present generation alone commits for its group (KIP-447)',
 test('a member of the consumer protocol commits by its epoch', async () => {
   const socket = await kafka.connect();
   const joined = await socket.ask(api.consumerGroupHeartbeat, 1, {
-    ...{ groupId: 'g', memberId: 'a', memberEpoch: 0, rebalanceTimeoutMs: 1000 },
-    ...{ subscribedTopicNames: ['t'], topicPartitions: [] },
+    groupId: 'g',
+    memberId: 'a',
+    memberEpoch: 0,
+    rebalanceTimeoutMs: 1000,
+    subscribedTopicNames: ['t'],
+    topicPartitions: [],
   });
   expect(errorName(joined.errorCode)).toBe('NONE');
   const member = { generation: joined.memberEpoch, memberId: 'a' };
@@ -168,7 +172,10 @@ describe('a marker for the offsets is held against the epochs of who committed t
 
 describe('of two commits the later one in the log counts', () => {
   const endOf = (producerEpoch: number) => ({
-    ...{ producerId: producer.producerId, producerEpoch, outcome: 'commit' as const, coordinatorEpoch: 1000 },
+    producerId: producer.producerId,
+    producerEpoch,
+    outcome: 'commit' as const,
+    coordinatorEpoch: 1000,
   });
 
   test('one by a consumer that is on its way to the disk when the transaction ends', async () => {
@@ -178,7 +185,11 @@ describe('of two commits the later one in the log counts', () => {
     const pending = (): number => context.transactionalOffsets.pendingCount;
     while (pending() === 0) await fetchOffset(producer.socket);
     const claim = {
-      ...{ memberId: '', groupInstanceId: null, generation: -1, version: 8, clientHost: 'h' },
+      memberId: '',
+      groupInstanceId: null,
+      generation: -1,
+      version: 8,
+      clientHost: 'h',
     };
     const item = { topic: 't', partition: 0, offset: 5, leaderEpoch: -1, metadata: '' };
     const committed = context.offsets.commit('g', claim, [item]);

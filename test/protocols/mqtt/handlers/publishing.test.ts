@@ -534,7 +534,13 @@ it('a payload that says it is UTF-8 is not looked at: it reaches subscribers as 
   const payload = Buffer.from([0xff, 0xfe]);
   const properties = { payloadFormatIndicator: true };
   one.send({
-    ...{ cmd: 'publish', topic: 'a', payload, qos: 1, messageId: 2, dup: false, retain: false },
+    cmd: 'publish',
+    topic: 'a',
+    payload,
+    qos: 1,
+    messageId: 2,
+    dup: false,
+    retain: false,
     properties,
   });
   const packets = [await one.next(), await one.next()];

@@ -20,7 +20,10 @@ const TO_GO = ['goes', ODD];
 async function connectClient(admin: AdminFixture, clientId: string) {
   const port = admin.broker.listeners().find(({ name }) => name === 'mqtt')!.port;
   const client = await connectAsync(`mqtt://127.0.0.1:${port}`, {
-    ...{ protocolVersion: 5, clientId, clean: false, reconnectPeriod: 0 },
+    protocolVersion: 5,
+    clientId,
+    clean: false,
+    reconnectPeriod: 0,
     properties: { sessionExpiryInterval: 3600 },
   });
   await client.subscribeAsync('m/#', { qos: 1 });
@@ -90,7 +93,11 @@ export const mqttArea: Area = {
       right: [
         post(`${PATH}/publish`, { topic: 'm/1', payload: 'x' }),
         post(`${PATH}/publish`, {
-          ...{ topic: 'm/2', payload: 'AA==', payloadEncoding: 'base64', qos: 2, retain: true },
+          topic: 'm/2',
+          payload: 'AA==',
+          payloadEncoding: 'base64',
+          qos: 2,
+          retain: true,
           userProperties: [{ name: 'n', value: 'v' }],
         }),
       ],

@@ -11,9 +11,15 @@ const STATES = [
 ] as const;
 
 export const TRANSACTIONS: readonly TransactionView[] = STATES.map(([transactionalId, state]) => ({
-  ...{ transactionalId, state, producerId: 4, producerEpoch: 1, timeoutMs: 60_000 },
-  ...{ startedAtMs: state === 'empty' ? -1 : 1_764_000_000_000, updatedAtMs: 1_764_000_000_000 },
-  ...{ partitions: [{ topic: 'a', partition: 0 }], groups: ['g'] },
+  transactionalId,
+  state,
+  producerId: 4,
+  producerEpoch: 1,
+  timeoutMs: 60_000,
+  startedAtMs: state === 'empty' ? -1 : 1_764_000_000_000,
+  updatedAtMs: 1_764_000_000_000,
+  partitions: [{ topic: 'a', partition: 0 }],
+  groups: ['g'],
 }));
 
 const PATH = '/api/v1/transactions';

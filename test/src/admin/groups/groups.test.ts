@@ -68,7 +68,9 @@ it('a group with members is shown with them, and keeps what it has', async () =>
   await admin.commit('busy', 't', 0, 5);
   await admin.join('busy', 't');
   expect((await admin.call('/api/v1/groups/busy')).body).toMatchObject({
-    ...{ groupId: 'busy', protocolType: 'consumer', coordinator: 1 },
+    groupId: 'busy',
+    protocolType: 'consumer',
+    coordinator: 1,
     members: [{ memberId: 'busy-member', instanceId: null, clientId: 'a client', host: '127.0.0.1' }],
   });
   expect(await reset('busy', { to: 'earliest' })).toMatchObject({ error: { code: 'group_not_empty' } });

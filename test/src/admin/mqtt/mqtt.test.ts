@@ -100,8 +100,15 @@ describe('clients', () => {
     expect(await get('/mqtt/clients/alice')).toMatchObject({
       status: 200,
       body: {
-        ...{ clientId: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1', protocolVersion: '5' },
-        ...{ keepaliveSeconds: 30, cleanStart: false, expirySeconds: 60, subscriptions: 1, inflight: 0 },
+        clientId: 'alice',
+        listener: 'mqtt',
+        remoteAddress: '127.0.0.1',
+        protocolVersion: '5',
+        keepaliveSeconds: 30,
+        cleanStart: false,
+        expirySeconds: 60,
+        subscriptions: 1,
+        inflight: 0,
         filters: [{ filter: 'a/+', qos: 1, noLocal: true, share: null, identifier: null }],
       },
     });
@@ -177,7 +184,10 @@ describe('sessions', () => {
     expect(await call('DELETE', '/mqtt/sessions/live')).toEqual({ status: 204, body: undefined });
     await closed;
     const back = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
-      ...{ protocolVersion: 5, clientId: 'live', clean: false, reconnectPeriod: 0 },
+      protocolVersion: 5,
+      clientId: 'live',
+      clean: false,
+      reconnectPeriod: 0,
     });
     onTestFinished(() => void back.end(true));
     expect(await get('/mqtt/sessions/live')).toMatchObject(refused(404, 'not_found', 'client'));
@@ -261,7 +271,9 @@ describe('retained messages', () => {
     const publisher = await client('keeper');
     await publisher.publishAsync('kept/b', 'text ü', { retain: true, qos: 1 });
     await publisher.publishAsync('kept/a', Buffer.from([0xff, 0]), {
-      ...{ retain: true, qos: 1, properties: { messageExpiryInterval: 60 } },
+      retain: true,
+      qos: 1,
+      properties: { messageExpiryInterval: 60 },
     });
     await publisher.publishAsync('other/a', 'x', { retain: true, qos: 1 });
     const { body } = (await get('/mqtt/retained?filter=kept/%23')) as {
@@ -325,8 +337,15 @@ describe('publishing', () => {
     );
     await subscriber.subscribeAsync('orders/1', { qos: 2 });
     const message = {
-      ...{ topic: 'orders/1', payload: 'AAE=', payloadEncoding: 'base64', qos: 1, contentType: 'a/b' },
-      ...{ responseTopic: 'answers', correlationData: '/w==', expirySeconds: 60, payloadFormat: 'bytes' },
+      topic: 'orders/1',
+      payload: 'AAE=',
+      payloadEncoding: 'base64',
+      qos: 1,
+      contentType: 'a/b',
+      responseTopic: 'answers',
+      correlationData: '/w==',
+      expirySeconds: 60,
+      payloadFormat: 'bytes',
       userProperties: [
         { name: 'n', value: '1' },
         { name: 'n', value: '2' },
@@ -336,10 +355,16 @@ describe('publishing', () => {
     expect(answer).toEqual({ status: 200, body: { topic: 'orders', partition: 0, offset: 0 } });
     expect(hub.broker.hub.topics.partition('orders', 0)?.highWatermark).toBe(1);
     expect(await received).toMatchObject({
-      ...{ topic: 'orders/1', payload: '\0\u0001', qos: 1 },
+      topic: 'orders/1',
+      payload: '\0\u0001',
+      qos: 1,
       properties: {
-        ...{ contentType: 'a/b', responseTopic: 'answers', correlationData: Buffer.from([0xff]) },
-        ...{ messageExpiryInterval: 60, payloadFormatIndicator: false, userProperties: { n: ['1', '2'] } },
+        contentType: 'a/b',
+        responseTopic: 'answers',
+        correlationData: Buffer.from([0xff]),
+        messageExpiryInterval: 60,
+        payloadFormatIndicator: false,
+        userProperties: { n: ['1', '2'] },
       },
     });
   });

@@ -135,7 +135,11 @@ describe('transactions', () => {
       error: { code: 'not_found' },
     });
     expect((await admin.call('/api/v1/topics/bank/records/0/1?valueEncoding=utf8')).body).toMatchObject({
-      ...{ value: 'void', producerId: 2, producerEpoch: 0, sequence: 0, transactional: true },
+      value: 'void',
+      producerId: 2,
+      producerEpoch: 0,
+      sequence: 0,
+      transactional: true,
       batch: { baseOffset: 1, lastOffset: 1, records: 1 },
     });
   });
@@ -190,8 +194,15 @@ it('nothing is read ahead of a client that takes nothing', async () => {
   const merge = new RecordMerge([source], budget, 1e6);
   await merge.open();
   const lines = recordLines({
-    ...{ topic: 'slow', topicId: 'id', merge, budget, bytesMax: 1e9, limit: Number.POSITIVE_INFINITY },
-    ...{ shownAs: {}, counted: { recordsDelivered: 0 }, onFault: () => undefined },
+    topic: 'slow',
+    topicId: 'id',
+    merge,
+    budget,
+    bytesMax: 1e9,
+    limit: Number.POSITIVE_INFINITY,
+    shownAs: {},
+    counted: { recordsDelivered: 0 },
+    onFault: () => undefined,
   });
   const stream = Readable.from(lines, { objectMode: false });
   await once(stream, 'readable');

@@ -87,8 +87,15 @@ describe('what is shown of a record', () => {
     const { records } = await read('shown/records');
     expect(records.slice(0, 4)).toEqual([
       {
-        ...{ topic: 'shown', partition: 0, offset: 0, timestampMs: 5, timestampType: 'CreateTime' },
-        ...{ key: 'k', keyEncoding: 'utf8', value: 'tëxt', valueEncoding: 'utf8' },
+        topic: 'shown',
+        partition: 0,
+        offset: 0,
+        timestampMs: 5,
+        timestampType: 'CreateTime',
+        key: 'k',
+        keyEncoding: 'utf8',
+        value: 'tëxt',
+        valueEncoding: 'utf8',
         headers: [
           { name: 'h', value: 'v', valueEncoding: 'utf8' },
           { name: 'h', value: null, valueEncoding: null },

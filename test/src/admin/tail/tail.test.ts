@@ -204,7 +204,8 @@ it.each(['before', 'behind'] as const)(
     await admin.append('going', 0, [{ value: 'a' }]);
     const nothing = async () => undefined;
     whilePlacesAreLookedFor = {
-      ...{ before: nothing, behind: nothing },
+      before: nothing,
+      behind: nothing,
       [when]: () => admin.hub.topics.delete('going'),
     };
     const { status, body } = await admin.call('/api/v1/topics/going/tail?from=@2020-01-01');

@@ -37,7 +37,10 @@ it('one is made, shown with its configuration and who says so, and deleted', asy
   });
   const { config } = body as { config: { name: string }[] };
   expect(config.find(({ name }) => name === 'retention.ms')).toEqual({
-    ...{ name: 'retention.ms', value: '5000', source: 'topic', default: '604800000' },
+    name: 'retention.ms',
+    value: '5000',
+    source: 'topic',
+    default: '604800000',
   });
   expect((await admin.call({ method: 'DELETE', path: `${TOPICS}/whole` })).status).toBe(204);
   expect((await admin.call(`${TOPICS}/whole`)).status).toBe(404);

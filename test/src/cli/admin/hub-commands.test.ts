@@ -309,7 +309,11 @@ describe('sub and pub', () => {
     expect(await done(subscribed)).toBe('rooms/1 cold\nrooms/1 warm\n');
     const retained = await done(['sub', '--url', url(), 'rooms/#', '--count', '1', '--output', 'json']);
     expect(JSON.parse(retained)).toEqual({
-      ...{ topic: 'rooms/1', payload: 'warm', payloadEncoding: 'utf8', qos: 0, retain: true },
+      topic: 'rooms/1',
+      payload: 'warm',
+      payloadEncoding: 'utf8',
+      qos: 0,
+      retain: true,
       userProperties: { unit: 'none' },
     });
   });

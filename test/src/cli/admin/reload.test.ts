@@ -33,12 +33,16 @@ it('tells the three lists, in words and as JSON', async () => {
   );
   const again = await reload(hub.adminUrl, '--output', 'json');
   expect(JSON.parse(again.out)).toMatchObject({
-    ...{ ok: true, problems: [], applied: [], needsRestart: ['storage.tail_cache_size'] },
+    ok: true,
+    problems: [],
+    applied: [],
+    needsRestart: ['storage.tail_cache_size'],
     unchanged: expect.arrayContaining(['mqtt.receive_maximum']),
   });
   hub.write(MQTT.replace('\n', '\nnmae = 1\n'));
   expect(await reload(hub.adminUrl)).toEqual({
-    ...{ exitCode: 1, out: '' },
+    exitCode: 1,
+    out: '',
     err: 'polylog.toml:8: listener.mqtt.nmae: unknown key (did you mean name?)\nNothing has changed.\n',
   });
 });

@@ -12,9 +12,15 @@ beforeAll(async () => {
   ] as const;
   admin = await openFakeAdmin({
     transactions: ids.map(([transactionalId, state]) => ({
-      ...{ transactionalId, state, producerId: 4, producerEpoch: 1, timeoutMs: 60_000 },
-      ...{ startedAtMs: state === 'empty' ? -1 : NOW_MS, updatedAtMs: NOW_MS },
-      ...{ partitions: [{ topic: 'a', partition: 3 }], groups: ['g'] },
+      transactionalId,
+      state,
+      producerId: 4,
+      producerEpoch: 1,
+      timeoutMs: 60_000,
+      startedAtMs: state === 'empty' ? -1 : NOW_MS,
+      updatedAtMs: NOW_MS,
+      partitions: [{ topic: 'a', partition: 3 }],
+      groups: ['g'],
     })),
   });
 });

@@ -54,7 +54,8 @@ it('lost: the start is refused, and what the files say is there again', async ()
   const meta = path.join(directory, 'data', 'meta');
   rmSync(meta, { recursive: true });
   expect(await runLog(['rebuild-meta', 'data', '--dry-run'], directory)).toMatchObject({
-    ...{ exitCode: 0, err: '' },
+    exitCode: 0,
+    err: '',
     out: expect.stringMatching(
       /^__mqtt_sessions: 4 partitions\nlatest: 1 partition\nplant: 3 partitions\n3 topics would be/,
     ),

@@ -54,8 +54,13 @@ it('--output json: one object for each problem, with its place', async () => {
   expect([wrong.exitCode, wrong.err]).toEqual([1, '']);
   expect(wrong.lines.map((line) => JSON.parse(line))).toEqual([
     {
-      ...{ severity: 'error', source: 'polylog.toml:6', file: 'polylog.toml', line: 6 },
-      ...{ key: 'mqtt.recieve_maximum', message: 'unknown key', hint: 'did you mean receive_maximum?' },
+      severity: 'error',
+      source: 'polylog.toml:6',
+      file: 'polylog.toml',
+      line: 6,
+      key: 'mqtt.recieve_maximum',
+      message: 'unknown key',
+      hint: 'did you mean receive_maximum?',
     },
   ]);
   const taken = await check(LISTENER.replace(':9092', `:${port}`), '--output', 'json');

@@ -6,7 +6,9 @@ import type { LocalHub } from '../../../../src/hub/hub.ts';
 import { createTopic, openTestHub, TOPIC_DEFAULTS, temporaryDirectory } from '../hub-fixture.ts';
 
 const declared = (name: string, partitions: number, config: Record<string, string> = {}): DeclaredTopic => ({
-  ...{ name, partitions, config },
+  name,
+  partitions,
+  config,
   origin: {
     topic: 'polylog.toml:3',
     partitions: 'polylog.toml:4',

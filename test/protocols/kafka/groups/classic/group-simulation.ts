@@ -105,7 +105,12 @@ export class GroupSimulation {
   ): number {
     const ticket = ++this.#lastTicket;
     const request = {
-      ...{ memberId, generation, groupInstanceId: null, protocolType: null, protocolName: null, ...protocol },
+      memberId,
+      generation,
+      groupInstanceId: null,
+      protocolType: null,
+      protocolName: null,
+      ...protocol,
       assignments: new Map(Object.entries(assignments).map(([id, text]) => [id, Buffer.from(text)] as const)),
     };
     this.#run((turn) => syncGroup(this.group, request, ticket, turn));

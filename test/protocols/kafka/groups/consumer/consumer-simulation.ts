@@ -132,8 +132,15 @@ export class ConsumerSimulation {
       topicRegex: null,
     };
     const whole: HeartbeatRequest = {
-      ...{ memberId, memberEpoch: 0, clientId: 'client', clientHost: '/127.0.0.1', matchedTopics: [] },
-      ...{ ...nothing, serverAssignor: null, owned: null, ...request },
+      memberId,
+      memberEpoch: 0,
+      clientId: 'client',
+      clientHost: '/127.0.0.1',
+      matchedTopics: [],
+      ...nothing,
+      serverAssignor: null,
+      owned: null,
+      ...request,
     };
     return this.run((turn) => heartbeat(this.group, whole, turn));
   }
@@ -146,15 +153,18 @@ export class ConsumerSimulation {
 
   joinClassic(memberId: string, more: Partial<JoinRequest> = {}) {
     const request: JoinRequest = {
-      ...{
-        memberId,
-        newMemberId: `new-${memberId}`,
-        groupInstanceId: null,
-        clientId: 'client',
-        clientHost: '/h',
-      },
-      ...{ protocolType: 'consumer', protocols: [], sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 60_000 },
-      ...{ requiresKnownMemberId: false, supportsSkippingAssignment: false, ...more },
+      memberId,
+      newMemberId: `new-${memberId}`,
+      groupInstanceId: null,
+      clientId: 'client',
+      clientHost: '/h',
+      protocolType: 'consumer',
+      protocols: [],
+      sessionTimeoutMs: 10_000,
+      rebalanceTimeoutMs: 60_000,
+      requiresKnownMemberId: false,
+      supportsSkippingAssignment: false,
+      ...more,
     };
     return this.run((turn) => joinClassic(this.group, request, turn));
   }
