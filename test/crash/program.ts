@@ -5,9 +5,9 @@ import { errorCodeOf } from '../../storage/errors.ts';
 import { Findings, noTotals } from '../../storage/inspect/findings.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
 import {
+  type CrashMode,
   type Fault,
   FaultyFileSystem,
-  type Keep,
   type RandomSource,
   seededRandom,
 } from '../helpers/faulty-file-system.ts';
@@ -78,7 +78,7 @@ class Program {
     this.#files.now = () => this.#clock.now();
     this.#files.hasSynchronousFiles = this.#oneIn(2);
     this.#files.overwritesInPlace = this.#oneIn(2);
-    if (this.#oneIn(3)) this.#files.turns = () => 1 + this.#randomInt(4);
+    if (this.#oneIn(3)) this.#files.latencyTicks = () => 1 + this.#randomInt(4);
     this.#producing = this.#oneIn(3);
     this.#compacting = this.#oneIn(3);
     const topics = this.#oneIn(4) ? ['events', 'other'] : ['events'];
@@ -442,7 +442,7 @@ class Program {
       if (this.#faulty) this.#lossMode = 'crash';
     } else {
       this.#lossMode = 'crash';
-      this.#files.crash(keep satisfies Keep, this.#random);
+      this.#files.crash(keep satisfies CrashMode, this.#random);
       if (this.#oneIn(2)) this.#index.crash(this.#random);
     }
     for (const tracked of this.#logs) tracked.log = undefined;

@@ -3,7 +3,12 @@
 // levels, an MQTT subscriber, group offsets and the coordinator. Operations interrupted by a crash must be atomic.
 import { errorName } from '../../protocols/kafka/error-codes.ts';
 import type { Partition as HubPartition } from '../../protocols/port/index.ts';
-import { type Fault, type Keep, type RandomSource, seededRandom } from '../helpers/faulty-file-system.ts';
+import {
+  type CrashMode,
+  type Fault,
+  type RandomSource,
+  seededRandom,
+} from '../helpers/faulty-file-system.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 import type { FakeClient } from '../protocols/mqtt/delivery/delivery-fixture.ts';
@@ -747,7 +752,7 @@ class Program {
   }
 
   async #crash(
-    mode: 'kill' | Keep = this.#pick(['kill', 'nothing', 'everything', 'anything'] as const),
+    mode: 'kill' | CrashMode = this.#pick(['kill', 'nothing', 'everything', 'anything'] as const),
   ): Promise<void> {
     const pending = this.#tasks.filter(({ isDone }) => !isDone).map(({ label }) => label);
     this.#addTrace(`crash, ${mode}; in flight: ${pending.join(', ') || 'nothing'}`);

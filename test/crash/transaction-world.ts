@@ -11,8 +11,13 @@ import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
 import type { Clock, Random } from '../../protocols/port/index.ts';
 import { type LocalHub, openHub } from '../../src/hub/hub.ts';
 import { type LogStore, type MetaStore, openLogStore } from '../../storage/index.ts';
-import { type Fault, FaultyFileSystem, type Keep, type RandomSource } from '../helpers/faulty-file-system.ts';
-import { MemoryIndex, TestClock, TestLog } from '../helpers/store-fixture.ts';
+import {
+  type CrashMode,
+  type Fault,
+  FaultyFileSystem,
+  type RandomSource,
+} from '../helpers/faulty-file-system.ts';
+import { MemoryIndex, TestClock, TestLogger } from '../helpers/store-fixture.ts';
 import { type ApiMessages, readAnswer } from '../protocols/kafka/kafka-fixture.ts';
 import { TOPIC_DEFAULTS } from '../src/hub/hub-fixture.ts';
 import { MemoryMetaStore } from './memory-meta-store.ts';
@@ -32,7 +37,7 @@ interface Process {
   readonly store: LogStore;
   readonly kafka: KafkaContext;
   readonly metaStore: MetaStore;
-  readonly log: TestLog;
+  readonly log: TestLogger;
 }
 
 export class TransactionWorld {
@@ -51,7 +56,7 @@ export class TransactionWorld {
     this.#statePartitions = statePartitions;
     this.#files.random = random;
     this.#files.now = () => this.clock.now();
-    if (random() < 0.3) this.#files.turns = () => 1 + Math.floor(random() * 4);
+    if (random() < 0.3) this.#files.latencyTicks = () => 1 + Math.floor(random() * 4);
     this.#files.hasSynchronousFiles = random() < 0.5;
   }
 
@@ -64,7 +69,7 @@ export class TransactionWorld {
   async open(): Promise<void> {
     const generation = this.#generation;
     const isAlive = (): boolean => generation === this.#generation;
-    const log = new TestLog();
+    const log = new TestLogger();
     const environment = { clock: this.#clockOf(isAlive), random: this.#randomness(), log };
     const store = await openLogStore({
       directory: '/data',
@@ -97,7 +102,7 @@ export class TransactionWorld {
   /** Waits for pending I/O, so that advancing the clock does not time out a flush. */
   async waitForDiskIdle(): Promise<void> {
     await this.until(
-      () => this.#files.isAtRest,
+      () => this.#files.isIdle,
       () => 'pending disk I/O',
     );
   }
@@ -108,7 +113,7 @@ export class TransactionWorld {
   }
 
   /** Simulates a kill, or a power failure that keeps the given amount of unsynced data. */
-  end(mode: 'kill' | Keep): void {
+  end(mode: 'kill' | CrashMode): void {
     this.#generation++;
     this.#process = undefined;
     if (mode === 'kill') this.#files.kill();

@@ -37,7 +37,7 @@ export function runningChildren(): Set<Child> {
   return new Set(running.values());
 }
 
-export async function endOthers(kept: ReadonlySet<Child>): Promise<void> {
+export async function killChildrenExcept(kept: ReadonlySet<Child>): Promise<void> {
   const others = [...running.values()].filter((child) => !kept.has(child));
   for (const child of others) child.kill('SIGKILL');
   await Promise.all(others.map(({ finished }) => finished));

@@ -87,7 +87,7 @@ export class FakePartition implements Partition {
   markedEnd = 0;
   readonly compactionCount = 0;
   /** If set, every publish is rejected with this result. */
-  refusal: Refused | undefined;
+  rejection: Refused | undefined;
   reads = 0;
   unreadable = false;
   /** Delays only the next read. */
@@ -138,7 +138,7 @@ export class FakePartition implements Partition {
   }
 
   publish(fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
-    if (this.refusal) return Promise.resolve(this.refusal);
+    if (this.rejection) return Promise.resolve(this.rejection);
     const offset = this.#batches.length;
     const encoded = encodeBatch(offset, (writer) => {
       fill(writer);
@@ -146,12 +146,12 @@ export class FakePartition implements Partition {
     });
     this.#batches.push(encoded);
     this.#pending ??= newPending();
-    if (this.#hub.commits === 'at-once') queueMicrotask(() => this.commit());
+    if (this.#hub.flushMode === 'at-once') queueMicrotask(() => this.flush());
     return this.#pending.promise;
   }
 
   /** Marks all pending records as durable and acknowledges them. */
-  commit(): void {
+  flush(): void {
     const pending = this.#pending;
     if (pending === undefined) return;
     this.#pending = undefined;
@@ -234,7 +234,7 @@ export class FakeHub implements Hub {
   readonly access: Access;
   readonly random;
   /** Whether publishes are flushed automatically in a microtask, or manually by the test. */
-  commits: 'at-once' | 'when-told' = 'at-once';
+  flushMode: 'at-once' | 'when-told' = 'at-once';
   /** Denied operations, as `operation topic`. */
   readonly denied = new Set<string>();
   readonly #stateLogs = new Map<string, FakeStateLog>();
@@ -274,7 +274,7 @@ export class FakeHub implements Hub {
       readonly timestampMs?: number;
     },
   ): Promise<Published | Refused> {
-    const partition = this.topics.make(topic).partitions[0] as FakePartition;
+    const partition = this.topics.getOrCreate(topic).partitions[0] as FakePartition;
     return partition.publish((writer) => writeRecord(writer, this.clock.now(), record));
   }
 
@@ -319,7 +319,7 @@ export class FakeTopics implements Topics {
   /** If set, topic auto-creation fails with this error. */
   ensureError: TopicError | undefined;
   /** If set, topic auto-creation waits for this promise. */
-  ensureGate: Promise<void> | undefined;
+  ensureBarrier: Promise<void> | undefined;
   ensureCalls = 0;
   readonly #hub: FakeHub;
   readonly #topics = new Map<string, TopicView>();
@@ -345,7 +345,7 @@ export class FakeTopics implements Topics {
     return undefined;
   }
 
-  make(name: string, internal = false): TopicView {
+  getOrCreate(name: string, internal = false): TopicView {
     const existing = this.#topics.get(name);
     if (existing) return existing;
     const partitions = Array.from(
@@ -361,8 +361,8 @@ export class FakeTopics implements Topics {
 
   async ensure(name: string): Promise<TopicView | TopicError> {
     this.ensureCalls++;
-    await this.ensureGate;
-    return this.ensureError ?? this.make(name);
+    await this.ensureBarrier;
+    return this.ensureError ?? this.getOrCreate(name);
   }
 
   async delete(name: string): Promise<undefined> {

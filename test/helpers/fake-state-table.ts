@@ -16,9 +16,9 @@ const SCAN_RECORDS = 16;
 export class FakeStateLog {
   readonly partitions: StateRecord[][] = Array.from({ length: PARTITIONS }, () => []);
   /** If set, every write is rejected with this result. */
-  refusal: Refused | undefined;
+  rejection: Refused | undefined;
   /** If set, writes wait for this promise. */
-  gate: Promise<void> | undefined;
+  barrier: Promise<void> | undefined;
   /** Number of read calls. */
   reads = 0;
   scans = 0;
@@ -68,7 +68,7 @@ export function openFakeStateTable(
     write: async (partition, records) => {
       if (records.length === 0) return undefined;
       // Assign offsets in call order, before any await.
-      const { refusal, gate } = log;
+      const { rejection: refusal, barrier: gate } = log;
       if (refusal !== undefined) return refusal;
       const written = log.partitions[partition] as StateRecord[];
       const baseOffset = written.length;

@@ -25,7 +25,7 @@ export function seededRandom(seed: number): RandomSource {
 }
 
 /** How much unsynced data survives a power failure. `anything` keeps a random subset. */
-export type Keep = 'nothing' | 'everything' | 'anything';
+export type CrashMode = 'nothing' | 'everything' | 'anything';
 
 export type Fault = FaultKind & {
   /** Paths the fault applies to. Default: segment files. */
@@ -61,7 +61,7 @@ export class FaultyFileSystem {
   #hanging: (() => void)[] = [];
   bytesRead = 0;
   /** Latency of an operation in event-loop iterations; at least one. */
-  turns: () => number = () => 1;
+  latencyTicks: () => number = () => 1;
   /** Whether synchronous writes (O_DSYNC) are supported. */
   hasSynchronousFiles = true;
   /** Enables segment preallocation. */
@@ -108,7 +108,7 @@ export class FaultyFileSystem {
   }
 
   /** Simulates a power failure. */
-  crash(keep: Keep, random: RandomSource): void {
+  crash(keep: CrashMode, random: RandomSource): void {
     this.kill();
     // A journaling file system keeps a prefix of the directory changes; others may keep any subset.
     const ordered = random() < 0.5;
@@ -185,7 +185,7 @@ export class FaultyFileSystem {
   }
 
   /** Whether no operations are pending, apart from hung ones. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return this.#inFlight === 0;
   }
 
@@ -206,7 +206,7 @@ export class FaultyFileSystem {
     // Every operation yields to the event loop, so a test can crash between any two.
     const alive = (): Promise<void> =>
       new Promise((resolve) => {
-        let ticks = Math.max(1, this.turns());
+        let ticks = Math.max(1, this.latencyTicks());
         if (generation !== this.#generation) return;
         this.#inFlight++;
         const tick = (): void => {
@@ -455,7 +455,7 @@ class Inode {
   }
 
   /** Resets the inode to its state after a power failure. */
-  restart(keep: Keep, random: RandomSource): void {
+  restart(keep: CrashMode, random: RandomSource): void {
     if (this.isDirectory) {
       this.entries = new Map(this.durableEntries);
       return;

@@ -30,7 +30,7 @@ const OUTPUT_TAIL_LINES = 20;
 const unexpectedExits: string[] = [];
 
 /** Returns and clears the reports of hubs that exited unexpectedly. */
-export function takeOwnEnds(): readonly string[] {
+export function takeUnexpectedExits(): readonly string[] {
   return unexpectedExits.splice(0);
 }
 

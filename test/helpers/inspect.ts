@@ -31,7 +31,7 @@ export async function runLog(
   return { exitCode, ...output };
 }
 
-export interface FoundThing {
+export interface VerifyFinding {
   readonly severity: 'error' | 'warning';
   readonly code: string;
   readonly file: string;
@@ -40,29 +40,31 @@ export interface FoundThing {
   readonly message: string;
 }
 
-export interface Inspected {
+export interface VerifyReport {
   readonly exitCode: number;
-  readonly errors: readonly FoundThing[];
-  readonly warnings: readonly FoundThing[];
+  readonly errors: readonly VerifyFinding[];
+  readonly warnings: readonly VerifyFinding[];
   readonly summary: Readonly<Record<string, number | boolean>>;
   readonly err: string;
 }
 
 /** Runs `polylog log verify`. Throws if it prints no summary. */
-export async function inspect(directory: string, ...extraArgs: string[]): Promise<Inspected> {
+export async function inspect(directory: string, ...extraArgs: string[]): Promise<VerifyReport> {
   const { exitCode, out, err } = await runLog(['verify', '.', ...extraArgs, '--output', 'json'], directory);
   const lines = out
     .trim()
     .split('\n')
-    .map((line) => (line === '' ? {} : (JSON.parse(line) as FoundThing | { summary: Inspected['summary'] })));
+    .map((line) =>
+      line === '' ? {} : (JSON.parse(line) as VerifyFinding | { summary: VerifyReport['summary'] }),
+    );
   const last = lines.pop();
   if (last === undefined || !('summary' in last)) throw new Error(`no summary: ${out}${err}`);
-  const findings = lines as FoundThing[];
+  const findings = lines as VerifyFinding[];
   return {
     exitCode,
     errors: findings.filter(({ severity }) => severity === 'error'),
     warnings: findings.filter(({ severity }) => severity === 'warning'),
-    summary: last.summary as Inspected['summary'],
+    summary: last.summary as VerifyReport['summary'],
     err,
   };
 }

@@ -11,12 +11,12 @@ export interface FetchedRecord extends PlainRecord {
   readonly timestampMs: number;
 }
 
-export interface ProduceAnswer {
+export interface RawProduceResponse {
   readonly error: number;
   readonly baseOffset: number;
 }
 
-export interface FetchAnswer {
+export interface RawFetchResponse {
   readonly error: number;
   readonly highWatermark: number;
   readonly records: readonly FetchedRecord[];
@@ -65,7 +65,7 @@ export class RawKafka {
     return response;
   }
 
-  async produce(topic: string, partition: number, batch: Buffer, acks = -1): Promise<ProduceAnswer> {
+  async produce(topic: string, partition: number, batch: Buffer, acks = -1): Promise<RawProduceResponse> {
     const body = new Bytes().string(null).i16(acks).i32(10_000);
     body.i32(1).string(topic).i32(1).i32(partition).bytes(batch);
     const response = new Cursor(await this.request(api.produce, 7, body.done()));
@@ -75,7 +75,7 @@ export class RawKafka {
   }
 
   /** Fetches the available records, waiting up to `maxWaitMs` if there are none. */
-  async fetch(topic: string, partition: number, offset: number, maxWaitMs = 0): Promise<FetchAnswer> {
+  async fetch(topic: string, partition: number, offset: number, maxWaitMs = 0): Promise<RawFetchResponse> {
     const body = new Bytes()
       .i32(-1)
       .i32(maxWaitMs)

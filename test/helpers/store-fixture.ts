@@ -32,7 +32,7 @@ export interface LogEvent {
 }
 
 /** A logger that records its events. */
-export class TestLog implements Log {
+export class TestLogger implements Log {
   readonly events: LogEvent[] = [];
 
   debug(event: string, fields?: object): void {
@@ -129,7 +129,7 @@ export class MemoryIndex implements IndexDatabase {
   async close(): Promise<void> {}
 
   /** Keeps only the first `count` rows, simulating the loss of unsynced writes. */
-  forgetAfter(count: number): void {
+  truncateTo(count: number): void {
     this.#restart(new Map([...this.#values].slice(0, count)));
   }
 
@@ -187,14 +187,14 @@ export const PARTITION = {
 
 export interface StoreFixture {
   readonly store: LogStore;
-  readonly log: TestLog;
+  readonly log: TestLogger;
   readonly clock: TestClock;
 }
 
 export async function openStore(
   options: Partial<LogStoreOptions> & { readonly directory: string },
 ): Promise<StoreFixture> {
-  const log = new TestLog();
+  const log = new TestLogger();
   const clock = new TestClock();
   let uuids = 0;
   const random = { uuid: () => `uuid-${++uuids}` };

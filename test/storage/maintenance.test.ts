@@ -14,7 +14,7 @@ import {
   record,
   type StoreFixture,
   TestClock,
-  TestLog,
+  TestLogger,
   valuesOf,
 } from '../helpers/store-fixture.ts';
 
@@ -298,7 +298,7 @@ class FakeLog implements Maintained {
 
 describe('rounds of maintenance', () => {
   const clock = new TestClock();
-  const log = new TestLog();
+  const log = new TestLogger();
   const maintenanceOf = (logs: FakeLog[], compact = async () => {}) =>
     new Maintenance({
       clock,
@@ -335,7 +335,7 @@ describe('rounds of maintenance', () => {
 
   it('go on when what the logs share cannot be looked after', async () => {
     const logs = [new FakeLog('a')];
-    const faults = new TestLog();
+    const faults = new TestLogger();
     const maintenance = new Maintenance({
       clock,
       log: faults,

@@ -194,16 +194,16 @@ describe('keep alive [FAULTS 48]', () => {
 
   it('begins anew when a client that had to wait is read again', async () => {
     const { client, hub } = await serve({ receiveMaximum: 1 });
-    hub.commits = 'when-told';
-    hub.topics.make('t');
+    hub.flushMode = 'when-told';
+    hub.topics.getOrCreate('t');
     const partition = hub.topics.partition('t', 0) as FakePartition; // the fake's own
     const waiting = await client(5, { keepalive: 10 });
     waiting.send('32 07 000174 0001 00 78', '32 07 000174 0002 00 78');
     await eventually(() => partition.logEndOffset === 1);
     hub.clock.advance(14_999);
-    partition.commit();
+    partition.flush();
     await eventually(() => partition.logEndOffset === 2);
-    partition.commit();
+    partition.flush();
     for (const messageId of [1, 2]) expect(await waiting.expect('puback')).toMatchObject({ messageId });
     hub.clock.advance(14_999);
     waiting.send({ cmd: 'pingreq' });
@@ -282,7 +282,7 @@ describe('a connected client that breaks the protocol', () => {
 
   it('has none of what is behind the fault taken [MQTT-4.8.0-1]', async () => {
     const { client, hub } = await serve();
-    hub.topics.make('t');
+    hub.topics.getOrCreate('t');
     const bad = await client(4);
     bad.send('30 04 000174 31', '31', 'c1 00');
     await bad.end();
@@ -318,7 +318,7 @@ describe('a client that does not read its answers', () => {
 describe('DISCONNECT', () => {
   it('ends the connection; nothing behind it is looked at', async () => {
     const { client, hub } = await serve();
-    hub.topics.make('t');
+    hub.topics.getOrCreate('t');
     const leaving = await client(4);
     leaving.send({ cmd: 'disconnect' }, '30 03 000174');
     expect(await leaving.end()).toEqual([]);
@@ -336,8 +336,8 @@ describe('DISCONNECT', () => {
 describe('a stop', () => {
   it('says goodbye to v5 clients after answering what is under way', async () => {
     const { client, hub, frontEnd } = await serve();
-    hub.commits = 'when-told';
-    hub.topics.make('t');
+    hub.flushMode = 'when-told';
+    hub.topics.getOrCreate('t');
     const [four, five] = [await client(4), await client(5)];
     for (const each of [four, five]) {
       each.send({

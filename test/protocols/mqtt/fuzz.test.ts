@@ -172,7 +172,7 @@ describe('a connection', () => {
 
   it.each([4, 5] as const)('of version %i is answered alike however its bytes are cut', async (version) => {
     const { client, hub } = await serve();
-    hub.topics.make('cut');
+    hub.topics.getOrCreate('cut');
     const session = Buffer.concat(
       (
         [
@@ -201,7 +201,7 @@ describe('a connection', () => {
 
   it('is answered alike when random packets, right or wrong, come byte by byte', async () => {
     const { port, expectAlive, hub } = await serve();
-    hub.topics.make('a');
+    hub.topics.getOrCreate('a');
     const greeting = mqttPacket.generate(connectPacket(5, { clientId: 'cut' }), { protocolVersion: 5 });
     /** All that is answered, in one connection that ends with bytes that nobody may send. */
     const answers = async (pieces: readonly Buffer[]): Promise<string> => {

@@ -169,7 +169,7 @@ describe('a subscription with history', () => {
 
   it('goes on after it with an empty history', async () => {
     const { hub, client } = await serve();
-    hub.topics.make('a');
+    hub.topics.getOrCreate('a');
     const reader = await client(5);
     await subscribe(reader, 'a/#', 'earliest');
     await hub.produce('a', { value: 'x' });

@@ -160,7 +160,7 @@ async function stoppedAfter(disk: CompactedDisk, steps: number): Promise<boolean
   const stopped = new Promise<boolean>((resolve) => {
     stop = () => resolve(false);
   });
-  disk.files.turns = () => {
+  disk.files.latencyTicks = () => {
     if (++operations === steps) {
       disk.files.crash('anything', seededRandom(steps));
       stop?.();
@@ -168,7 +168,7 @@ async function stoppedAfter(disk: CompactedDisk, steps: number): Promise<boolean
     return 1;
   };
   const finished = await Promise.race([disk.compact().then(() => true), stopped]);
-  disk.files.turns = () => 1;
+  disk.files.latencyTicks = () => 1;
   if (finished) disk.files.crash('anything', seededRandom(steps));
   return finished;
 }

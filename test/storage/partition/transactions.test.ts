@@ -159,7 +159,7 @@ class Program {
     else if (how === 1) this.#files.kill();
     else {
       this.#files.crash(this.#below(2) === 0 ? 'nothing' : 'anything', this.#random);
-      if (this.#below(2) === 0) this.#index.forgetAfter(this.#below(40));
+      if (this.#below(2) === 0) this.#index.truncateTo(this.#below(40));
     }
     await this.#open();
     const { logEndOffset } = this.#log;
@@ -171,7 +171,7 @@ class Program {
 
   #spoilIndex(): void {
     this.trace.push('index spoilt');
-    this.#index.forgetAfter(this.#below(40));
+    this.#index.truncateTo(this.#below(40));
   }
 
   async #maintain(): Promise<void> {

@@ -4,7 +4,7 @@ import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
 import type { Append } from '../../../storage/write/write-group.ts';
-import { FaultyFileSystem, type Keep, seededRandom } from '../../helpers/faulty-file-system.ts';
+import { type CrashMode, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
   logConfig,
@@ -79,7 +79,7 @@ export class ProducerLog {
   }
 
   /** The machine stops: what was not flushed is gone. */
-  async crash(keep: Keep = 'nothing'): Promise<void> {
+  async crash(keep: CrashMode = 'nothing'): Promise<void> {
     this.files.crash(keep, seededRandom(1));
     await this.open();
   }

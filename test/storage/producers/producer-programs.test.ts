@@ -7,7 +7,7 @@
 import { describe, expect, it } from 'vitest';
 import { StorageError } from '../../../storage/errors.ts';
 import { SEQUENCE_MAX } from '../../../storage/producers/producer-state.ts';
-import { type Keep, type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
+import { type CrashMode, type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
 import { CHECKPOINT, ProducerLog, SNAPSHOT } from './producer-fixture.ts';
 
 const RUNS = Number(process.env['POLYLOG_PRODUCER_RUNS'] ?? 40);
@@ -40,7 +40,7 @@ class Program {
     this.#random = seededRandom(seed);
     const bytes = 300 + this.#below(3000);
     this.#producers = new ProducerLog({ checkpointBytes: bytes }, { segmentBytes: 300 + this.#below(6000) });
-    this.#producers.files.turns = () => 1 + this.#below(3);
+    this.#producers.files.latencyTicks = () => 1 + this.#below(3);
   }
 
   async run(): Promise<void> {
@@ -155,7 +155,7 @@ class Program {
 
   async #restart(how: 'stop' | 'crash'): Promise<void> {
     const { files } = this.#producers;
-    const keep: Keep = this.#oneIn(2) ? 'nothing' : this.#oneIn(2) ? 'anything' : 'everything';
+    const keep: CrashMode = this.#oneIn(2) ? 'nothing' : this.#oneIn(2) ? 'anything' : 'everything';
     if (how === 'stop') await this.#producers.close();
     else if (this.#oneIn(3)) files.kill();
     if (how === 'crash' || this.#oneIn(3)) files.crash(keep, this.#random);

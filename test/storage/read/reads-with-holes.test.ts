@@ -59,7 +59,7 @@ async function made(random: RandomLog): Promise<{ log: PartitionLog; model: Mode
     await append(written, values).flushed;
   }
   await before.store.close();
-  index.forgetAfter(0);
+  index.truncateTo(0);
   const isKept = compacted.flatMap(({ kept }) => kept);
   const stays = compacted.flatMap(({ kept, staysWhenEmpty }) => kept.map(() => staysWhenEmpty));
   await compact(files, isKept, stays);

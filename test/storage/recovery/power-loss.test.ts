@@ -16,7 +16,7 @@ async function runFor(machine: ProducerLog, steps: number, work: Promise<unknown
 
 async function drain(machine: ProducerLog): Promise<void> {
   do await machine.ticks(1);
-  while (!machine.files.isAtRest);
+  while (!machine.files.isIdle);
 }
 
 async function losePower(machine: ProducerLog, seed: number): Promise<void> {

@@ -104,7 +104,7 @@ describe('room ahead', () => {
     for (let seed = 0; seed < 30; seed++) {
       const random = seededRandom(seed);
       const files = newFiles();
-      files.turns = () => 1 + Math.floor(random() * 8);
+      files.latencyTicks = () => 1 + Math.floor(random() * 8);
       const { store } = await openOn(files, 500);
       const log = await store.openPartition(PARTITION);
       const values: string[] = [];
@@ -418,7 +418,7 @@ describe('room ahead', () => {
       logs.push(await store.openPartition({ ...PARTITION, partition, logId: 10 + partition }));
     }
     for (const log of logs) await appendEach(log, 2);
-    files.turns = () => 20;
+    files.latencyTicks = () => 20;
     await Promise.all(logs.map((log) => append(log, [record(VALUE)]).flushed));
     await turns(50);
     expect(most).toBe(2);

@@ -172,7 +172,7 @@ describe('catching up', () => {
       release = resolve;
     });
     for (const payload of numbers(4, 6)) on.publish('t', 't', payload);
-    partition.commit();
+    partition.flush();
     client.resumeAcknowledging();
     for (let round = 0; round < 5; round++) await settle();
     expect(client.payloads).toEqual(numbers(6));
@@ -258,11 +258,11 @@ describe('catching up', () => {
       fc.asyncProperty(steps, fc.integer({ min: 1, max: 9 }), async (sequence, inflightMax) => {
         // Small ranges, so that a partition takes several and others get their turn in between.
         const on = new Delivering(600);
-        on.hub.commits = 'when-told';
+        on.hub.flushMode = 'when-told';
         on.hub.topics.partitions = 3;
         const client = on.holdingClient('slow', '#', { inflightMax, qos: 2 });
         const expected: string[][] = [[], [], []];
-        const commit = () => [0, 1, 2].forEach((index) => void on.partition('t', index).commit());
+        const commit = () => [0, 1, 2].forEach((index) => void on.partition('t', index).flush());
         for (const step of sequence) {
           if (step.kind === 'publish') {
             for (let index = 0; index < step.count; index++) {

@@ -233,7 +233,7 @@ export class Delivering {
   }
 
   partition(kafkaTopic: string, index = 0): FakePartition {
-    return this.hub.topics.make(kafkaTopic).partitions[index] as FakePartition; // the fake's own
+    return this.hub.topics.getOrCreate(kafkaTopic).partitions[index] as FakePartition; // the fake's own
   }
 
   /** As MQTT does. */

@@ -24,7 +24,7 @@ describe('a dispatcher', () => {
     on.subscribe(old, 't/#');
     on.publish('t', 't/1', 'committed, not yet sent');
     // The record is committed in this turn; its range is read in a later one.
-    on.partition('t').commit();
+    on.partition('t').flush();
     on.subscribe(young, 't/#');
     on.publish('t', 't/1', 'for both');
     await settle();
@@ -34,26 +34,26 @@ describe('a dispatcher', () => {
 
   it('sends what was published before an UNSUBSCRIBE, and nothing after it', async () => {
     const on = new Delivering();
-    on.hub.commits = 'when-told';
+    on.hub.flushMode = 'when-told';
     const client = on.client('c');
     on.subscribe(client, 't/#');
     on.publish('t', 't/1', 'before');
     expect(on.unsubscribe(client, 't/#')).toBe(true);
     on.publish('t', 't/1', 'after');
-    on.partition('t').commit();
+    on.partition('t').flush();
     await settle();
     expect(client.payloads).toEqual(['before']);
   });
 
   it('replaces a subscription without losing or repeating a message [MQTT-3.8.4-3]', async () => {
     const on = new Delivering();
-    on.hub.commits = 'when-told';
+    on.hub.flushMode = 'when-told';
     const client = on.client('c');
     on.subscribe(client, 't/#');
     on.publish('t', 't/1', '1');
     on.subscribe(client, 't/#', { qos: 0 });
     on.publish('t', 't/1', '2');
-    on.partition('t').commit();
+    on.partition('t').flush();
     await settle();
     expect(client.payloads).toEqual(['1', '2']);
   });
@@ -69,7 +69,7 @@ describe('a dispatcher', () => {
 
   it('sends nothing of internal topics', async () => {
     const on = new Delivering();
-    on.hub.topics.make('__consumer_offsets', true);
+    on.hub.topics.getOrCreate('__consumer_offsets', true);
     const client = on.client('c');
     on.subscribe(client, '#');
     await on.hub.produce('__consumer_offsets', { value: 'internal' });
@@ -142,13 +142,13 @@ describe('a dispatcher', () => {
 
   it('goes on where retention has removed what it was to read, and counts it', async () => {
     const on = new Delivering();
-    on.hub.commits = 'when-told';
+    on.hub.flushMode = 'when-told';
     const client = on.client('c');
     on.subscribe(client, '#');
     for (const payload of ['1', '2', '3']) on.publish('t', 't', payload);
     const partition = on.partition('t');
     partition.logStartOffset = 2;
-    partition.commit();
+    partition.flush();
     await settle();
     expect(client.payloads).toEqual(['3']);
     expect(on.counters.droppedRetention).toBe(2);
@@ -156,7 +156,7 @@ describe('a dispatcher', () => {
 
   it('lets others have their turn within a range whose topics take long to match', async () => {
     const on = new Delivering(1 << 20);
-    on.hub.commits = 'when-told';
+    on.hub.flushMode = 'when-told';
     const client = on.client('c');
     const levels = 12;
     for (let bits = 0; bits < 2 ** levels; bits++) {
@@ -166,7 +166,7 @@ describe('a dispatcher', () => {
     const all = 10;
     const start = 't/'.repeat(levels - 1);
     for (let index = 0; index < all; index++) on.publish('t', `${start}${index}`, String(index));
-    on.partition('t').commit();
+    on.partition('t').flush();
     const turns: number[] = [];
     while (on.counters.messagesDelivered < all) {
       await new Promise<void>((resolve) => setImmediate(resolve));
@@ -179,11 +179,11 @@ describe('a dispatcher', () => {
 
   it('lets others have their turn within a range that goes to very many', async () => {
     const on = new Delivering(1 << 20);
-    on.hub.commits = 'when-told';
+    on.hub.flushMode = 'when-told';
     const clients = Array.from({ length: 300 }, (_, index) => on.client(`c${index}`));
     for (const client of clients) on.subscribe(client, '#', { qos: 1 });
     for (let index = 0; index < 100; index++) on.publish('t', 't', String(index));
-    on.partition('t').commit();
+    on.partition('t').flush();
     const turns: number[] = [];
     const all = 300 * 100;
     while (on.counters.messagesDelivered < all) {
@@ -311,7 +311,7 @@ describe('what is delivered live', () => {
     await fc.assert(
       fc.asyncProperty(liveSteps, async (steps) => {
         const on = new Delivering();
-        on.hub.commits = 'when-told';
+        on.hub.flushMode = 'when-told';
         const scan = new LinearScan();
         const fleet = [0, 1, 2].map((index) =>
           on.client(`client-${index}`, { version: index === 0 ? 4 : 5 }),
@@ -338,12 +338,12 @@ describe('what is delivered live', () => {
             const ended = scan.unsubscribe(step.pick);
             if (ended) on.unsubscribe(fleet[ended.client]!, ended.filter);
           } else if (step.kind === 'commit') {
-            on.partition(step.kafkaTopic).commit();
+            on.partition(step.kafkaTopic).flush();
           } else {
             await settle();
           }
         }
-        for (const partition of partitions) partition.commit();
+        for (const partition of partitions) partition.flush();
         await settle();
         fleet.forEach((client, index) => {
           TOPICS.forEach((topic, partition) => {

@@ -162,16 +162,16 @@ describe('a publish becomes a record', () => {
 describe('an answer', () => {
   it('comes when the record is durable, in the order of the publishes', async () => {
     const { client, hub } = await serve();
-    hub.commits = 'when-told';
-    for (const topic of ['a', 'b']) hub.topics.make(topic);
+    hub.flushMode = 'when-told';
+    for (const topic of ['a', 'b']) hub.topics.getOrCreate(topic);
     const device = await client(4);
     publish(device, 'a', 'x', 1, 5);
     publish(device, 'b', 'x', 2, 3);
     publish(device, 'a', 'x', 1, 9);
     await ping(device);
-    partitionOf(hub, 'b').commit();
+    partitionOf(hub, 'b').flush();
     await ping(device);
-    partitionOf(hub, 'a').commit();
+    partitionOf(hub, 'a').flush();
     expect(await device.expect('puback')).toMatchObject({ messageId: 5 });
     expect(await device.expect('pubrec')).toMatchObject({ messageId: 3 });
     expect(await device.expect('puback')).toMatchObject({ messageId: 9 });
@@ -185,8 +185,8 @@ describe('an answer', () => {
     'to one that the log refuses (%s) is a reason code in version 5',
     async (refused, reasonCode) => {
       const { client, hub } = await serve();
-      hub.topics.make('t');
-      partitionOf(hub, 't').refusal = { refused, message: 'no' };
+      hub.topics.getOrCreate('t');
+      partitionOf(hub, 't').rejection = { refused, message: 'no' };
       const device = await client(5);
       publish(device, 't', 'x', 1, 1);
       expect(await device.expect('puback')).toMatchObject({ reasonCode });
@@ -213,8 +213,8 @@ describe('an answer', () => {
 
   it('to one that the log refuses is the end below version 5 [MQTT-3.3.5-2]', async () => {
     const { client, hub, frontEnd } = await serve();
-    hub.topics.make('t');
-    partitionOf(hub, 't').refusal = { refused: 'disk-full', message: 'no' };
+    hub.topics.getOrCreate('t');
+    partitionOf(hub, 't').rejection = { refused: 'disk-full', message: 'no' };
     const device = await client(4);
     publish(device, 't', 'x', 0);
     await ping(device);
@@ -225,8 +225,8 @@ describe('an answer', () => {
 
   it('is refused when the flush that was to cover it fails', async () => {
     const { client, hub } = await serve();
-    hub.commits = 'when-told';
-    hub.topics.make('t');
+    hub.flushMode = 'when-told';
+    hub.topics.getOrCreate('t');
     const device = await client(5);
     publish(device, 't', 'x', 1, 1);
     await ping(device);
@@ -268,9 +268,9 @@ describe('an answer', () => {
 describe('a topic that is not there yet', () => {
   it('is made, and no publish overtakes the one that waits for it [FAULTS 53]', async () => {
     const { client, hub } = await serve();
-    hub.topics.make('old');
+    hub.topics.getOrCreate('old');
     let open: () => void = () => undefined;
-    hub.topics.ensureGate = new Promise((resolve) => {
+    hub.topics.ensureBarrier = new Promise((resolve) => {
       open = resolve;
     });
     const device = await client(4);
@@ -288,7 +288,7 @@ describe('a topic that is not there yet', () => {
   it('is made for a publish at QoS 0 of a client that has gone meanwhile, and its goodbye counts', async () => {
     const { client, hub } = await serve();
     let open: () => void = () => undefined;
-    hub.topics.ensureGate = new Promise((resolve) => {
+    hub.topics.ensureBarrier = new Promise((resolve) => {
       open = resolve;
     });
     const will = { topic: 'will', payload: Buffer.from('gone'), qos: 1 as const, retain: false };
@@ -393,8 +393,8 @@ describe('QoS 2 [FAULTS 37]', () => {
 describe('a client that floods', () => {
   it('is read no further than the log has stored, and everybody else is served', async () => {
     const { client, hub, expectAlive } = await serve({ receiveMaximum: 10 });
-    hub.commits = 'when-told';
-    hub.topics.make('t');
+    hub.flushMode = 'when-told';
+    hub.topics.getOrCreate('t');
     const partition = partitionOf(hub, 't');
     const device = await client(4);
     for (let index = 0; index < 1000; index++) publish(device, 't', 'x'.repeat(1000), 0);
@@ -402,7 +402,7 @@ describe('a client that floods', () => {
     await eventually(() => partition.logEndOffset > 0);
     await expectAlive();
     expect(partition.logEndOffset).toBe(10);
-    const commitAll = setInterval(() => partition.commit(), 1);
+    const commitAll = setInterval(() => partition.flush(), 1);
     await device.expect('puback');
     clearInterval(commitAll);
     expect(partition.logEndOffset).toBe(1001);
@@ -410,8 +410,8 @@ describe('a client that floods', () => {
 
   it('is bounded in bytes as well, alone and with all others', async () => {
     const { client, hub } = await serve({ unstoredBytesMax: 3000, unstoredBytesTotalMax: 5000 });
-    hub.commits = 'when-told';
-    hub.topics.make('t');
+    hub.flushMode = 'when-told';
+    hub.topics.getOrCreate('t');
     const partition = partitionOf(hub, 't');
     const [a, b] = [await client(4), await client(4)];
     for (const device of [a, b]) {
@@ -420,7 +420,7 @@ describe('a client that floods', () => {
     await eventually(() => partition.logEndOffset >= 3);
     await eventually(() => partition.logEndOffset >= 5);
     expect(partition.logEndOffset).toBe(5);
-    const commitAll = setInterval(() => partition.commit(), 1);
+    const commitAll = setInterval(() => partition.flush(), 1);
     for (const device of [a, b]) {
       for (let index = 0; index < 10; index++) await device.expect('puback');
     }
@@ -432,11 +432,11 @@ describe('a client that floods', () => {
 describe('a disk that hangs', () => {
   it('stops who publishes, not who listens, pings or acknowledges', async () => {
     const { client, hub } = await serve({ unstoredBytesTotalMax: 1000 });
-    hub.topics.make('t');
+    hub.topics.getOrCreate('t');
     const listener = await client(5);
     listener.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
     await listener.expect('suback');
-    hub.commits = 'when-told';
+    hub.flushMode = 'when-told';
     const device = await client(5, { keepalive: 10 });
     publish(device, 't', 'x'.repeat(1000), 1, 1);
     publish(device, 't', 'y', 1, 2);
@@ -444,10 +444,10 @@ describe('a disk that hangs', () => {
     await ping(listener);
     hub.clock.advance(60_000);
     expect(device.ended).toBe(false);
-    partitionOf(hub, 't').commit();
+    partitionOf(hub, 't').flush();
     expect(await device.expect('puback')).toMatchObject({ messageId: 1 });
     await eventually(() => partitionOf(hub, 't').logEndOffset === 2);
-    partitionOf(hub, 't').commit();
+    partitionOf(hub, 't').flush();
     expect(await device.expect('puback')).toMatchObject({ messageId: 2 });
   });
 });
@@ -480,7 +480,7 @@ describe('a will', () => {
 
   it('is published when the client identifier is taken over [FAULTS 38]', async () => {
     const { client, hub } = await serve();
-    hub.topics.make('wills');
+    hub.topics.getOrCreate('wills');
     await client(4, { clientId: 'same', will });
     const next = await client(4, { clientId: 'same' });
     await ping(next);

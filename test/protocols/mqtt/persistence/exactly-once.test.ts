@@ -58,12 +58,12 @@ describe('a publish at QoS 2', () => {
     await client.expect('pubrec');
     const log = stateLogOf(serving);
     let open = () => {};
-    log.gate = new Promise((resolve) => {
+    log.barrier = new Promise((resolve) => {
       open = resolve;
     });
     client.send({ cmd: 'pubrel', messageId: 5 });
     await ping(client);
-    log.gate = undefined;
+    log.barrier = undefined;
     open();
     await client.expect('pubcomp');
   });
@@ -73,13 +73,13 @@ describe('a publish at QoS 2', () => {
     const client = await serving.client(5, { clientId: 'p', ...KEPT });
     client.send(publishPacket('t', 'first', { qos: 2, messageId: 1 }));
     await client.expect('pubrec');
-    serving.hub.commits = 'when-told';
+    serving.hub.flushMode = 'when-told';
     client.send(FIRST);
     await ping(client);
     client.socket.destroy();
     const next = serving.client(5, { clientId: 'p', ...KEPT });
     await eventually(() => serving.frontEnd.listeners()[0]?.connections === 1);
-    serving.hub.commits = 'at-once';
+    serving.hub.flushMode = 'at-once';
     (serving.hub.topics.partition('t', 0) as unknown as { commit(): void }).commit(); // the fake's own
     const again = await next;
     again.send(AGAIN);
@@ -128,11 +128,11 @@ describe('a publish at QoS 2', () => {
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(serving);
-    log.refusal = { refused: 'disk-full', message: 'the disk is full' };
+    log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     const connect = await crash(serving);
     expect((await connect('p')).connack).toMatchObject({ reasonCode: 0x88 });
     expect((await connect('other', { clean: true })).connack).toMatchObject({ reasonCode: 0 });
-    log.refusal = undefined;
+    log.rejection = undefined;
     const again = await connect('p');
     expect(again.connack).toMatchObject({ reasonCode: 0, sessionPresent: true });
     again.send(AGAIN);
@@ -146,9 +146,9 @@ describe('a publish at QoS 2', () => {
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(serving);
-    log.refusal = { refused: 'disk-full', message: 'the disk is full' };
+    log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     const connect = await crash(serving);
-    log.refusal = undefined;
+    log.rejection = undefined;
     const other = await connect('other');
     other.send(publishPacket('t', 'more', { qos: 2, messageId: 1 }));
     await other.expect('pubrec');
@@ -169,9 +169,9 @@ describe('a publish at QoS 2', () => {
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(serving);
-    log.refusal = { refused: 'disk-full', message: 'the disk is full' };
+    log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     const connect = await crash(serving);
-    log.refusal = undefined;
+    log.rejection = undefined;
     const next = await connect('p', { ...KEPT, clean: true });
     next.send(AGAIN);
     await next.expect('pubrec');
@@ -216,11 +216,11 @@ describe('a message at QoS 2 on its way to a client', () => {
     const log = stateLogOf(serving);
     const gate = () => {
       let open = () => {};
-      log.gate = new Promise((resolve) => {
+      log.barrier = new Promise((resolve) => {
         open = resolve;
       });
       return () => {
-        log.gate = undefined;
+        log.barrier = undefined;
         open();
       };
     };

@@ -93,13 +93,13 @@ describe('a session that is kept', () => {
     const log = stateLogOf(serving);
     const { clock, log: told } = serving.hub;
     const failures = () => told.entries.filter(({ event }) => event === 'mqtt-session-not-ended').length;
-    log.refusal = { refused: 'disk-full', message: 'the disk is full' };
+    log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     clock.advance(3_601_000);
     await eventually(() => failures() === 1);
     clock.advance(9_000);
     await ping(await serving.client(5, { clientId: 'other' }));
     expect(failures()).toBe(1);
-    log.refusal = undefined;
+    log.rejection = undefined;
     clock.advance(1_000);
     await eventually(() => log.live.size === 0);
   });
@@ -151,7 +151,7 @@ describe('a session that is kept', () => {
     const client = await back(serving);
     const log = stateLogOf(serving);
     let open = (): void => undefined;
-    log.gate = new Promise((resolve) => {
+    log.barrier = new Promise((resolve) => {
       open = resolve;
     });
     const count = () => log.partitions.flat().length;
@@ -225,7 +225,7 @@ describe('what is written of a session', () => {
 
   it('does not name partitions that have never had anything', async () => {
     const serving = await serve();
-    for (let index = 0; index < 1000; index++) serving.hub.topics.make(`empty-${index}`);
+    for (let index = 0; index < 1000; index++) serving.hub.topics.getOrCreate(`empty-${index}`);
     await leftBehind(serving, '#');
     expect(bytesWritten(serving)).toBeLessThan(500);
     await serving.hub.produce('empty-7', { value: 'first' });

@@ -47,7 +47,7 @@ interface Made {
 
 function make(): Made {
   const hub = new FakeHub();
-  const partition = hub.topics.make('plant').partitions[0] as FakePartition; // the fake's own
+  const partition = hub.topics.getOrCreate('plant').partitions[0] as FakePartition; // the fake's own
   return { hub, partition, table: hub.stateLog('__mqtt_retained') };
 }
 
@@ -60,12 +60,12 @@ describe('after a crash', () => {
     const made = make();
     const { hub, partition, table } = made;
     await start(hub);
-    table.refusal = FULL;
+    table.rejection = FULL;
     await publish(hub, partition, 'plant/1', 'first');
     await publish(hub, partition, 'plant/1', 'last!');
     await publish(hub, partition, 'plant/2', 'other');
     await eventually(() => hub.log.events('error').includes('mqtt-retained-not-written'));
-    table.refusal = undefined;
+    table.rejection = undefined;
     const second = await start(hub);
     expect(second.retained.count).toBe(2);
     expect(payloadIn(made, 'plant/1', 5)).toBe('last!');
@@ -103,9 +103,9 @@ describe('after a crash', () => {
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'x');
     await eventually(() => first.retained.count === 1);
-    table.refusal = FULL;
+    table.rejection = FULL;
     expect(await first.messaging?.retained.clear('#')).toEqual(FULL);
-    table.refusal = undefined;
+    table.rejection = undefined;
     expect((await start(hub)).retained.count).toBe(1);
   });
 
@@ -124,7 +124,7 @@ describe('after a crash', () => {
   it('a message that came by another partition is not set back by an older one', async () => {
     const made = make();
     const { hub, partition } = made;
-    const other = hub.topics.make('elsewhere').partitions[0]!;
+    const other = hub.topics.getOrCreate('elsewhere').partitions[0]!;
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'older');
     await eventually(() => first.retained.count === 1);
@@ -172,11 +172,11 @@ it('a table that cannot be written refuses the publish, and has it when it can',
   const made = make();
   const { hub, partition, table } = made;
   const frontEnd = await start(hub);
-  table.refusal = FULL;
+  table.rejection = FULL;
   await publish(hub, partition, 'plant/1', 'x');
   await eventually(() => hub.log.events('error').includes('mqtt-retained-not-written'));
   expect(frontEnd.retained.count).toBe(0);
-  table.refusal = undefined;
+  table.rejection = undefined;
   hub.clock.advance(100);
   await eventually(() => frontEnd.retained.count === 1);
 });

@@ -318,18 +318,18 @@ describe('limits', () => {
 
   it('counts what is under way', async () => {
     const { hub, publisher } = await pair({ retainedCountMax: 1 });
-    hub.topics.make('a');
-    hub.topics.make('b');
-    hub.commits = 'when-told';
+    hub.topics.getOrCreate('a');
+    hub.topics.getOrCreate('b');
+    hub.flushMode = 'when-told';
     for (const [index, topic] of ['a', 'b'].entries()) {
       const messageId = index + 1;
       publisher.send({ cmd: 'publish', topic, payload: 'x', qos: 1, messageId, dup: false, retain: true });
     }
     publisher.send({ cmd: 'pingreq' });
     await publisher.expect('pingresp');
-    hub.commits = 'at-once';
+    hub.flushMode = 'at-once';
     for (const topic of hub.topics.list())
-      for (const each of topic.partitions) (each as FakePartition).commit();
+      for (const each of topic.partitions) (each as FakePartition).flush();
     expect((await publisher.expect('puback')).reasonCode ?? 0).toBe(0);
     expect((await publisher.expect('puback')).reasonCode).toBe(0x97);
   });

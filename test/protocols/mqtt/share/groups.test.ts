@@ -31,7 +31,7 @@ class Served {
 
   static async started(options: Partial<MqttOptions> = {}): Promise<Served> {
     const served = new Served(options);
-    served.hub.topics.make('jobs');
+    served.hub.topics.getOrCreate('jobs');
     await served.start();
     return served;
   }
@@ -360,9 +360,9 @@ it('a group whose write was refused says all of its cursors with the next', asyn
     await served.atRest();
   };
   await send('first', stored);
-  log.refusal = { refused: 'disk-full', message: 'the disk is full' };
+  log.rejection = { refused: 'disk-full', message: 'the disk is full' };
   await send('second', other);
-  log.refusal = undefined;
+  log.rejection = undefined;
   const before = log.partitions.flat().length;
   await send('third', stored);
   const written = log.partitions.flat().slice(before);

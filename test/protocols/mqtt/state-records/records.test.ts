@@ -168,11 +168,11 @@ describe('cursors of very many partitions', () => {
     const serving = await servingMany();
     const client = await serving.client(5, { clientId: 'one', ...KEPT });
     const log = stateLogOf(serving);
-    log.refusal = { refused: 'storage', message: 'the disk is gone' };
+    log.rejection = { refused: 'storage', message: 'the disk is gone' };
     client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
     const ended = client.end();
     await eventually(() => serving.hub.log.entries.some(({ event }) => event === 'mqtt-disconnecting'));
-    log.refusal = undefined;
+    log.rejection = undefined;
     await ended;
     await serving.hub.produce('t5', { value: 'new' });
     const again = await serving.client(5, { clientId: 'one', ...KEPT });

@@ -23,7 +23,7 @@ class Hub {
 
   static async started(): Promise<Hub> {
     const started = new Hub();
-    started.hub.topics.make('wills');
+    started.hub.topics.getOrCreate('wills');
     await started.start();
     onTestFinished(() => started.frontEnd.close());
     return started;
