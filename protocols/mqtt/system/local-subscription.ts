@@ -52,6 +52,8 @@ class LocalClient {
     read() {},
     // Copied because the broker reuses its output buffers.
     write: (chunk: Buffer, _encoding, callback) => void this.#input.write(Buffer.from(chunk), callback),
+    // Closes with the broker's side, so that the broker does not wait for its close timeout.
+    final: () => this.close(),
     destroy: (error, callback) => {
       this.#input.end();
       callback(error);

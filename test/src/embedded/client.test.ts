@@ -260,6 +260,13 @@ it.each(['abort', 'return', 'close'])('ends pending reads without an error on %s
   expect([await pending, getEventListeners(signal, 'abort')]).toEqual([[[], []], []]);
 });
 
+it('fails a subscription that an operator disconnects', async () => {
+  const messages = await polylog.subscribe('idle/#');
+  const { clients } = polylog.messaging;
+  await Promise.all(clients.ids({ limit: 10 }).names.map((id) => clients.disconnect(id)));
+  await expect(messages.next()).rejects.toMatchObject({ code: 'closed' });
+});
+
 it('completes writes that began before close and rejects later ones', async () => {
   const own = await startAnother();
   await own.produce('t', { value: 'a' });
