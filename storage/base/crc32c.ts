@@ -9,16 +9,22 @@ const NATIVE_BYTES_MIN = 320;
 const TABLES = makeTables();
 
 /**
- * @param view of all of `bytes`
- * @param seed the checksum of what goes before, 0 at the beginning
+ * @param view a view of all of `bytes`, if the caller has one. It speeds up short inputs, but not enough to pay for creating it.
+ * @param seed checksum of the preceding bytes
  */
-export function crc32c(bytes: Buffer, view: DataView, start: number, end: number, seed: number): number {
+export function crc32c(
+  bytes: Buffer,
+  view: DataView | undefined,
+  start: number,
+  end: number,
+  seed = 0,
+): number {
   if (end - start >= NATIVE_BYTES_MIN) return nativeCrc32c(bytes.subarray(start, end), seed);
   let crc = ~seed;
   let at = start;
   for (; at + 8 <= end; at += 8) {
-    const low = crc ^ view.getInt32(at, true);
-    const high = view.getInt32(at + 4, true);
+    const low = crc ^ int32At(bytes, view, at);
+    const high = int32At(bytes, view, at + 4);
     // Indices are below 2048 by construction.
     crc =
       TABLES[1792 + (low & 255)]! ^
@@ -30,8 +36,13 @@ export function crc32c(bytes: Buffer, view: DataView, start: number, end: number
       TABLES[256 + ((high >>> 16) & 255)]! ^
       TABLES[high >>> 24]!;
   }
-  for (; at < end; at++) crc = (crc >>> 8) ^ TABLES[(crc ^ view.getUint8(at)) & 255]!;
+  for (; at < end; at++) crc = (crc >>> 8) ^ TABLES[(crc ^ bytes[at]!) & 255]!;
   return ~crc >>> 0;
+}
+
+function int32At(bytes: Buffer, view: DataView | undefined, at: number): number {
+  if (view !== undefined) return view.getInt32(at, true);
+  return bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
 }
 
 /** Table k, at 256·k, is the effect of a byte that k more bytes follow. */

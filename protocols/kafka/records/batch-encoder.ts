@@ -4,8 +4,8 @@
 // move inside one buffer, which costs a quarter of a copy between two. The arena is kept from response to
 // response: what `slice` returned is valid until `reset`.
 
+import { crc32c } from '../../../storage/base/crc32c.ts';
 import { varintByteLength, varlongByteLength, writeVarint, writeVarlong } from '../wire/varint.ts';
-import { crc32c } from './crc32c.ts';
 import {
   ATTRIBUTES_AT,
   BASE_OFFSET_AT,
@@ -240,7 +240,7 @@ export class BatchEncoder {
     putInt16(arena, start + PRODUCER_EPOCH_AT, attributes.producerEpoch);
     putInt32(arena, start + BASE_SEQUENCE_AT, attributes.baseSequence);
     putInt32(arena, start + RECORD_COUNT_AT, this.#recordCount);
-    putInt32(arena, start + CRC_AT, crc32c(arena, start + ATTRIBUTES_AT, this.#at));
+    putInt32(arena, start + CRC_AT, crc32c(arena, undefined, start + ATTRIBUTES_AT, this.#at));
   }
 
   /** Removes the batch begun by the last {@link startBatch} from the output. */

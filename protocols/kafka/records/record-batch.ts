@@ -10,7 +10,7 @@
 //
 // The batch length counts what follows it.
 
-import { crc32c } from './crc32c.ts';
+import { crc32c } from '../../../storage/base/crc32c.ts';
 import { corruptBatch, invalidRecord, RecordsError } from './errors.ts';
 
 export const BASE_OFFSET_AT = 0;
@@ -100,7 +100,7 @@ export function readRecordBatch(bytes: Buffer, start: number, limit: number): Re
 /** Throws RecordsError 'corrupt-batch' when the checksum does not match. */
 export function checkBatchCrc(batch: RecordBatch): void {
   const expected = readInt32(batch.bytes, batch.start + CRC_AT) >>> 0;
-  const actual = crc32c(batch.bytes, batch.start + ATTRIBUTES_AT, batch.end);
+  const actual = crc32c(batch.bytes, undefined, batch.start + ATTRIBUTES_AT, batch.end);
   if (actual !== expected) throw corruptBatch(`checksum ${actual}, the batch says ${expected}`);
 }
 

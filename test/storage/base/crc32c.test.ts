@@ -3,13 +3,15 @@
 import { randomBytes } from 'node:crypto';
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';
 import { expect, it } from 'vitest';
-import { crc32c } from '../../../../protocols/kafka/records/crc32c.ts';
+import { crc32c } from '../../../storage/base/crc32c.ts';
 
 it('agrees with the native function at every length', () => {
   const bytes = randomBytes(800);
   for (let length = 0; length <= 700; length++) {
     const start = length % 13;
-    expect(crc32c(bytes, start, start + length)).toBe(nativeCrc32c(bytes.subarray(start, start + length)));
+    const expected = nativeCrc32c(bytes.subarray(start, start + length));
+    expect(crc32c(bytes, undefined, start, start + length)).toBe(expected);
+    expect(crc32c(bytes, new DataView(bytes.buffer, bytes.byteOffset), start, start + length)).toBe(expected);
   }
 });
 
@@ -18,5 +20,5 @@ it.each([
   ['ones', Buffer.alloc(32, 0xff), 0x62a8ab43],
   ['ascending', Buffer.from(Array.from({ length: 32 }, (_, index) => index)), 0x46dd794e],
 ])('gives the published checksum of %s', (_, bytes, checksum) => {
-  expect(crc32c(bytes, 0, bytes.length)).toBe(checksum);
+  expect(crc32c(bytes, undefined, 0, bytes.length)).toBe(checksum);
 });
