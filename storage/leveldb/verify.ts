@@ -23,6 +23,9 @@ const TABLE_MAGIC = 0xdb4775248b80fb57n;
 const BLOCK_TRAILER_BYTES = 5;
 const EDIT = { comparator: 1, logNumber: 2, compactPointer: 5, deletedFile: 6, newFile: 7 } as const;
 
+const MISSING_LOG_HINT =
+  '; if a release after 0.1.0 last stopped cleanly, it was empty and can be recreated empty';
+
 class FormatError extends Error {}
 
 /** False if the directory is missing, empty, or was left by an interrupted creation. @throws StorageError */
@@ -44,7 +47,7 @@ export async function verifyLevelFiles(fileSystem: FileSystem, directory: string
   async function parseFile<T>(name: string, parse: (bytes: Buffer) => T | Promise<T>): Promise<T> {
     try {
       const bytes = await readWholeFile(fileSystem, join(directory, name), FILE_BYTES_MAX);
-      check(bytes !== undefined, 'the file is missing');
+      check(bytes !== undefined, `the file is missing${name.endsWith('.log') ? MISSING_LOG_HINT : ''}`);
       return await parse(bytes);
     } catch (error) {
       if (error instanceof FormatError) throw corruptError(directory, `${name}: ${error.message}`);

@@ -5,7 +5,7 @@
 // compaction copies a damaged block without verifying it and gives the copy a valid checksum.
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
-import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
+import { nodeFileSystem, type OpenFile } from '../files/file-system.ts';
 import { asFields } from '../files/metadata-file.ts';
 import { corruptError, levelErrorOf } from '../leveldb/errors.ts';
 import { LevelHandle } from '../leveldb/handle.ts';
@@ -20,8 +20,8 @@ export interface MetaDatabase {
   /** Rows with `gte` <= key < `lt`, in key order. */
   entries(gte: string, lt: string): [string, unknown][];
   /**
-   * Atomic, and durable when it resolves. Calls must not overlap. A failed write can reappear after a restart, unless a
-   * later write succeeded.
+   * Atomic, and durable when it resolves. Calls must not overlap. A failed write is rolled back at once. If the rollback
+   * fails too, the write can reappear after a restart, unless a later write succeeded.
    */
   write(operations: readonly MetaOperation[]): Promise<void>;
   close(): Promise<void>;
@@ -43,7 +43,8 @@ export async function openMetaDatabase(
     // LevelDB syncs neither its rename of CURRENT nor the creation of its directory.
     await Promise.all([directory, dirname(directory)].map((path) => fileSystem.syncDirectory(path)));
     const rows = new Map(await handle.read((level) => level.iterator().all()));
-    return new ChecksummedDatabase(handle, fileSystem, directory, rows);
+    const digest = verifyRows(rows, directory);
+    return new ChecksummedDatabase(handle, await fileSystem.open(directory, 'read'), rows, digest);
   } catch (error) {
     await handle.close();
     throw levelErrorOf(error, directory);
@@ -52,26 +53,26 @@ export async function openMetaDatabase(
 
 class ChecksummedDatabase implements MetaDatabase {
   readonly #handle: LevelHandle<string, string>;
-  readonly #fileSystem: FileSystem;
-  readonly #directory: string;
+  /** Kept open so that reaching the descriptor limit cannot fail a write that is already durable. */
+  readonly #directory: OpenFile;
   /** JSON text by key. */
   readonly #rows: Map<string, string>;
   /** Keys of failed writes that may have reached the disk. The next batch restores them from memory. */
   #uncertainKeys: readonly string[] = [];
   #digest: bigint;
   #hasWritten = false;
+  #isClosed = false;
 
   constructor(
     handle: LevelHandle<string, string>,
-    fileSystem: FileSystem,
-    directory: string,
+    directory: OpenFile,
     rows: Map<string, string>,
+    digest: bigint,
   ) {
     this.#handle = handle;
-    this.#fileSystem = fileSystem;
     this.#directory = directory;
     this.#rows = rows;
-    this.#digest = verifyRows(rows, directory);
+    this.#digest = digest;
   }
 
   get(key: string): unknown {
@@ -85,6 +86,15 @@ class ChecksummedDatabase implements MetaDatabase {
   }
 
   async write(operations: readonly MetaOperation[]): Promise<void> {
+    try {
+      await this.#writeBatch(operations);
+    } catch (error) {
+      if (this.#uncertainKeys.length > 0) await this.#writeBatch([]).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  async #writeBatch(operations: readonly MetaOperation[]): Promise<void> {
     const rows = this.#rows;
     const changes = new Map(this.#uncertainKeys.map((key) => [key, rows.get(key)]));
     for (const operation of operations) {
@@ -106,7 +116,7 @@ class ChecksummedDatabase implements MetaDatabase {
       );
       // On macOS LevelDB's fsync leaves the data in the drive's cache; Node's uses F_FULLFSYNC, which flushes the whole
       // cache. On every system this also persists the name of a log file that LevelDB has just started.
-      await this.#fileSystem.syncDirectory(this.#directory);
+      await this.#directory.datasync();
     });
 
     this.#uncertainKeys = [];
@@ -118,20 +128,22 @@ class ChecksummedDatabase implements MetaDatabase {
   }
 
   async close(): Promise<void> {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     try {
-      if (this.#uncertainKeys.length > 0) await this.write([]);
+      if (this.#uncertainKeys.length > 0) await this.#writeBatch([]);
       if (this.#hasWritten) await this.#moveLogToTable();
     } catch {
       // Every acknowledged write is already durable, so a full disk must not prevent closing.
     }
-    await this.#handle.close();
+    await this.#handle.close().finally(() => this.#directory.close());
   }
 
   /** A truncated log looks like a crash, whereas a truncated table is detected. */
   async #moveLogToTable(): Promise<void> {
     // Compacting a range without keys only flushes the memtable.
     await this.#handle.write((level) => level.compactRange('\0', '\0'));
-    await this.#fileSystem.syncDirectory(this.#directory);
+    await this.#directory.datasync();
   }
 }
 

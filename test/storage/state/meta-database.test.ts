@@ -1,10 +1,11 @@
 // Detection of damaged metadata: LevelDB's file checksums and the checksum over all entries.
-import { readdirSync, readFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/files/file-system.ts';
 import { verifyLevelFiles } from '../../../storage/leveldb/verify.ts';
+import { openMetaDatabase } from '../../../storage/state/meta-database.ts';
 import { openMetaStore } from '../../../storage/state/meta-store.ts';
 import { temporaryDirectory } from '../../src/hub/hub-fixture.ts';
 
@@ -125,4 +126,40 @@ test('entries written after a downgrade are accepted, and covered from the next 
   await putAndClose(directory, 'd');
   await writeRaw(directory, { 'e/b': null });
   await expect(openMetaStore(directory)).rejects.toMatchObject({ code: 'corrupt' });
+});
+
+test('a write needs no new file descriptor', async () => {
+  const fileSystem = { ...nodeFileSystem };
+  const database = await openMetaDatabase(temporaryDirectory(), fileSystem);
+  fileSystem.open = fileSystem.syncDirectory = () => Promise.reject(new Error('EMFILE'));
+  await database.write([{ type: 'put', key: 'a', value: 1 }]);
+  expect(database.get('a')).toBe(1);
+  await database.close();
+});
+
+test('a failed write is rolled back on disk before the failure is reported', async () => {
+  const [directory, crashImage] = [temporaryDirectory(), temporaryDirectory()];
+  const open = vi.fn(nodeFileSystem.open);
+  const database = await openMetaDatabase(directory, { ...nodeFileSystem, open });
+  await database.write([{ type: 'put', key: 'a', value: 1 }]);
+  const descriptor: OpenFile = await open.mock.results.at(-1)!.value;
+  vi.spyOn(descriptor, 'datasync').mockRejectedValueOnce(new Error('EIO'));
+  await expect(database.write([{ type: 'del', key: 'a' }])).rejects.toMatchObject({ code: 'io' });
+  cpSync(directory, crashImage, { recursive: true });
+  await database.close();
+  const recovered = await openMetaDatabase(crashImage);
+  expect(recovered.get('a')).toBe(1);
+  await recovered.close();
+});
+
+test('a missing log is reported with a remedy that works', async () => {
+  const directory = temporaryDirectory();
+  await putAndClose(directory, 'a');
+  const log = join(directory, readdirSync(directory).find((name) => name.endsWith('.log'))!);
+  rmSync(log);
+  await expect(openMetaStore(directory)).rejects.toThrow('can be recreated empty');
+  writeFileSync(log, '');
+  const meta = await openMetaStore(directory);
+  expect((await meta.get('a'))?.value).toBe(1000);
+  await meta.close();
 });
