@@ -73,6 +73,9 @@ async function lockInode(directory: string, inode: string): Promise<DirectoryLoc
   } catch (error) {
     const code = errorCodeOf(error);
     if (code === 'EADDRINUSE' || code === 'EAGAIN') throw lockedError(directory, error);
+    process.emitWarning(
+      `Cannot take the inode lock on ${directory} (${code}). Only lock/LOCK protects it: do not open or copy that file from this process.`,
+    );
   }
   return undefined;
 }

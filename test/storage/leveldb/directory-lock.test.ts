@@ -1,15 +1,16 @@
 // The data directory lock. log-store.test.ts covers recovery after kill -9.
 import { cpSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { Server } from 'node:net';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { lockDirectory } from '../../../storage/leveldb/directory-lock.ts';
 import { runNode } from '../../helpers/run-node.ts';
 import { codeOf, openStore } from '../../helpers/store-fixture.ts';
 import { temporaryDirectory } from '../../src/hub/hub-fixture.ts';
 
 const TRY_DIRECTORY_LOCK = `
-  import { lockDirectory } from './dist/storage/directory-lock.js';
+  import { lockDirectory } from './dist/storage/leveldb/directory-lock.js';
   console.log(await lockDirectory(process.argv[1], 'hub').then(() => 'free', (error) => error.code));`;
 const TRY_FILE_LOCKS = `
   import { ClassicLevel } from 'classic-level';
@@ -52,4 +53,14 @@ test('files left in lock/ by a crash do not prevent locking', async () => {
   writeFileSync(join(directory, 'lock/CURRENT'), 'MANIFEST-000002\n');
   await (await lockDirectory(directory, 'hub')).close();
   expect(readdirSync(join(directory, 'lock'))).toEqual(['LOCK']);
+});
+
+test.runIf(process.platform === 'linux')('warns when the inode lock is unavailable', async () => {
+  onTestFinished(() => void vi.restoreAllMocks());
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  vi.spyOn(Server.prototype, 'listen').mockImplementationOnce(() => {
+    throw Object.assign(new Error('unsupported'), { code: 'EAFNOSUPPORT' });
+  });
+  await (await lockDirectory(temporaryDirectory(), 'hub')).close();
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining('EAFNOSUPPORT'));
 });
