@@ -1,12 +1,12 @@
 // `polylog log rebuild-meta`: topics that the hub does not know any more, because meta/ was lost or damaged, from their
 // files. Holds the directory's lock while it works.
 import { randomUUID } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import { rename } from 'node:fs/promises';
 import path from 'node:path';
 import {
   findTopicsOnDisk,
   type IndexDatabase,
+  levelDatabaseExists,
   lockDirectory,
   type MetaStore,
   nodeFileSystem,
@@ -77,8 +77,8 @@ async function openLost(
   dryRun: boolean,
   surroundings: Surroundings,
 ): Promise<MetaStore | undefined> {
-  if (dryRun && !existsSync(directory)) return undefined;
   try {
+    if (dryRun && !(await levelDatabaseExists(nodeFileSystem, directory))) return undefined;
     return await openWithoutTopics(directory);
   } catch (error) {
     if (!(error instanceof StorageError) || error.code !== 'corrupt') throw error;

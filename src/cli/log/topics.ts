@@ -1,8 +1,12 @@
 // What the MetaStore of a data directory says of the logs in it: which of the index's rows are theirs, and whether they
 // are compacted. For the offline tools; the directory's lock is held.
-import { existsSync } from 'node:fs';
 import path from 'node:path';
-import { type InspectedLog, openMetaStore } from '../../../storage/index.ts';
+import {
+  type InspectedLog,
+  levelDatabaseExists,
+  nodeFileSystem,
+  openMetaStore,
+} from '../../../storage/index.ts';
 import { readTopicEntry, TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 
 export interface KnownTopic {
@@ -17,11 +21,13 @@ export type KnownTopics = ReadonlyMap<string, KnownTopic>;
 export async function readKnownTopics(dataDirectory: string): Promise<KnownTopics | undefined> {
   const directory = path.join(dataDirectory, 'meta');
   // Opening would make it.
-  if (!existsSync(directory)) return undefined;
+  if (!(await levelDatabaseExists(nodeFileSystem, directory))) return undefined;
   const metaStore = await openMetaStore(directory);
   try {
+    const entries = await metaStore.list(TOPIC_PREFIX);
+    if (entries.length === 0) return undefined;
     const topics = new Map<string, KnownTopic>();
-    for (const entry of await metaStore.list(TOPIC_PREFIX)) {
+    for (const entry of entries) {
       const { name, record } = readTopicEntry(entry);
       const { topicId, logIds, internal, config, state } = record;
       if (state === 'deleting') continue;

@@ -23,6 +23,9 @@ import { LogProgress, segmentBytesOf } from './progress.ts';
 import { type LogPlace, shownPath, withLogPlace } from './target.ts';
 import { type KnownTopics, logIdOf, readKnownTopics } from './topics.ts';
 
+const LOST_METADATA =
+  'there are topics on disk but none in the metadata; restore meta/ or run polylog log rebuild-meta (for a partial copy, use --no-index)';
+
 export interface VerifyOptions {
   /** False with `--no-index`. */
   readonly index: boolean;
@@ -67,7 +70,7 @@ interface Judging extends Beside {
 
 /** A damaged index or MetaStore is a finding; a directory that a hub has open ends the command. */
 async function openBeside(
-  { dataDirectory }: InspectionTarget,
+  { dataDirectory, logs }: InspectionTarget,
   options: VerifyOptions,
   findings: Findings,
   surroundings: Surroundings,
@@ -85,13 +88,14 @@ async function openBeside(
     lock = await lockDirectory(dataDirectory, 'tool').catch(reportAs('io', dataDirectory));
     if (lock === undefined) return nothing;
     index = await openInspectedIndex(nodeFileSystem, dataDirectory).catch(reportAs('index', dataDirectory));
-    const topics = await readKnownTopics(dataDirectory).catch(
-      reportAs('meta', path.join(dataDirectory, 'meta')),
-    );
-    if (index !== undefined && topics === undefined) {
-      surroundings.err(
-        'polylog: the index is not checked: without meta/ nobody knows whose rows are whose\n',
-      );
+    const topics = await readKnownTopics(dataDirectory)
+      .then((known) => {
+        if (known === undefined && logs.length > 0) throw new StorageError('data-directory', LOST_METADATA);
+        return known;
+      })
+      .catch(reportAs('meta', path.join(dataDirectory, 'meta')));
+    if (index !== undefined && topics === undefined && logs.length > 0) {
+      surroundings.err('polylog: skipping the index check, which needs the log IDs in meta/\n');
     }
     return { lock, index, topics };
   } catch (error) {

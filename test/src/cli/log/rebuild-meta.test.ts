@@ -200,3 +200,16 @@ it('a start refused for a wrong node ID or a missing meta/ changes nothing', asy
   await expect(start(directory)).rejects.toThrow('was lost');
   expect(contentsOf(data)).toEqual(before);
 });
+
+it('log verify reports empty or missing metadata and does not create it', async () => {
+  const directory = temporaryDirectory();
+  await filled(directory);
+  const meta = path.join(directory, 'data', 'meta');
+  const failure = { exitCode: 1, out: expect.stringMatching(/^error meta: .*rebuild-meta/) };
+  for (const name of readdirSync(meta)) rmSync(path.join(meta, name));
+  expect(await runLog(['verify', 'data'], directory)).toMatchObject(failure);
+  await runLog(['rebuild-meta', 'data', '--dry-run'], directory);
+  expect(readdirSync(meta)).toEqual([]);
+  rmSync(meta, { recursive: true });
+  expect(await runLog(['verify', 'data'], directory)).toMatchObject(failure);
+});
