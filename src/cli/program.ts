@@ -85,8 +85,7 @@ export async function runCommandLine(argv: readonly string[], surroundings: Surr
 
 /** Detects mosquitto_pub's `-h HOST -t TOPIC`, which would print help and exit 0 without publishing. */
 function usesHelpAsHost(argv: readonly string[]): boolean {
-  if ((argv[0] !== 'pub' && argv[0] !== 'sub') || !argv.some((argument) => /^-[tmfl]$/.test(argument)))
-    return false;
+  if (argv[0] !== 'pub' && argv[0] !== 'sub') return false;
   return argv.some((argument, at) => argument === '-h' && /^[^-]/.test(argv[at + 1] ?? ''));
 }
 
