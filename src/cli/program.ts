@@ -1,10 +1,13 @@
 // The command line: which command, which options, what help says. A command's own code is imported when it runs.
 
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
+import { addClientCommands } from './admin/clients.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
-import { addMqttCommands } from './admin/mqtt-commands.ts';
+import { addMappingCommands } from './admin/mapping.ts';
 import { addReloadCommand } from './admin/reload.ts';
+import { addRetainedCommands } from './admin/retained.ts';
+import { addSessionCommands } from './admin/sessions.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
 import { addBenchCommands } from './bench/command.ts';
@@ -134,7 +137,10 @@ function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => 
   addGroupCommands(line);
   addConsumeCommand(line);
   addProduceCommand(line);
-  addMqttCommands(line);
+  addClientCommands(line);
+  addSessionCommands(line);
+  addRetainedCommands(line);
+  addMappingCommands(line);
   addMqttClientCommands(line);
   addLogCommands(program, line.surroundings, finish);
   addTransactionCommands(line);

@@ -1,5 +1,6 @@
 // `polylog groups list·describe·reset·delete`: who consumes, how far they are, and where they are to go on.
 import type { AdminOptions } from '../admin-client.ts';
+import { collect } from '../arguments.ts';
 import {
   addNoun,
   addRemoval,
@@ -120,7 +121,7 @@ export function addGroupCommands(line: CommandLine): void {
     .option(
       '-t, --topic <topic>',
       'all partitions of it; may be repeated (default: what it has committed)',
-      addTo,
+      collect,
     )
     .option('--dry-run', 'say what would come of it, and change nothing')
     .action(
@@ -165,10 +166,6 @@ export function consumedTable(partitions: readonly ConsumedPartition[], columns?
     each.host,
   ]);
   return table(['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'SINCE', 'CLIENT', 'HOST'], rows, columns);
-}
-
-export function addTo(value: string, before: readonly string[] = []): readonly string[] {
-  return [...before, value];
 }
 
 const pathOf = (group: string): string => `/api/v1/groups/${part(group)}`;

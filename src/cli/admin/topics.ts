@@ -3,6 +3,7 @@
 import { InvalidArgumentError } from 'commander';
 import { DURATION_FORM, parseDuration, parseSize, SIZE_FORM } from '../../config/units.ts';
 import { AdminFailure, type AdminOptions } from '../admin-client.ts';
+import { parseInteger } from '../arguments.ts';
 import {
   addList,
   addNoun,
@@ -81,7 +82,7 @@ export function addTopicCommands(line: CommandLine): void {
     'topics create orders --partitions 12 --config retention.ms=7d --config cleanup.policy=compact',
   ])
     .argument('<topic>')
-    .option('-p, --partitions <number>', 'default: what the hub is configured with', wholeNumber)
+    .option('-p, --partitions <number>', 'default: what the hub is configured with', parseInteger)
     .option('-c, --config <name=value>', "one of Kafka's topic configs; may be repeated", addEntry)
     .action(
       asks(line, async (admin, options: CreateOptions, topic: string) => {
@@ -111,7 +112,7 @@ export function addTopicCommands(line: CommandLine): void {
 
   addVerb(topics, 'add-partitions', 'let it have more partitions', ['topics add-partitions orders 24'])
     .argument('<topic>')
-    .argument('<count>', 'how many there are then', wholeNumber)
+    .argument('<count>', 'how many there are then', parseInteger)
     .action(
       asks(line, async (admin, options: AdminOptions, name: string, count: number) => {
         const answer = await admin.ask<Topic>('POST', `${pathOf(name)}/partitions`, { body: { count } });
@@ -218,18 +219,6 @@ function wordingOf(topic: Topic, columns?: number): string {
 function changedWording(names: readonly string[]) {
   return (topic: Topic, columns?: number): string =>
     wordingOf({ ...topic, config: topic.config.filter(({ name }) => names.includes(name)) }, columns);
-}
-
-/** Of something that there is at least one of. */
-export function countNumber(text: string): number {
-  const count = wholeNumber(text);
-  if (count === 0) throw new InvalidArgumentError('It must be 1 or more.');
-  return count;
-}
-
-export function wholeNumber(text: string): number {
-  if (!/^\d{1,10}$/.test(text)) throw new InvalidArgumentError('It must be a whole number.');
-  return Number(text);
 }
 
 function addEntry(text: string, before: Readonly<Record<string, string>> | undefined) {

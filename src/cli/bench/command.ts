@@ -1,6 +1,6 @@
 // `polylog bench kafka·mqtt·bridge`: a load of one line on a running hub, a result of one line.
 import { InvalidArgumentError, Option } from 'commander';
-import { wholeNumber } from '../admin/topics.ts';
+import { parseInteger } from '../arguments.ts';
 import { addNoun, type CommandLine } from '../subcommands.ts';
 import type { BenchOptions, BenchProtocol } from './options.ts';
 
@@ -66,7 +66,7 @@ export function addBenchCommands(line: CommandLine): void {
 
 function between(min: number, max: number): (text: string) => number {
   return (text) => {
-    const value = wholeNumber(text);
+    const value = parseInteger(text);
     if (value < min || value > max) throw new InvalidArgumentError(`It must be between ${min} and ${max}.`);
     return value;
   };

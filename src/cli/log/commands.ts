@@ -39,8 +39,8 @@ Exit codes: 0 nothing is wrong, 1 something is or could not be read, 2 wrong usa
 
 const CUT_HELP = `${PLACES}
 Examples:
-  polylog log cut data orders:3 --at 1500 --dry-run
-  polylog log cut data/topics/orders/3 --at 1500
+  polylog log truncate data orders:3 --at 1500 --dry-run
+  polylog log truncate data/topics/orders/3 --at 1500
 
 The log then ends at OFFSET, or at the start of the batch that OFFSET lies in: batches are kept or cut whole. What is cut
 stays beside the log as *.cut. No hub may have the data directory open. The next start appends on from there, so
@@ -61,7 +61,7 @@ const LOG_HELP = `
 Examples:
   polylog log dump data orders | head
   polylog log verify data
-  polylog log cut data orders:3 --at 1500 --dry-run
+  polylog log truncate data orders:3 --at 1500 --dry-run
   polylog log rebuild-meta data --dry-run
 
 Exit codes: 0 done, 1 failed or something is wrong, 2 wrong usage.
@@ -118,7 +118,8 @@ export function addLogCommands(
     });
 
   log
-    .command('cut')
+    .command('truncate')
+    .alias('cut')
     .description('drop everything from an offset on, as recovery drops a torn end')
     .argument('<dir>', 'where it lies')
     .argument('[topic:partition]', 'that of a data directory')

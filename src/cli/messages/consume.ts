@@ -1,8 +1,8 @@
 // `polylog consume`: records of a topic as lines. A range is what the log holds when the command begins: it ends there, or
 // goes on with `--follow`. With `--group` it goes on where the group is, and commits what has been printed.
 import { Argument, InvalidArgumentError, Option } from 'commander';
-import { countNumber, wholeNumber } from '../admin/topics.ts';
 import { type AdminClient, AdminFailure, type AdminOptions } from '../admin-client.ts';
+import { parseInteger, parsePositiveInteger } from '../arguments.ts';
 import { addVerb, asks, type CommandLine, part, query } from '../subcommands.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
@@ -69,14 +69,14 @@ export function addConsumeCommand(line: CommandLine): void {
         .argParser(range)
         .default({ from: 'start' }, 'start'),
     )
-    .option('-p, --partition <number>', 'alternative to topic:partition', wholeNumber)
+    .option('-p, --partition <number>', 'alternative to topic:partition', parseInteger)
     .option('-o, --offset <range>', 'alternative to the range argument; also takes "beginning"', offsetOption)
     .addOption(
       new Option('--from-beginning', 'start at the earliest record (the default)').conflicts('offset'),
     )
     .option('-g, --group <group>', 'go on where it is, and commit what was printed; it must have no members')
     .option('--follow', 'go on with what comes')
-    .option('-c, --limit <records>', 'stop after so many', countNumber)
+    .option('-c, --limit <records>', 'stop after so many', parsePositiveInteger)
     .option('--match <key>', 'only records with exactly this key')
     .option('--contains <text>', 'only records with this text in key or value')
     .option('--uncommitted', 'records of open and aborted transactions too')

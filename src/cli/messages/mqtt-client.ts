@@ -5,9 +5,8 @@ import path from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { IClientOptions, IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
 import { parseTimeSpec } from '../../../protocols/time-spec.ts';
-import { addTo } from '../admin/groups.ts';
-import { countNumber } from '../admin/topics.ts';
 import { parseAddress } from '../admin-client.ts';
+import { collect, parsePositiveInteger } from '../arguments.ts';
 import type { CommandLine } from '../subcommands.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { inputLines } from '../terminal/input-lines.ts';
@@ -69,7 +68,7 @@ export function addMqttClientCommands({ program, surroundings, finish }: Command
     .argument('<filter...>', 'topic filters')
     .option('--from <place>', 'history first: earliest, an offset, a time, -1h')
     .addOption(new Option('--from-beginning', 'same as --from earliest').implies({ from: 'earliest' }))
-    .option('-c, --count <messages>', 'stop after so many', countNumber)
+    .option('-c, --count <messages>', 'stop after so many', parsePositiveInteger)
     .option('--new-only', 'no retained messages')
     .addOption(
       new Option('-o, --output <form>', 'topic and text, or JSON').choices(['text', 'json']).default('text'),
@@ -85,7 +84,7 @@ export function addMqttClientCommands({ program, surroundings, finish }: Command
     .option('-f, --file <file>', 'its bytes are the message')
     .option('-l, --lines', 'each line of the standard input is a message')
     .option('-r, --retain', 'keep it for those who subscribe later')
-    .option('--property <name=value>', 'user property; may be repeated', addTo)
+    .option('--property <name=value>', 'user property; may be repeated', collect)
     .addHelpText('after', PUB_EXAMPLES + EXIT_CODES)
     .action(async (topic: string, options: PubOptions) =>
       finish(await publish(topic, options, surroundings)),
@@ -107,7 +106,7 @@ function addOptions(command: Command): Command {
 }
 
 function portOf(text: string): number {
-  const port = countNumber(text);
+  const port = parsePositiveInteger(text);
   if (port > 65_535) throw new InvalidArgumentError('It must be between 1 and 65535.');
   return port;
 }

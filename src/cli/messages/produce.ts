@@ -4,8 +4,8 @@
 import { isUtf8 } from 'node:buffer';
 import { InvalidArgumentError, Option } from 'commander';
 import { jsonLine, memberTexts } from '../../admin/http/json-text.ts';
-import { wholeNumber } from '../admin/topics.ts';
 import { type AdminClient, AdminFailure, type AdminOptions } from '../admin-client.ts';
+import { parseInteger } from '../arguments.ts';
 import { addVerb, asks, type CommandLine, part, print } from '../subcommands.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { InputError, inputLines } from '../terminal/input-lines.ts';
@@ -57,7 +57,7 @@ export function addProduceCommand(line: CommandLine): void {
     .argument('<topic>')
     .option('-k, --key <key>', 'of every record')
     .option('-H, --header <name=value>', 'of every record; may be repeated', addHeader)
-    .option('-p, --partition <number>', 'default: that of the key', wholeNumber)
+    .option('-p, --partition <number>', 'default: that of the key', parseInteger)
     .option('--json', 'lines are records in JSON')
     .addOption(
       new Option('--repartition', 'like --json, but partition the records by key').implies({ json: true }),
