@@ -1,42 +1,55 @@
-// The barest Kafka client, for a load: four requests in versions without compact fields, record batches v2 without
-// compression. Everything it asks for comes from one hub, so it stays on the connection it has.
+// A minimal Kafka client for `polylog bench`: one broker, non-flexible API versions and no compression.
 import { connect, type Socket } from 'node:net';
-import { crc32c } from '@node-rs/crc32';
-import { FieldReader, FieldWriter } from './kafka-fields.ts';
+import { FetchRequest, FetchResponse } from '../../../protocols/kafka/messages/fetch.ts';
+import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
+import { MetadataRequest, MetadataResponse } from '../../../protocols/kafka/messages/metadata.ts';
+import { ProduceRequest, ProduceResponse } from '../../../protocols/kafka/messages/produce.ts';
+import { BatchEncoder } from '../../../protocols/kafka/records/batch-encoder.ts';
+import {
+  BATCH_HEADER_BYTES,
+  BATCH_LENGTH_AT,
+  LEADER_EPOCH_AT,
+  readRecordBatch,
+} from '../../../protocols/kafka/records/record-batch.ts';
+import { RecordReader } from '../../../protocols/kafka/records/record-reader.ts';
+import { FrameReader } from '../../../protocols/kafka/wire/framing.ts';
+import { writeRequestFrame } from '../../../protocols/kafka/wire/headers.ts';
+import type { Message } from '../../../protocols/kafka/wire/message.ts';
+import { WireReader } from '../../../protocols/kafka/wire/reader.ts';
+import type { Fields, StructInput, StructValue } from '../../../protocols/kafka/wire/schema.ts';
+import { WireWriter } from '../../../protocols/kafka/wire/writer.ts';
 
-const PRODUCE = { key: 0, version: 3 };
-const FETCH = { key: 1, version: 4 };
-const LIST_OFFSETS = { key: 2, version: 1 };
-const METADATA = { key: 3, version: 5 };
-const CLIENT_ID = 'polylog-bench';
+const PRODUCE = { key: 0, version: 3, request: ProduceRequest, response: ProduceResponse };
+const FETCH = { key: 1, version: 4, request: FetchRequest, response: FetchResponse };
+const LIST_OFFSETS = { key: 2, version: 1, request: ListOffsetsRequest, response: ListOffsetsResponse };
+const METADATA = { key: 3, version: 5, request: MetadataRequest, response: MetadataResponse };
 const TIMEOUT_MS = 30_000;
-const ANSWER_BYTES_MAX = 256 << 20;
+const RESPONSE_BYTES_MAX = 256 << 20;
+const CORRELATION_ID_BYTES = 4;
 const LATEST = -1;
-const READ_UNCOMMITTED = 0;
-/** Errors of a topic that is just being made: UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE. */
-const NOT_YET: readonly number[] = [3, 5];
+/** Returned while a topic is being created: UNKNOWN_TOPIC_OR_PARTITION and LEADER_NOT_AVAILABLE. */
+const RETRIABLE_ERRORS = [3, 5];
 
 export class KafkaConnection {
   readonly #socket: Socket;
-  readonly #waiting: { resolve(answer: FieldReader): void; reject(error: Error): void }[] = [];
-  #pieces: Buffer[] = [];
-  #received = 0;
-  /** With its length in front; until that is there, that alone. */
-  #expected = 4;
-  #requests = 0;
+  readonly #frames = new FrameReader(RESPONSE_BYTES_MAX);
+  readonly #writer = new WireWriter();
+  /** In request order, which is also response order. */
+  readonly #inFlight: { resolve(frame: Buffer): void; reject(error: Error): void }[] = [];
+  #correlationId = 0;
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    socket.on('data', (bytes: Buffer) => this.#take(bytes));
-    socket.on('error', (error) => this.#end(error));
-    socket.on('close', () => this.#end(new Error('the hub closed the Kafka connection')));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+    socket.on('error', (error) => this.#rejectAll(error));
+    socket.on('close', () => this.#rejectAll(new Error('the hub closed the Kafka connection')));
   }
 
   static open(host: string, port: number): Promise<KafkaConnection> {
     return new Promise((resolve, reject) => {
       const socket = connect({ host, port, noDelay: true, timeout: TIMEOUT_MS });
       socket.once('error', reject);
-      socket.once('timeout', () => socket.destroy(new Error('no answer')));
+      socket.once('timeout', () => socket.destroy(new Error('connection timed out')));
       socket.once('connect', () => {
         socket.off('error', reject).setTimeout(0);
         resolve(new KafkaConnection(socket));
@@ -48,164 +61,115 @@ export class KafkaConnection {
     this.#socket.destroy();
   }
 
-  /** The topic's partitions; undefined = it is not there, and asking for it did not make it (yet). */
-  async partitions(topic: string): Promise<readonly number[] | undefined> {
-    const answer = await this.#ask(METADATA, new FieldWriter().int32(1).string(topic).int8(1));
-    answer.skip(4);
-    for (let brokers = answer.int32(); brokers > 0; brokers--) {
-      answer.skip(4).string();
-      answer.skip(4).string();
-    }
-    answer.string();
-    answer.skip(4 + 4);
-    const error = answer.int16();
-    if (NOT_YET.includes(error)) return undefined;
-    throwIf(error, `topic ${topic}`);
-    answer.string();
-    answer.skip(1);
-    const partitions: number[] = [];
-    for (let count = answer.int32(); count > 0; count--) {
-      answer.skip(2);
-      partitions.push(answer.int32());
-      answer.skip(4);
-      for (let lists = 3; lists > 0; lists--) answer.skip(4 * answer.int32());
-    }
-    return partitions;
+  /** Returns undefined if the topic does not exist yet. The request may auto-create it. */
+  async partitions(name: string): Promise<readonly number[] | undefined> {
+    const { topics } = await this.#request(METADATA, { topics: [{ name }] });
+    const { errorCode, partitions } = topics[0]!;
+    if (RETRIABLE_ERRORS.includes(errorCode)) return undefined;
+    throwOnError(errorCode, `topic ${name}`);
+    return partitions.map(({ partitionIndex }) => partitionIndex);
   }
 
-  async endOffset(topic: string, partition: number): Promise<number> {
-    const body = new FieldWriter().int32(-1).int32(1).string(topic).int32(1).int32(partition).int64(LATEST);
-    const answer = await this.#ask(LIST_OFFSETS, body);
-    answer.skip(4).string();
-    answer.skip(4 + 4);
-    throwIf(answer.int16(), `${topic}:${partition}`);
-    return answer.skip(8).int64();
+  async endOffset(name: string, partitionIndex: number): Promise<number> {
+    const topics = [{ name, partitions: [{ partitionIndex, timestamp: LATEST }] }];
+    const response = await this.#request(LIST_OFFSETS, { replicaId: -1, topics });
+    const { errorCode, offset } = response.topics[0]!.partitions[0]!;
+    throwOnError(errorCode, `${name}:${partitionIndex}`);
+    return offset;
   }
 
-  /** Resolves when the batch is on disk: acks = all. */
-  async produce(topic: string, partition: number, batch: Buffer): Promise<void> {
-    const body = new FieldWriter().string(null).int16(-1).int32(TIMEOUT_MS).int32(1).string(topic).int32(1);
-    const answer = await this.#ask(PRODUCE, body.int32(partition).bytes(batch));
-    answer.skip(4).string();
-    answer.skip(4 + 4);
-    throwIf(answer.int16(), `${topic}:${partition}`);
+  /** Produces with acks=all. */
+  async produce(name: string, index: number, records: Buffer): Promise<void> {
+    const topicData = [{ name, partitionData: [{ index, records }] }];
+    const { responses } = await this.#request(PRODUCE, { acks: -1, timeoutMs: TIMEOUT_MS, topicData });
+    throwOnError(responses[0]!.partitionResponses[0]!.errorCode, `${name}:${index}`);
   }
 
-  /** Waits for a first byte up to `waitMs`; `take` gets each value, and `positions` move behind what was read. */
+  /** Fetches once from `offsets` (by partition) and advances them. */
   async fetch(
     topic: string,
-    positions: Map<number, number>,
-    waitMs: number,
-    take: (value: Uint8Array) => void,
+    offsets: Map<number, number>,
+    maxWaitMs: number,
+    onValue: (value: Uint8Array) => void,
   ): Promise<void> {
-    const body = new FieldWriter()
-      .int32(-1)
-      .int32(waitMs)
-      .int32(1)
-      .int32(16 << 20)
-      .int8(READ_UNCOMMITTED);
-    body.int32(1).string(topic).int32(positions.size);
-    for (const [partition, offset] of positions)
-      body
-        .int32(partition)
-        .int64(offset)
-        .int32(4 << 20);
-    const answer = await this.#ask(FETCH, body);
-    answer.skip(4 + 4).string();
-    for (let count = answer.int32(); count > 0; count--) {
-      const partition = answer.int32();
-      throwIf(answer.int16(), `${topic}:${partition}`);
-      answer.skip(8 + 8);
-      answer.skip(16 * Math.max(0, answer.int32()));
-      const next = readBatches(answer.bytes(), take);
-      if (next !== undefined) positions.set(partition, next);
+    const partitionMaxBytes = 4 << 20;
+    const partitions = [...offsets].map(([partition, fetchOffset]) => ({
+      partition,
+      fetchOffset,
+      partitionMaxBytes,
+    }));
+    const topics = [{ topic, partitions }];
+    const { responses } = await this.#request(FETCH, { maxWaitMs, minBytes: 1, maxBytes: 16 << 20, topics });
+    for (const { partitionIndex, errorCode, records } of responses[0]?.partitions ?? []) {
+      throwOnError(errorCode, `${topic}:${partitionIndex}`);
+      const nextOffset = records === null ? undefined : readBatches(records, onValue);
+      if (nextOffset !== undefined) offsets.set(partitionIndex, nextOffset);
     }
   }
 
-  #ask(api: { readonly key: number; readonly version: number }, body: FieldWriter): Promise<FieldReader> {
-    const header = new FieldWriter()
-      .int16(api.key)
-      .int16(api.version)
-      .int32(this.#requests++);
-    const request = header.string(CLIENT_ID).raw(body.done()).done();
-    return new Promise((resolve, reject) => {
-      if (this.#socket.destroyed) return reject(new Error('the hub closed the Kafka connection'));
-      this.#waiting.push({ resolve, reject });
-      this.#socket.write(new FieldWriter().bytes(request).done());
-    });
+  async #request<Request extends Fields, Response extends Fields>(
+    api: { key: number; version: number; request: Message<Request>; response: Message<Response> },
+    body: StructInput<Request>,
+  ): Promise<StructValue<Response>> {
+    if (this.#socket.destroyed) throw new Error('the hub closed the Kafka connection');
+    const correlationId = this.#correlationId++;
+    const header = { apiKey: api.key, apiVersion: api.version, correlationId, clientId: 'polylog-bench' };
+    writeRequestFrame(this.#writer, header, api.request, body);
+    this.#writer.writeTo(this.#socket);
+    const frame = await new Promise<Buffer>((resolve, reject) => this.#inFlight.push({ resolve, reject }));
+    return api.response.read(new WireReader(frame, CORRELATION_ID_BYTES), api.version);
   }
 
-  /** Answers come in the order of the requests. */
-  #take(bytes: Buffer): void {
-    this.#pieces.push(bytes);
-    this.#received += bytes.length;
-    while (this.#received >= this.#expected) {
-      const whole = this.#pieces.length === 1 ? this.#pieces[0]! : Buffer.concat(this.#pieces);
-      const end = 4 + whole.readInt32BE(0);
-      this.#pieces = [whole];
-      this.#expected = end;
-      if (end > ANSWER_BYTES_MAX || end < 8)
-        return void this.#socket.destroy(new Error('this is no Kafka listener'));
-      if (whole.length < end) return;
-      this.#waiting.shift()?.resolve(new FieldReader(whole.subarray(8, end)));
-      this.#pieces = end === whole.length ? [] : [whole.subarray(end)];
-      this.#received = whole.length - end;
-      this.#expected = 4;
-    }
+  #onData(chunk: Buffer): void {
+    const frames = this.#frames;
+    frames.push(chunk);
+    for (let frame = frames.next(); frame; frame = frames.next()) this.#inFlight.shift()?.resolve(frame);
+    if (frames.fault) this.#socket.destroy(new Error('invalid response: --kafka must name a Kafka listener'));
   }
 
-  #end(error: Error): void {
-    for (const { reject } of this.#waiting.splice(0)) reject(error);
+  #rejectAll(error: Error): void {
+    for (const { reject } of this.#inFlight.splice(0)) reject(error);
   }
 }
 
-function throwIf(error: number, what: string): void {
-  if (error !== 0) throw new Error(`${what}: Kafka error ${error}`);
+function throwOnError(errorCode: number, resource: string): void {
+  if (errorCode !== 0) throw new Error(`${resource}: Kafka error ${errorCode}`);
 }
 
-/** Values without keys and headers, all of one moment. */
+const encoder = new BatchEncoder();
+
+/** Encodes records without keys or headers. The result is valid until the next call. */
 export function recordBatch(values: readonly Buffer[], timestampMs: number): Buffer {
-  const covered = new FieldWriter()
-    .int16(0)
-    .int32(values.length - 1)
-    .int64(timestampMs)
-    .int64(timestampMs);
-  covered.int64(-1).int16(-1).int32(-1).int32(values.length);
-  values.forEach((value, index) => {
-    const record = new FieldWriter().int8(0).varint(0).varint(index).varint(-1).varint(value.length);
-    const encoded = record.raw(value).varint(0).done();
-    covered.varint(encoded.length).raw(encoded);
+  encoder.reset();
+  encoder.startBatch(0);
+  values.forEach((value, offset) => {
+    const record = { offset, timestampMs, keyStart: -1, keyEnd: -1, valueStart: 0, valueEnd: value.length };
+    encoder.borrow(value);
+    encoder.record(record, 0, 0);
   });
-  const bytes = covered.done();
-  const rest = new FieldWriter()
-    .int32(-1)
-    .int8(2)
-    .int32(crc32c(bytes) | 0)
-    .raw(bytes)
-    .done();
-  return new FieldWriter().int64(0).bytes(rest).done();
+  encoder.endBatch(values.length - 1, {
+    leaderEpoch: -1,
+    isLogAppendTime: false,
+    isTransactional: false,
+    isControl: false,
+    producerId: -1,
+    producerEpoch: -1,
+    baseSequence: -1,
+  });
+  return encoder.slice(0);
 }
 
-const BATCH_HEADER_BYTES = 61;
-
-/** @returns where to read on; undefined = there was no whole batch */
-function readBatches(bytes: Buffer, take: (value: Uint8Array) => void): number | undefined {
-  let next: number | undefined;
+/** Returns the next offset to fetch, or undefined if `bytes` contains no complete batch. */
+function readBatches(bytes: Buffer, onValue: (value: Uint8Array) => void): number | undefined {
+  const records = new RecordReader();
+  let nextOffset: number | undefined;
   for (let start = 0; start + BATCH_HEADER_BYTES <= bytes.length; ) {
-    const end = start + 12 + bytes.readInt32BE(start + 8);
-    if (end > bytes.length) break;
-    const isControl = (bytes.readInt16BE(start + 21) & 0x20) !== 0;
-    next = Number(bytes.readBigInt64BE(start)) + bytes.readInt32BE(start + 23) + 1;
-    const records = new FieldReader(bytes.subarray(start + BATCH_HEADER_BYTES - 4, end));
-    for (let count = records.int32(); count > 0 && !isControl; count--) {
-      const recordEnd = records.varint() + records.position;
-      records.skip(1).varint();
-      records.varint();
-      records.skip(Math.max(0, records.varint()));
-      take(records.slice(records.varint()));
-      records.position = recordEnd;
-    }
-    start = end;
+    if (start + LEADER_EPOCH_AT + bytes.readInt32BE(start + BATCH_LENGTH_AT) > bytes.length) break;
+    const batch = readRecordBatch(bytes, start, bytes.length);
+    records.reset(bytes, start + BATCH_HEADER_BYTES, batch.end, batch.recordCount);
+    while (!batch.isControl && records.next()) onValue(bytes.subarray(records.valueStart, records.valueEnd));
+    nextOffset = batch.baseOffset + batch.lastOffsetDelta + 1;
+    start = batch.end;
   }
-  return next;
+  return nextOffset;
 }

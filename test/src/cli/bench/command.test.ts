@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { recordBatch } from '../../../../src/cli/bench/kafka-connection.ts';
-import { FieldReader, FieldWriter } from '../../../../src/cli/bench/kafka-fields.ts';
 import { Load, type Sender } from '../../../../src/cli/bench/load.ts';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { type Polylog, startPolylog } from '../../../../src/polylog.ts';
@@ -104,7 +103,7 @@ describe('what cannot be', () => {
   it('somebody else behind the port', async () => {
     const server = await listening((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
     const { exitCode, err } = await run(['kafka', '--kafka', `127.0.0.1:${portOfServer(server)}`]);
-    expect([exitCode, err]).toEqual([1, 'this is no Kafka listener\n']);
+    expect([exitCode, err]).toEqual([1, 'invalid response: --kafka must name a Kafka listener\n']);
     server.close();
   });
 
@@ -164,10 +163,6 @@ describe("Kafka's bytes", () => {
     const records = values.map((value) => ({ key: null, value, headers: [] }));
     const timeMs = 1_764_000_000_000;
     expect(recordBatch(values, timeMs)).toEqual(otherBatch(records, { timestampsMs: [timeMs, timeMs] }));
-  });
-
-  it.each([0, -1, 1, 63, -64, 64, 300, 2 ** 31 - 1, -(2 ** 31)])('varint %i', (value) => {
-    expect(new FieldReader(new FieldWriter().varint(value).done()).varint()).toBe(value);
   });
 });
 
