@@ -15,26 +15,7 @@ export type { NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
 export { BatchCursor } from './format/batch-cursor.ts';
 export type { IndexDatabase } from './indexes/database.ts';
-export {
-  type DumpedBatch,
-  type DumpedFrame,
-  type DumpedPair,
-  type DumpedRecord,
-  dumpFrames,
-  segmentFilesIn,
-} from './inspect/dump.ts';
-export { type Finding, Findings, type InspectionTotals, noTotals } from './inspect/findings.ts';
-export {
-  findInspectionTarget,
-  type InspectedLog,
-  type InspectionTarget,
-  parseLogSelection,
-} from './inspect/targets.ts';
 export { findTopicsOnDisk, type TopicOnDisk } from './inspect/topics.ts';
-export { type CutPlan, cutLog, planCut } from './inspect/truncate.ts';
-export { verifyLog } from './inspect/verify.ts';
-export { openInspectedIndex } from './inspect/verify-index.ts';
-export { checkNodeFile, checkTopicFile } from './inspect/verify-metadata-files.ts';
 export { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 export { levelDatabaseExists } from './leveldb/verify.ts';
 export { DEFAULT_LOG_CONFIG, type LogConfig } from './log-config.ts';

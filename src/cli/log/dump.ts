@@ -1,6 +1,7 @@
 // `polylog log dump`: every frame of a log as a JSON object a line, in the order of the files. Streams: memory is that
 // of one batch, and a reader that has enough ends it.
 import { isUtf8 } from 'node:buffer';
+import { nodeFileSystem } from '../../../storage/index.ts';
 import {
   type DumpedBatch,
   type DumpedFrame,
@@ -8,9 +9,8 @@ import {
   type DumpedRecord,
   dumpFrames,
   type InspectionTarget,
-  nodeFileSystem,
   segmentFilesIn,
-} from '../../../storage/index.ts';
+} from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { bytesOf, LogProgress, sizeOf } from './progress.ts';
 import { type LogPlace, shownPath, withLogPlace } from './target.ts';

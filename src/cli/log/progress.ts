@@ -1,6 +1,7 @@
 // How far `polylog log` has read, on a line of the terminal: of all bytes in the segment files that are to be read.
 import { stat } from 'node:fs/promises';
-import { type InspectionTarget, nodeFileSystem, segmentFilesIn } from '../../../storage/index.ts';
+import { nodeFileSystem } from '../../../storage/index.ts';
+import { type InspectionTarget, segmentFilesIn } from '../../../storage/inspect/index.ts';
 import { size } from '../subcommands.ts';
 import type { Surroundings } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';

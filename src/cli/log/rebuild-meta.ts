@@ -10,10 +10,10 @@ import {
   lockDirectory,
   type MetaStore,
   nodeFileSystem,
-  openInspectedIndex,
   openMetaStore,
   StorageError,
 } from '../../../storage/index.ts';
+import { openInspectedIndex } from '../../../storage/inspect/index.ts';
 import { TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 import { type FoundTopic, rebuildTopics } from '../../hub/topics/rebuild.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';

@@ -1,13 +1,12 @@
 // What the `polylog log` commands share: from the words on the command line to a place in a data directory, and how
 // what keeps a command from working is told.
 import path from 'node:path';
+import { nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
   findInspectionTarget,
   type InspectionTarget,
-  nodeFileSystem,
   parseLogSelection,
-  StorageError,
-} from '../../../storage/index.ts';
+} from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 
 export interface LogPlace {

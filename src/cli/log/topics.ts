@@ -1,12 +1,8 @@
 // What the MetaStore of a data directory says of the logs in it: which of the index's rows are theirs, and whether they
 // are compacted. For the offline tools; the directory's lock is held.
 import path from 'node:path';
-import {
-  type InspectedLog,
-  levelDatabaseExists,
-  nodeFileSystem,
-  openMetaStore,
-} from '../../../storage/index.ts';
+import { levelDatabaseExists, nodeFileSystem, openMetaStore } from '../../../storage/index.ts';
+import type { InspectedLog } from '../../../storage/inspect/index.ts';
 import { readTopicEntry, TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 
 export interface KnownTopic {

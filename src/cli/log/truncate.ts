@@ -1,16 +1,13 @@
 // `polylog log cut`: a log loses everything from an offset on. Holds the directory's lock while it looks and cuts.
 import path from 'node:path';
+import { type IndexDatabase, lockDirectory, nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
   type CutPlan,
   cutLog,
-  type IndexDatabase,
   type InspectedLog,
-  lockDirectory,
-  nodeFileSystem,
   openInspectedIndex,
   planCut,
-  StorageError,
-} from '../../../storage/index.ts';
+} from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { type LogPlace, shownPath, withLogPlace } from './target.ts';
 import { logIdOf, readKnownTopics } from './topics.ts';

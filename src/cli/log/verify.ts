@@ -2,22 +2,24 @@
 // index it holds the directory's lock, so that what it looks at stands still.
 import path from 'node:path';
 import {
+  type DirectoryLock,
+  type IndexDatabase,
+  lockDirectory,
+  nodeFileSystem,
+  StorageError,
+} from '../../../storage/index.ts';
+import {
   checkNodeFile,
   checkTopicFile,
-  type DirectoryLock,
   type Finding,
   Findings,
-  type IndexDatabase,
   type InspectedLog,
   type InspectionTarget,
   type InspectionTotals,
-  lockDirectory,
-  nodeFileSystem,
   noTotals,
   openInspectedIndex,
-  StorageError,
   verifyLog,
-} from '../../../storage/index.ts';
+} from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { LogProgress, segmentBytesOf } from './progress.ts';
 import { type LogPlace, shownPath, withLogPlace } from './target.ts';

@@ -1,0 +1,20 @@
+// The offline tools behind `polylog log`.
+export {
+  type DumpedBatch,
+  type DumpedFrame,
+  type DumpedPair,
+  type DumpedRecord,
+  dumpFrames,
+  segmentFilesIn,
+} from './dump.ts';
+export { type Finding, Findings, type InspectionTotals, noTotals } from './findings.ts';
+export {
+  findInspectionTarget,
+  type InspectedLog,
+  type InspectionTarget,
+  parseLogSelection,
+} from './targets.ts';
+export { type CutPlan, cutLog, planCut } from './truncate.ts';
+export { verifyLog } from './verify.ts';
+export { openInspectedIndex } from './verify-index.ts';
+export { checkNodeFile, checkTopicFile } from './verify-metadata-files.ts';
