@@ -1,6 +1,8 @@
 // The Kafka front end: listeners, the connections on them, and what they share. Made by the composition root.
 
-import { createServer, type Server, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
+import { AddressCounts } from '../net/address-counts.ts';
+import { Listener } from '../net/listener.ts';
 import type {
   FrontEnd,
   GroupDirectory,
@@ -28,12 +30,10 @@ import {
   newCounters,
   RequestTimings,
 } from './metrics.ts';
-import { AddressCounts } from './network/address-counts.ts';
 import { ApiIndex } from './network/api-index.ts';
 import { Connection } from './network/connection.ts';
 import { ConnectionMemory } from './network/connection-memory.ts';
 import { BatchEncoder } from './records/batch-encoder.ts';
-import { plainAddress } from './requests/plain-address.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
 import { TransactionCoordinator } from './transactions/coordinator.ts';
 import { type TransactionStatistics, transactionStatistics } from './transactions/statistics.ts';
@@ -76,16 +76,6 @@ export async function openKafkaContext(
   };
 }
 
-interface Listener {
-  readonly name: string;
-  readonly host: string;
-  readonly port: number;
-  readonly server: Server;
-  readonly connections: Set<Connection>;
-  /** Set when it is closed while others go on; called when its last connection is closed. */
-  onQuiet?: () => void;
-}
-
 /** Connections of a listener that is closed alone have so long to be answered. */
 const LISTENER_DRAIN_MS = 2_000;
 
@@ -100,10 +90,10 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #memory: ConnectionMemory;
   /** Of all listeners. */
   readonly #addresses: AddressCounts;
-  readonly #listeners: Listener[] = [];
+  readonly #listeners = new Map<string, Listener>();
+  /** Includes removed listeners that are still draining. */
+  readonly #connectionsByListener = new Map<Listener, Set<Connection>>();
   #idleTimer: Timer | undefined;
-  /** Called when the last connection is closed. */
-  #onQuiet: (() => void) | undefined;
 
   constructor(kafka: Omit<KafkaContext, 'listeners'>) {
     this.#kafka = { ...kafka, listeners: () => this.listeners() };
@@ -131,54 +121,45 @@ export class KafkaFrontEnd implements FrontEnd {
 
   async listen({ name, host, port, connectionsMax }: ListenerOptions): Promise<ListenerView> {
     const connections = new Set<Connection>();
-    const server = createServer({ noDelay: true }, (socket) => this.#accept(listener, socket));
-    server.maxConnections = connectionsMax;
-    server.on('drop', (data) => {
-      this.#countRefused(name, plainAddress(data?.remoteAddress), 'too many');
+    const { clock, log } = this.#kafka.hub;
+    const options = { name, host, port, connectionsMax };
+    const listener = new Listener(options, {
+      protocol: this.protocol,
+      clock,
+      addresses: this.#addresses,
+      onConnection: (socket) => this.#accept(name, connections, socket),
+      onDropped: (limit, remote) => {
+        this.counters.connectionsRefused++;
+        if (limit === 'address-limit') this.counters.addressLimitRefused++;
+        const reason = `too many connections${limit === 'address-limit' ? ' from this address' : ''}`;
+        log.warn('kafka-connection-refused', { listener: name, remote, reason });
+      },
+      onError: (error) => log.error('kafka-listener-failed', { listener: name, error }),
     });
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject);
-      server.listen({ host, port }, () => {
-        server.off('error', reject);
-        resolve();
-      });
-    });
-    server.on('error', (error) =>
-      this.#kafka.hub.log.error('kafka-listener-failed', { listener: name, error }),
-    );
-    const address = server.address();
-    // A TCP server that listens has an address of its own.
-    const bound = typeof address === 'object' && address !== null ? address.port : port;
-    const listener: Listener = { name, host, port: bound, server, connections };
-    this.#listeners.push(listener);
-    return viewOf(listener);
+    await listener.bind();
+    this.#listeners.set(name, listener);
+    this.#connectionsByListener.set(listener, connections);
+    return listener.view;
   }
 
   listeners(): readonly ListenerView[] {
-    return this.#listeners.filter(({ onQuiet }) => onQuiet === undefined).map(viewOf);
+    return [...this.#listeners.values()].map(({ view }) => view);
   }
 
   changeListener({ name, connectionsMax }: ListenerOptions): void {
-    const listener = this.#listeners.find((each) => each.name === name);
-    if (listener !== undefined) listener.server.maxConnections = connectionsMax;
+    this.#listeners.get(name)?.setLimits({ connectionsMax });
   }
 
   async closeListener(name: string): Promise<void> {
-    const listener = this.#listeners.find((each) => each.name === name && each.onQuiet === undefined);
+    const listener = this.#listeners.get(name);
     if (listener === undefined) return;
-    const { server, connections } = listener;
-    const closed = new Promise<void>((resolve) => server.close(() => resolve()));
-    const quiet = new Promise<void>((resolve) => {
-      listener.onQuiet = resolve;
+    this.#listeners.delete(name);
+    const connections = this.#connectionsByListener.get(listener) ?? [];
+    for (const connection of connections) connection.drain();
+    await listener.drain(LISTENER_DRAIN_MS, () => {
+      for (const connection of connections) connection.abort('listener removed');
     });
-    if (connections.size === 0) listener.onQuiet?.();
-    for (const connection of [...connections]) connection.drain();
-    const late = this.#kafka.hub.clock.setTimer(LISTENER_DRAIN_MS, () => {
-      for (const connection of [...connections]) connection.abort('its listener is gone');
-    });
-    await Promise.all([closed, quiet]);
-    late.cancel();
-    this.#listeners.splice(this.#listeners.indexOf(listener), 1);
+    this.#connectionsByListener.delete(listener);
   }
 
   collect(sink: MetricSink): void {
@@ -194,16 +175,11 @@ export class KafkaFrontEnd implements FrontEnd {
   }
 
   async drain(): Promise<void> {
-    for (const { server } of this.#listeners) server.close();
+    const stopped = this.#stopListeners();
     this.#kafka.groups.drain();
     this.#kafka.transactions.drain();
-    const connections = this.#connections();
-    if (connections.length === 0) return;
-    const quiet = new Promise<void>((resolve) => {
-      this.#onQuiet = resolve;
-    });
-    for (const connection of connections) connection.drain();
-    await quiet;
+    for (const connection of this.#connections()) connection.drain();
+    await stopped;
   }
 
   async close(): Promise<void> {
@@ -214,48 +190,29 @@ export class KafkaFrontEnd implements FrontEnd {
     for (const connection of this.#connections()) connection.abort('the hub stops');
     this.#kafka.fetchSessions.close();
     this.#kafka.stretches.close();
-    await Promise.all(
-      this.#listeners.map(
-        ({ server }) => new Promise<void>((resolve) => server.close(() => resolve())), // also when closed already
-      ),
-    );
+    await this.#stopListeners();
   }
 
-  #countRefused(listener: string, remote: string, reason: string): void {
-    this.counters.connectionsRefused++;
-    this.#kafka.hub.log.warn('kafka-connection-refused', { listener, remote, reason });
+  #stopListeners(): Promise<unknown> {
+    return Promise.all([...this.#connectionsByListener.keys()].map((listener) => listener.stop()));
   }
 
-  #accept(listener: Listener, socket: Socket): void {
-    const { name, connections } = listener;
-    const remote = plainAddress(socket.remoteAddress);
-    if (!this.#addresses.add(remote)) {
-      this.counters.addressLimitRefused++;
-      this.#countRefused(name, remote, 'too many of this address');
-      socket.on('error', () => undefined); // its end is what is wanted
-      socket.destroy();
-      return;
-    }
-    socket.on('close', () => this.#addresses.remove(remote));
+  #accept(listener: string, connections: Set<Connection>, socket: Socket): void {
     const connection = new Connection({
       socket,
-      listener: name,
+      listener,
       kafka: this.#kafka,
       apis: this.#apis,
       writer: this.#writer,
       memory: this.#memory,
-      onClosed: (closed) => {
-        connections.delete(closed);
-        if (connections.size === 0) listener.onQuiet?.();
-        if (this.#listeners.every((each) => each.connections.size === 0)) this.#onQuiet?.();
-      },
+      onClosed: (closed) => connections.delete(closed),
     });
     connections.add(connection);
     this.counters.connectionsAccepted++;
   }
 
   #connections(): Connection[] {
-    return this.#listeners.flatMap(({ connections }) => [...connections]);
+    return [...this.#connectionsByListener.values()].flatMap((connections) => [...connections]);
   }
 
   #scheduleIdleCheck(): void {
@@ -270,8 +227,4 @@ export class KafkaFrontEnd implements FrontEnd {
       this.#scheduleIdleCheck();
     });
   }
-}
-
-function viewOf({ name, host, port, connections }: Listener): ListenerView {
-  return { name, protocol: 'kafka', host, port, connections: connections.size };
 }

@@ -37,7 +37,7 @@ import { subscribeLocally } from './system/local-subscription.ts';
 import { SysTopics } from './system/sys-topics.ts';
 import { absentAuthor, Wills, willPacketOf } from './system/will.ts';
 import type { Incoming } from './transports/listener.ts';
-import { Listener } from './transports/listener.ts';
+import { MqttListener } from './transports/listener.ts';
 
 export interface MqttFrontEnd extends FrontEnd {
   /** Other options, from now on; what a client is told when it connects counts for those that connect from now on. */
@@ -65,6 +65,9 @@ export function createMqttFrontEnd(
   return new ListeningFrontEnd(hub, { ...DEFAULT_OPTIONS, ...options }, hooks);
 }
 
+/** Connections over the per-address limit that get a CONNACK with the reason. Further ones are closed unread. */
+const REJECTING_PER_ADDRESS_MAX = 8;
+
 class ListeningFrontEnd implements MqttFrontEnd {
   readonly protocol = 'mqtt';
   readonly transports = ['mqtt-ws'];
@@ -81,7 +84,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly #buffers = new OutputBuffers();
   // After everything that this turn of the event loop has read and resolved: one write per client.
   readonly #flushQueue = new FlushQueue((flush) => setImmediate(flush));
-  readonly #listeners: Listener[] = [];
+  readonly #listeners: MqttListener[] = [];
   /** By listeners that are gone. */
   #bytesSentBefore = 0;
   readonly #connections = new Set<Connection>();
@@ -91,7 +94,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#hub = hub;
     this.#options = options;
     this.#hooks = hooks;
-    this.#addresses = new AddressCounts(() => options.connectionsPerAddressMax);
+    this.#addresses = new AddressCounts(() => options.connectionsPerAddressMax, REJECTING_PER_ADDRESS_MAX);
   }
 
   async open(): Promise<void> {
@@ -108,7 +111,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   async listen(options: ListenerOptions): Promise<ListenerView> {
     const context = await this.#opened();
-    const listener = new Listener(options, {
+    const listener = new MqttListener(options, {
       log: this.#hub.log,
       clock: this.#hub.clock,
       counters: this.counters,
@@ -116,9 +119,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
       addresses: this.#addresses,
       serve: (incoming) => this.#serve(context, incoming),
     });
-    const view = await listener.open();
+    await listener.tcp.bind();
     this.#listeners.push(listener);
-    return view;
+    return listener.tcp.view;
   }
 
   reconfigure(options: Partial<MqttOptions>): void {
@@ -132,18 +135,18 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   changeListener(options: ListenerOptions): void {
-    this.#listeners.find(({ view }) => view.name === options.name)?.change(options);
+    this.#listeners.find(({ tcp }) => tcp.name === options.name)?.change(options);
   }
 
   async closeListener(name: string): Promise<void> {
-    const listener = this.#listeners.find(({ view }) => view.name === name);
+    const listener = this.#listeners.find(({ tcp }) => tcp.name === name);
     if (listener === undefined) return;
     this.#listeners.splice(this.#listeners.indexOf(listener), 1);
     const connections = [...this.#connections].filter((connection) => connection.listener === name);
     const stopped = listener.stopAccepting();
     for (const connection of connections) connection.drain();
     await Promise.all([stopped, ...connections.map(({ closed }) => closed)]);
-    this.#bytesSentBefore += listener.bytesSent;
+    this.#bytesSentBefore += listener.tcp.bytesSent;
   }
 
   /** Subscribers inside the process are trusted and send no PINGREQ, so hooks and the keep-alive limit do not apply. */
@@ -181,7 +184,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   listeners(): readonly ListenerView[] {
-    return this.#listeners.map(({ view }) => view);
+    return this.#listeners.map(({ tcp }) => tcp.view);
   }
 
   async drain(): Promise<void> {
@@ -201,7 +204,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   #bytesSent(): number {
-    return this.#listeners.reduce((sum, { bytesSent }) => sum + bytesSent, this.#bytesSentBefore);
+    return this.#listeners.reduce((sum, { tcp }) => sum + tcp.bytesSent, this.#bytesSentBefore);
   }
 
   /** Resolves when all connections are gone and what they left behind is published. */

@@ -1,30 +1,27 @@
-// How many connections each address has: one machine must not take all that there are.
-
-/** Beyond the limit, connections of an address that may wait to be told so; more are closed unread. */
-const TOLD_MAX = 8;
-
-/** `told`: it is one too many, and may say CONNECT to hear that. */
-export type AddressVerdict = 'let-in' | 'told' | 'closed';
-
+/** Limits the connections per client address, so that one host cannot use up a listener. */
 export class AddressCounts {
   readonly #max: () => number;
+  readonly #rejectingMax: number;
   readonly #counts = new Map<string, number>();
 
-  /** @param max asked each time; 0 = any number */
-  constructor(max: () => number) {
+  /**
+   * @param max returns the current limit; 0 means unlimited
+   * @param rejectingMax connections over the limit that may stay open to receive an error response
+   */
+  constructor(max: () => number, rejectingMax = 0) {
     this.#max = max;
+    this.#rejectingMax = rejectingMax;
   }
 
-  /** Unless it is closed, it counts until {@link remove}. */
-  add(address: string): AddressVerdict {
+  /** Unless the result is `drop`, the connection counts until {@link remove}. */
+  add(address: string): 'admit' | 'reject' | 'drop' {
     const max = this.#max();
     const count = this.#counts.get(address) ?? 0;
-    if (max !== 0 && count >= max + TOLD_MAX) return 'closed';
+    if (max !== 0 && count >= max + this.#rejectingMax) return 'drop';
     this.#counts.set(address, count + 1);
-    return max === 0 || count < max ? 'let-in' : 'told';
+    return max === 0 || count < max ? 'admit' : 'reject';
   }
 
-  /** One that was not closed is gone. */
   remove(address: string): void {
     const count = this.#counts.get(address) ?? 0;
     if (count > 1) this.#counts.set(address, count - 1);

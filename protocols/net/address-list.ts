@@ -18,7 +18,7 @@ export function addressList(texts: readonly string[]): AddressList {
   }
   return {
     has: (address) => {
-      const plain = plainAddress(address ?? '');
+      const plain = plainAddress(address);
       const family = familyOf(plain);
       return family !== undefined && list.check(plain, family);
     },
@@ -26,7 +26,7 @@ export function addressList(texts: readonly string[]): AddressList {
 }
 
 /** IPv4 is the same whether or not it came through a socket of IPv6. */
-export function plainAddress(address: string): string {
+export function plainAddress(address = ''): string {
   return address.replace(/^::ffff:(?=[0-9.]+$)/i, '');
 }
 

@@ -1,28 +1,36 @@
-// How often something may happen: so many times a second, and as many at once.
+/** Tolerance for accumulated floating-point error. */
+const EPSILON = 1e-6;
 
-/** Sums of fractions are a little off. */
-const ROUNDING = 1e-6;
-
+/** A token bucket that holds one second's worth of tokens and starts full. Times come from a monotonic clock. */
 export class TokenBucket {
   readonly #perMs: number;
   readonly #burst: number;
   #tokens: number;
-  #filledMs: number;
+  #refilledAtMs: number;
 
-  /** @param nowMs of a clock that never goes back. */
   constructor(perSecond: number, nowMs: number) {
     this.#perMs = perSecond / 1000;
     this.#burst = Math.max(perSecond, 1);
     this.#tokens = this.#burst;
-    this.#filledMs = nowMs;
+    this.#refilledAtMs = nowMs;
   }
 
-  /** @returns 0 when it may happen now, and has; else how many milliseconds from now on it may. */
+  /** Milliseconds until a token is available; 0 if one is available now. */
+  waitMs(nowMs: number): number {
+    this.#tokens = Math.min(this.#burst, this.#tokens + (nowMs - this.#refilledAtMs) * this.#perMs);
+    this.#refilledAtMs = nowMs;
+    return this.#tokens < 1 - EPSILON ? Math.ceil((1 - this.#tokens) / this.#perMs - EPSILON) : 0;
+  }
+
+  /** Removes tokens unconditionally; the balance may become negative. */
+  spend(cost: number): void {
+    this.#tokens -= cost;
+  }
+
+  /** Takes one token and returns 0, or returns the milliseconds until one is available. */
   take(nowMs: number): number {
-    this.#tokens = Math.min(this.#burst, this.#tokens + (nowMs - this.#filledMs) * this.#perMs);
-    this.#filledMs = nowMs;
-    if (this.#tokens < 1 - ROUNDING) return Math.ceil((1 - this.#tokens) / this.#perMs - ROUNDING);
-    this.#tokens--;
-    return 0;
+    const waitMs = this.waitMs(nowMs);
+    if (waitMs === 0) this.#tokens--;
+    return waitMs;
   }
 }

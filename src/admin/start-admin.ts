@@ -1,12 +1,14 @@
 // Opens the admin API's listeners and closes them. The HTTP server is imported when the first one opens: a hub
 // without an admin API never pays for it.
-import type { ListenerView, Log } from '../../protocols/port/index.ts';
+import { lookup } from 'node:dns/promises';
+import { Listener } from '../../protocols/net/listener.ts';
+import type { Log } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
+import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type AdminServer, BrokerError } from '../lifecycle/front-ends.ts';
 import type { Authorize } from './http/access.ts';
 import { HttpCounters } from './http/counters.ts';
 import { isOwnHost } from './http/host-allowlist.ts';
-import type { HttpServer } from './http/http-server.ts';
 import type { Operations } from './http/operations.ts';
 import { hubSlots } from './http/slots.ts';
 import type { AdminTarget } from './http/target.ts';
@@ -25,14 +27,9 @@ export interface AdminOptions {
 }
 
 interface OpenListener {
-  readonly name: string;
-  readonly server: HttpServer;
-  readonly host: string;
-  readonly port: number;
-  /** Counted here: Node tells it through a callback only. */
-  connections: number;
-  /** Other limits and names. */
-  change(listener: ListenerConfig): void;
+  readonly tcp: Listener;
+  change(config: ListenerConfig): void;
+  close(): Promise<unknown>;
 }
 
 /** How long requests in flight may take to end when the hub stops. */
@@ -46,15 +43,15 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const metrics = new LazyMetrics({ target, version, operations, counters });
   const shared = { ...options, counters, metrics, slots: hubSlots() };
   const admin: AdminServer = {
-    listeners: () => open.map(viewOf),
+    listeners: () => open.map(({ tcp }) => tcp.view),
     listen: async (listener) => void open.push(await openListener(shared, listener)),
-    changeListener: (listener) => open.find(({ name }) => name === listener.name)?.change(listener),
+    changeListener: (listener) => open.find(({ tcp }) => tcp.name === listener.name)?.change(listener),
     closeListener: async (name) => {
-      const index = open.findIndex((each) => each.name === name);
-      if (index >= 0) await Promise.all(open.splice(index, 1).map(closeListener));
+      const index = open.findIndex(({ tcp }) => tcp.name === name);
+      if (index >= 0) await open.splice(index, 1)[0]?.close();
     },
     close: async () => {
-      await Promise.all(open.splice(0).map(closeListener));
+      await Promise.all(open.splice(0).map((listener) => listener.close()));
       await metrics.close();
     },
   };
@@ -71,7 +68,7 @@ async function openListener(
   options: Omit<HttpServerOptions, 'listener' | 'isOwnHost'>,
   listener: ListenerConfig,
 ): Promise<OpenListener> {
-  const { name, host, port } = listener;
+  const { name, host, port, connectionsMax } = listener;
   let configured = listener;
   const { buildHttpServer } = await import('./server.ts');
   const server = await buildHttpServer({
@@ -79,41 +76,40 @@ async function openListener(
     listener: name,
     isOwnHost: (header) => isOwnHost(header, configured),
   });
-  const change = (next: ListenerConfig): void => {
-    configured = next;
-    server.server.maxConnections = next.connectionsMax;
-  };
-  change(listener);
+  const { counters, log } = options;
+  const tcpOptions = { name, host, port, connectionsMax };
+  const tcp = new Listener(tcpOptions, {
+    protocol: 'http',
+    clock: SYSTEM_CLOCK,
+    socketOptions: { allowHalfOpen: true },
+    onConnection: (socket) => {
+      counters.connectionsAccepted++;
+      server.server.emit('connection', socket);
+    },
+    onDropped: () => counters.connectionsRefused++,
+    onError: (error) => log.error('listener-failed', { listener: name, error }),
+  });
+  // The HTTP server binds no port itself. Node starts enforcing request timeouts and tracking idle connections on this event.
+  server.server.emit('listening');
   try {
-    await server.listen({ host, port });
+    await tcp.bind();
   } catch (error) {
     await server.close();
     const reason = error instanceof Error ? error.message : String(error);
     throw new BrokerError('listen', `listener "${name}" cannot listen on ${host}:${port}: ${reason}`, error);
   }
-  const address = server.server.address();
-  const isBound = typeof address === 'object' && address !== null;
-  const open = { name, server, host, port: isBound ? address.port : port, connections: 0, change };
-  server.server.on('drop', () => {
-    options.counters.connectionsRefused++;
-  });
-  server.server.on('connection', (socket) => {
-    options.counters.connectionsAccepted++;
-    open.connections++;
-    socket.once('close', () => {
-      open.connections--;
-    });
-  });
-  return open;
-}
-
-/** Connections without a request are closed at once, the others after their answer or after {@link DRAIN_MS}. */
-async function closeListener({ server }: OpenListener): Promise<void> {
-  const stuck = setTimeout(() => server.server.closeAllConnections(), DRAIN_MS);
-  await server.close();
-  clearTimeout(stuck);
-}
-
-function viewOf({ name, host, port, connections }: OpenListener): ListenerView {
-  return { name, protocol: 'http', host, port, connections };
+  if (host === 'localhost') {
+    // Clients resolve localhost to IPv4 or IPv6, so also bind whichever of its addresses are still available.
+    const addresses = await lookup(host, { all: true }).catch(() => []);
+    await Promise.allSettled(addresses.map(({ address }) => tcp.bind(address)));
+  }
+  return {
+    tcp,
+    change: (config) => {
+      configured = config;
+      tcp.setLimits({ connectionsMax: config.connectionsMax });
+    },
+    // Closing the HTTP server ends idle connections at once and the others after their response.
+    close: () => Promise.all([tcp.drain(DRAIN_MS), server.close()]),
+  };
 }

@@ -138,7 +138,7 @@ export class FrontEnds {
         if (outcome === 'settled') return;
         log.warn(
           'listener-not-closed',
-          outcome === 'late' ? { listener } : { listener, error: outcome.error },
+          outcome === 'deadline' ? { listener } : { listener, error: outcome.error },
         );
       }),
     );

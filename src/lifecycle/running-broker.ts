@@ -329,7 +329,7 @@ class RunningBroker implements Broker {
       if (outcome === 'settled') return;
       this.#log.error(
         'stop-incomplete',
-        outcome === 'late' ? { what, limitMs } : { what, error: outcome.error },
+        outcome === 'deadline' ? { what, limitMs } : { what, error: outcome.error },
       );
     };
     const frontEnds = this.#frontEnds.all;

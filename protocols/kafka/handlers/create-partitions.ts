@@ -2,9 +2,9 @@
 // assignment by hand must name this node for every partition that is added. The hub's own topics keep the partitions
 // that they have.
 
+import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
-import { type Deadline, withDeadline } from '../deadline.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { unexpected } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';

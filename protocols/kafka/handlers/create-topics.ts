@@ -3,10 +3,10 @@
 // (KIP-525), from version 7 its topic id.
 // Left out: replicas on other nodes; an assignment by hand must name this node for every partition.
 
+import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError, TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { CONFIG_SOURCES } from '../configs/resources.ts';
-import { type Deadline, withDeadline } from '../deadline.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { unexpected } from '../internal-errors.ts';
 import { CreateTopicsRequest, CreateTopicsResponse } from '../messages/create-topics.ts';

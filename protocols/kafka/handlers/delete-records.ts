@@ -3,9 +3,9 @@
 // error. A topic that is only compacted keeps what it has (POLICY_VIOLATION), and so does the hub's own
 // (INVALID_TOPIC_EXCEPTION).
 
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
-import { withDeadline } from '../deadline.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { unexpected } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';

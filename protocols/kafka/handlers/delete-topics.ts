@@ -1,9 +1,9 @@
 // DeleteTopics (key 20), versions 1–6; by name, and from version 6 by topic id too (KIP-516). Each topic has its
 // own result; a topic named twice, in whatever way, is refused at each further mention and deleted by none.
 
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
-import { withDeadline } from '../deadline.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { unexpected } from '../internal-errors.ts';
 import { DeleteTopicsRequest, DeleteTopicsResponse } from '../messages/delete-topics.ts';

@@ -6,9 +6,17 @@
 // bytes read ahead of what is taken. At each the connection stops taking, then stops reading its socket.
 
 import type { Socket } from 'node:net';
-import type { Hub, Principal } from '../../port/index.ts';
-import { type Api, type Call, HANG_UP, type KafkaContext, type Later, type WrittenOutcome } from '../api.ts';
-import { plainAddress } from '../requests/plain-address.ts';
+import { plainAddress } from '../../net/address-list.ts';
+import type { Histogram, Hub, Principal } from '../../port/index.ts';
+import {
+  type Api,
+  type Call,
+  HANG_UP,
+  type KafkaContext,
+  type Later,
+  type WriteAnswer,
+  type WrittenOutcome,
+} from '../api.ts';
 import { WireError } from '../wire/errors.ts';
 import { FrameReader } from '../wire/framing.ts';
 import { type RequestHeader, readRequestHeader } from '../wire/headers.ts';
@@ -16,7 +24,6 @@ import { WireReader } from '../wire/reader.ts';
 import type { WireWriter } from '../wire/writer.ts';
 import type { ApiIndex } from './api-index.ts';
 import type { ConnectionMemory } from './connection-memory.ts';
-import { newSlot, type Slot, type Waiting } from './response-slots.ts';
 
 /** Read while nothing can be taken, so that a client that hangs up meanwhile is noticed. */
 const READ_AHEAD_BYTES_MAX = 256 * 1024;
@@ -36,6 +43,27 @@ interface Request {
   readonly header: RequestHeader;
   readonly api: Api;
   readonly body: WireReader;
+}
+
+/** The place of one answer in the line. */
+interface Slot {
+  readonly correlationId: number;
+  readonly timings: Histogram;
+  readonly takenAtMs: number;
+  /** Undefined until the request has taken effect. */
+  write: WriteAnswer | undefined;
+  isReady: boolean;
+  result: unknown;
+  afterwards: (() => void) | undefined;
+}
+
+/** Requests that took effect and wait for the same promises, as those of one group commit do. */
+interface Waiting {
+  readonly api: Api;
+  readonly ready: Promise<unknown>;
+  readonly settled: Promise<unknown>;
+  readonly slots: Slot[];
+  heldBytes: number;
 }
 
 type Hurry = (why: 'gone' | 'stopping') => void;
@@ -199,9 +227,15 @@ export class Connection {
   }
 
   #take({ header, api, body }: Request): void {
-    const { correlationId } = header;
-    const { timings } = this.#options.kafka;
-    const slot = newSlot(correlationId, timings.of(api), this.#hub.clock.monotonic());
+    const slot: Slot = {
+      correlationId: header.correlationId,
+      timings: this.#options.kafka.timings.of(api),
+      takenAtMs: this.#hub.clock.monotonic(),
+      write: undefined,
+      isReady: false,
+      result: undefined,
+      afterwards: undefined,
+    };
     this.#slots.push(slot);
     try {
       const outcome = api.handle(body, this.#call(header));

@@ -1,280 +1,163 @@
-// One listener: connections as they come, by TCP or WebSocket, with a PROXY header in front where that is so configured,
-// up to the stream of bytes that a connection of MQTT runs on.
-import type { Server, Socket } from 'node:net';
-import { createServer } from 'node:net';
+// Turns the sockets of a TCP listener into MQTT byte streams, directly or through a WebSocket upgrade.
+import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import type { AddressCounts } from '../../net/address-counts.ts';
-import type { AddressList } from '../../net/address-list.ts';
-import { addressList, plainAddress } from '../../net/address-list.ts';
-import { Admission } from '../../net/admission.ts';
-import { readProxyHeader } from '../../net/proxy-protocol.ts';
-import type { Clock, ListenerOptions, ListenerView, Log } from '../../port/index.ts';
+import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
+import type { Clock, ListenerOptions, Log, Timer } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
 import type { Unwelcome } from './rejection.ts';
-import type { WebSocketUpgrade } from './websocket-server.ts';
-import { webSocketUpgrade } from './websocket-server.ts';
+import { type WebSocketUpgrade, webSocketUpgrade } from './websocket-server.ts';
 import { WebSocketStream } from './websocket-stream.ts';
 
-/** Dead peers behind a client that never pings are found by the kernel. */
+/** TCP keepalive detects dead clients that have disabled the MQTT keep alive. */
 const TCP_KEEP_ALIVE_MS = 60_000;
-/** What a WebSocket frame and a TLS-free handshake add to the bytes that they carry, at most. */
+/** Allowance for WebSocket frame headers around a CONNECT packet. */
 const FRAMING_BYTES_MAX = 64;
 
-/** A stream that MQTT may begin on. */
+/** A stream whose next bytes should be a CONNECT packet. */
 export interface Incoming {
   readonly stream: Duplex;
   readonly isWebSocket: boolean;
   readonly listener: string;
-  /** Where the client is, by the word of a trusted proxy. */
   readonly remoteAddress: string;
-  /** Why its CONNECT is to be refused. */
+  /** If set, the CONNECT is rejected for this reason. */
   readonly unwelcome: Unwelcome | undefined;
 }
 
-/** What a listener needs of the connection that it has brought about. */
-export interface Served {
+interface ConnectState {
   readonly isAwaitingConnect: boolean;
-  readonly closed: Promise<void>;
 }
 
-export interface ListenerSurroundings {
+interface ListenerContext {
   readonly log: Log;
   readonly clock: Clock;
   readonly counters: MqttCounters;
   readonly options: MqttOptions;
-  /** Of all listeners. */
   readonly addresses: AddressCounts;
-  /** Undefined when the connection is refused: nobody has looked at the stream then. */
-  serve(incoming: Incoming): Served | undefined;
+  /** Returns undefined to reject the stream without reading it. */
+  serve(incoming: Incoming): ConnectState | undefined;
 }
 
-export class Listener {
+export class MqttListener {
+  readonly tcp: Listener;
+  readonly #context: ListenerContext;
   #options: ListenerOptions;
-  readonly #surroundings: ListenerSurroundings;
-  readonly #server: Server;
-  #trusted: AddressList | undefined;
   #upgrade: WebSocketUpgrade | undefined;
-  readonly #admission: Admission;
-  /** All that have come and not gone, whatever they have said. */
-  readonly #sockets = new Set<Socket>();
-  #port = 0;
-  /** By connections that are gone. */
-  #bytesSent = 0;
+  /** Sockets whose WebSocket handshake is in progress. */
+  readonly #upgrading = new Map<Duplex, { readonly peer: Peer; readonly deadline: Timer }>();
 
-  constructor(options: ListenerOptions, surroundings: ListenerSurroundings) {
+  constructor(options: ListenerOptions, context: ListenerContext) {
     this.#options = options;
-    this.#surroundings = surroundings;
-    this.#admission = new Admission(surroundings.clock);
-    this.change(options);
-    this.#server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: TCP_KEEP_ALIVE_MS });
-    this.#server.on('connection', (socket) => this.#take(socket));
-  }
-
-  async open(): Promise<ListenerView> {
-    this.#port = await bind(this.#server, this.#options);
-    this.#server.on('error', (error) =>
-      this.#surroundings.log.error('mqtt-listener-failed', { listener: this.#options.name, error }),
-    );
-    return this.view;
-  }
-
-  /** For connections that come from now on; address and transport stay. */
-  change(options: ListenerOptions): void {
-    const { name, host, port } = this.#options;
-    this.#options = { ...options, name, host, port };
-    const { proxyTrusted, connectRateMax = 0 } = options;
-    this.#trusted = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
-    this.#admission.change(connectRateMax);
+    this.#context = context;
+    this.tcp = new Listener(options, {
+      protocol: options.protocol ?? 'mqtt',
+      clock: context.clock,
+      socketOptions: { keepAlive: true, keepAliveInitialDelay: TCP_KEEP_ALIVE_MS },
+      addresses: context.addresses,
+      handshakeTimeoutMs: () => context.options.connectTimeoutMs,
+      onAccepted: () => context.counters.socketsOpened++,
+      onConnection: (socket, peer) => this.#onConnection(socket, peer),
+      onDropped: (reason, address, detail) => this.#onDropped(reason, address, detail),
+      onError: (error) => context.log.error('mqtt-listener-failed', { listener: options.name, error }),
+    });
     this.optionsChanged();
   }
 
-  /** Limits of the front end that its connections begin with. */
+  /** Applies limits and origins to new connections. The address and transport cannot change. */
+  change(options: ListenerOptions): void {
+    this.#options = { ...this.#options, origins: options.origins ?? [] };
+    this.tcp.setLimits(options);
+    this.optionsChanged();
+  }
+
+  /** Rebuilds the WebSocket server, whose message size limit is fixed at construction. */
   optionsChanged(): void {
-    this.#upgrade = this.#options.protocol === 'mqtt-ws' ? this.#createUpgrade() : undefined;
+    const { protocol, host, origins = [] } = this.#options;
+    if (protocol !== 'mqtt-ws') return;
+    const { packetBytesMax, connectBytesMax } = this.#context.options;
+    this.#upgrade = webSocketUpgrade({
+      host,
+      origins,
+      messageBytesMax: Math.max(packetBytesMax, connectBytesMax),
+      onWebSocket: (webSocket, socket) => this.#serveWebSocket(webSocket, socket as Socket),
+      onRejected: (reason, socket) => this.#onUpgradeRejected(reason, socket),
+    });
   }
 
-  get view(): ListenerView {
-    const { name, host, protocol = 'mqtt' } = this.#options;
-    return { name, protocol, host, port: this.#port, connections: this.#sockets.size };
-  }
-
-  /** Bytes that sockets have been given, all that is around MQTT included. */
-  get bytesSent(): number {
-    let bytes = this.#bytesSent;
-    for (const socket of this.#sockets) bytes += socket.bytesWritten;
-    return bytes;
-  }
-
-  /** Resolves when the last connection is gone. Those that have not begun with MQTT go at once. */
+  /** Aborts unfinished handshakes and resolves when the last connection has closed. */
   stopAccepting(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#server.close(() => resolve());
-      this.#admission.close();
-      for (const socket of this.#unserved) socket.destroy();
-    });
+    for (const socket of this.#upgrading.keys()) socket.destroy();
+    return this.tcp.stop();
   }
 
-  /** Of those, the ones that no connection of MQTT has taken over. */
-  readonly #unserved = new Set<Socket>();
-
-  #take(socket: Socket): void {
-    const { name, connectionsMax } = this.#options;
-    this.#surroundings.counters.socketsOpened++;
-    if (this.#sockets.size >= connectionsMax) {
-      this.#refuse(socket, 'mqtt-too-many-connections', { listener: name });
-      return;
-    }
-    this.#sockets.add(socket);
-    this.#unserved.add(socket);
-    socket.on('close', () => {
-      this.#sockets.delete(socket);
-      this.#bytesSent += socket.bytesWritten;
-      this.#unserved.delete(socket);
-    });
-    const remoteAddress = plainAddress(socket.remoteAddress ?? 'unknown');
-    if (this.#trusted === undefined) this.#begin(socket, remoteAddress);
-    else if (this.#trusted.has(remoteAddress)) this.#readProxyHeader(socket, remoteAddress);
-    else this.#refuse(socket, 'mqtt-proxy-not-trusted', { listener: name, remoteAddress });
-  }
-
-  #refuse(socket: Socket, event: string, why: object): void {
-    countConnection(this.#surroundings.counters, 'refused', this.#upgrade !== undefined);
-    this.#surroundings.log.warn(event, why);
-    socket.on('error', () => socket.destroy());
-    socket.destroy();
-  }
-
-  #readProxyHeader(socket: Socket, proxyAddress: string): void {
-    const { clock, options } = this.#surroundings;
-    let bytes = Buffer.alloc(0);
-    const end = (reason: string) =>
-      this.#refuse(socket, 'mqtt-proxy-header', { listener: this.#options.name, proxyAddress, reason });
-    const timer = clock.setTimer(options.connectTimeoutMs, () => end('it did not come in time'));
-    const failed = () => socket.destroy();
-    const receive = (piece: Buffer) => {
-      bytes = Buffer.concat([bytes, piece]);
-      const header = readProxyHeader(bytes);
-      if (header.kind === 'need-more') return;
-      timer.cancel();
-      socket.off('data', receive);
-      if (header.kind === 'malformed') {
-        end(header.reason);
-        return;
-      }
-      socket.off('error', failed);
-      socket.pause();
-      if (bytes.length > header.length) socket.unshift(bytes.subarray(header.length));
-      this.#begin(socket, header.address ?? proxyAddress);
-    };
-    socket.on('data', receive);
-    socket.on('error', failed);
-    socket.on('close', () => timer.cancel());
-  }
-
-  #begin(socket: Socket, remoteAddress: string): void {
-    const { addresses, counters } = this.#surroundings;
-    const verdict = addresses.add(remoteAddress);
-    if (verdict === 'closed') {
-      counters.addressLimitRefused++;
-      this.#refuse(socket, 'mqtt-too-many-of-address', { listener: this.#options.name, remoteAddress });
-      return;
-    }
-    socket.on('close', () => addresses.remove(remoteAddress));
-    if (verdict === 'told') {
-      this.#open(socket, remoteAddress, 'address-limit');
-      return;
-    }
-    // What waits is not read.
-    socket.pause();
-    const failed = () => socket.destroy();
-    socket.on('error', failed);
-    const open = (unwelcome?: Unwelcome) => {
-      socket.off('error', failed);
-      this.#open(socket, remoteAddress, unwelcome);
-    };
-    if (!this.#admission.enter(socket, open)) open('connect-rate');
-  }
-
-  #open(socket: Socket, remoteAddress: string, unwelcome: Unwelcome | undefined): void {
+  #onConnection(socket: Socket, peer: Peer): void {
     if (this.#upgrade === undefined) {
-      this.#serve(socket, socket, remoteAddress, unwelcome);
+      this.#serve(socket, peer, false);
       return;
     }
-    this.#upgrading.set(socket, { remoteAddress, unwelcome });
-    this.#upgrade.take(socket);
-    // What came before with a PROXY header, or its turn, has stopped the socket.
-    socket.resume();
+    // Node enforces `headersTimeout` only on a listening HTTP server, and the upgrade server never listens.
+    const deadline = this.tcp.handshakeDeadline(socket, (reason) => this.#onUpgradeRejected(reason, socket));
+    this.#upgrading.set(socket, { peer, deadline });
+    socket.once('close', () => this.#upgrading.delete(socket));
+    this.#upgrade(socket);
   }
 
-  /** Of connections that are HTTP yet. */
-  readonly #upgrading = new WeakMap<Duplex, Pick<Incoming, 'remoteAddress' | 'unwelcome'>>();
+  #onDropped(reason: DropReason, remoteAddress: string, detail: string | undefined): void {
+    const { counters, log } = this.#context;
+    const listener = this.tcp.name;
+    countConnection(counters, 'refused', this.#upgrade !== undefined);
+    if (reason === 'address-limit') {
+      counters.addressLimitRefused++;
+      log.warn('mqtt-too-many-of-address', { listener, remoteAddress });
+    } else if (reason === 'connection-limit') log.warn('mqtt-too-many-connections', { listener });
+    else if (reason === 'untrusted-proxy') log.warn('mqtt-proxy-not-trusted', { listener, remoteAddress });
+    else log.warn('mqtt-proxy-header', { listener, proxyAddress: remoteAddress, reason: detail });
+  }
+
+  #onUpgradeRejected(reason: string, socket: Duplex): void {
+    countConnection(this.#context.counters, 'refused', true);
+    const remoteAddress = this.#upgrading.get(socket)?.peer.remoteAddress;
+    this.#context.log.warn('mqtt-websocket-refused', { listener: this.tcp.name, remoteAddress, reason });
+  }
 
   #serve(
     stream: Duplex,
-    socket: Socket,
-    remoteAddress: string,
-    unwelcome: Unwelcome | undefined,
-  ): Served | undefined {
-    const listener = this.#options.name;
-    const served = this.#surroundings.serve({
+    { remoteAddress, exceededLimit }: Peer,
+    isWebSocket: boolean,
+  ): ConnectState | undefined {
+    const listener = this.tcp.name;
+    const connection = this.#context.serve({
       stream,
-      isWebSocket: stream !== socket,
+      isWebSocket,
       listener,
       remoteAddress,
-      unwelcome,
+      unwelcome: exceededLimit,
     });
-    this.#unserved.delete(socket);
-    if (served === undefined) stream.destroy();
-    else if (socket.isPaused()) socket.resume();
-    return served;
-  }
-
-  #createUpgrade(): WebSocketUpgrade {
-    const { options, counters, log, clock } = this.#surroundings;
-    return webSocketUpgrade({
-      clock,
-      host: this.#options.host,
-      origins: this.#options.origins ?? [],
-      requestTimeoutMs: options.connectTimeoutMs,
-      messageBytesMax: Math.max(options.packetBytesMax, options.connectBytesMax),
-      onWebSocket: (webSocket, socket) => this.#serveWebSocket(webSocket, socket as Socket), // of our own server
-      onRefused: (reason, socket) => {
-        countConnection(counters, 'refused', true);
-        const remoteAddress = this.#upgrading.get(socket)?.remoteAddress;
-        log.warn('mqtt-websocket-refused', { listener: this.#options.name, remoteAddress, reason });
-      },
-    });
+    if (connection === undefined) stream.destroy();
+    return connection;
   }
 
   #serveWebSocket(webSocket: WebSocket, socket: Socket): void {
-    const { unreadBytesMax, connectBytesMax } = this.#surroundings.options;
+    const handshake = this.#upgrading.get(socket);
+    if (handshake === undefined) return;
+    this.#upgrading.delete(socket);
+    handshake.deadline.cancel();
+    const { unreadBytesMax, connectBytesMax } = this.#context.options;
     const stream = new WebSocketStream(webSocket, { unreadBytesMax });
-    const { remoteAddress = 'unknown', unwelcome } = this.#upgrading.get(socket) ?? {};
-    const served = this.#serve(stream, socket, remoteAddress, unwelcome);
-    if (served === undefined) return;
-    // A message is put together before anybody sees how long its packet is: before CONNECT it may not be long.
+    const connection = this.#serve(stream, handshake.peer, true);
+    if (connection === undefined) return;
+    if (socket.isPaused()) socket.resume();
+    // `ws` buffers a whole message before the packet length is visible, so enforce the CONNECT limit on raw bytes.
     let messageStart = socket.bytesRead;
-    const watch = () => {
-      if (!served.isAwaitingConnect) socket.off('data', watch);
+    const checkSize = () => {
+      if (!connection.isAwaitingConnect) socket.off('data', checkSize);
       else if (socket.bytesRead - messageStart > connectBytesMax + FRAMING_BYTES_MAX) stream.destroy();
     };
     webSocket.on('message', () => {
       messageStart = socket.bytesRead;
     });
-    socket.on('data', watch);
+    socket.on('data', checkSize);
   }
-}
-
-function bind(server: Server, { host, port }: ListenerOptions): Promise<number> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(port, host, () => {
-      server.off('error', reject);
-      const address = server.address();
-      // A TCP server that listens has an address object.
-      resolve(typeof address === 'object' && address !== null ? address.port : port);
-    });
-  });
 }

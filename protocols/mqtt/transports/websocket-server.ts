@@ -6,7 +6,6 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { WebSocketServer } from 'ws';
-import type { Clock, Timer } from '../../port/index.ts';
 import { isOriginAllowed, type OriginPolicy } from './websocket-origin.ts';
 
 const PATHS = ['/mqtt', '/'];
@@ -15,19 +14,14 @@ const SUBPROTOCOLS = ['mqtt', 'mqttv3.1'];
 const HEADER_BYTES_MAX = 8 * 1024;
 
 export interface WebSocketUpgradeOptions extends OriginPolicy {
-  readonly clock: Clock;
-  /** From the connection to the end of its request. */
-  readonly requestTimeoutMs: number;
   /** Of one message: it is put together before it is handed on. */
   readonly messageBytesMax: number;
   onWebSocket(webSocket: WebSocket, socket: Duplex): void;
-  onRefused(reason: string, socket: Duplex): void;
+  onRejected(reason: string, socket: Duplex): void;
 }
 
-export interface WebSocketUpgrade {
-  /** A connection that has said nothing yet. */
-  take(socket: Socket): void;
-}
+/** Starts the HTTP handshake on an unread socket. */
+export type WebSocketUpgrade = (socket: Socket) => void;
 
 export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpgrade {
   const webSockets = new WebSocketServer({
@@ -38,7 +32,6 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
     handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
   });
   const server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, keepAlive: false });
-  const deadlines = new WeakMap<Duplex, Timer>();
   server.on('request', (request, response) => {
     const status = PATHS.includes(pathOf(request)) ? 426 : 404;
     response.writeHead(status, { Connection: 'close', Upgrade: 'websocket' }).end();
@@ -46,31 +39,16 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
   server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     const refusal = refusalOf(request, options);
     if (refusal === undefined) {
-      webSockets.handleUpgrade(request, socket, head, (webSocket) => {
-        deadlines.get(socket)?.cancel();
-        options.onWebSocket(webSocket, socket);
-      });
+      webSockets.handleUpgrade(request, socket, head, (webSocket) => options.onWebSocket(webSocket, socket));
       return;
     }
-    options.onRefused(refusal.reason, socket);
-    socket.on('error', () => socket.destroy());
+    options.onRejected(refusal.reason, socket);
     socket.end(`HTTP/1.1 ${refusal.status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () =>
       socket.destroy(),
     );
   });
   server.on('clientError', (_error, socket) => socket.destroy());
-  return {
-    take(socket) {
-      // Node enforces `headersTimeout` and `requestTimeout` only on a listening server, and this one never listens.
-      const deadline = options.clock.setTimer(options.requestTimeoutMs, () => {
-        options.onRefused(`handshake not completed within ${options.requestTimeoutMs} ms`, socket);
-        socket.destroy();
-      });
-      deadlines.set(socket, deadline);
-      socket.once('close', () => deadline.cancel());
-      server.emit('connection', socket);
-    },
-  };
+  return (socket) => server.emit('connection', socket);
 }
 
 interface UpgradeRefusal {

@@ -1,0 +1,194 @@
+// The TCP listener behind Kafka, MQTT, WebSocket and the admin API. An accepted socket passes these stages in order:
+// connection limit, PROXY header, per-address limit, connect rate limit, hand-over to the protocol.
+import { type AddressInfo, createServer, type Server, type ServerOpts, type Socket } from 'node:net';
+import type { Clock, ListenerOptions, ListenerView, Timer } from '../port/index.ts';
+import type { AddressCounts } from './address-counts.ts';
+import { type AddressList, addressList, plainAddress } from './address-list.ts';
+import { Admission } from './admission.ts';
+import { readProxyHeader } from './proxy-protocol.ts';
+
+const HANDSHAKE_TIMEOUT_MS = 10_000;
+
+export type ExceededLimit = 'address-limit' | 'connect-rate';
+export type DropReason = 'connection-limit' | 'address-limit' | 'untrusted-proxy' | 'proxy-header';
+type Limits = Pick<ListenerOptions, 'connectionsMax' | 'connectRateMax' | 'proxyTrusted'>;
+
+export interface Peer {
+  /** The client's address, taken from the PROXY header if there is one. */
+  readonly remoteAddress: string;
+  /** If set, the protocol must reject the client with its own error response. */
+  readonly exceededLimit: ExceededLimit | undefined;
+}
+
+/** The protocol's side of a listener. */
+export interface ListenerHandler {
+  readonly protocol: string;
+  readonly clock: Clock;
+  readonly socketOptions?: ServerOpts;
+  /** Per-address limit, shared by the protocol's listeners. */
+  readonly addresses?: AddressCounts;
+  handshakeTimeoutMs?(): number;
+  /** Called for every accepted socket, before any limit applies. */
+  onAccepted?(): void;
+  /** Takes ownership of a socket that passed all stages. */
+  onConnection(socket: Socket, peer: Peer): void;
+  /** Called when the listener closes a socket instead of handing it over. */
+  onDropped(reason: DropReason, remoteAddress: string, detail?: string): void;
+  onError(error: Error): void;
+}
+
+export class Listener {
+  readonly name: string;
+  readonly #host: string;
+  #port: number;
+  readonly #handler: ListenerHandler;
+  readonly #admission: Admission;
+  readonly #servers: Server[] = [];
+  readonly #sockets = new Set<Socket>();
+  /** The subset of `#sockets` not yet handed to the protocol. */
+  readonly #pending = new Set<Socket>();
+  #connectionsMax = 0;
+  #trustedProxies: AddressList | undefined;
+  #closedSocketBytes = 0;
+  #stopped: Promise<unknown> | undefined;
+
+  constructor(options: ListenerOptions, handler: ListenerHandler) {
+    this.name = options.name;
+    this.#host = options.host;
+    this.#port = options.port;
+    this.#handler = handler;
+    this.#admission = new Admission(handler.clock);
+    this.setLimits(options);
+  }
+
+  get view(): ListenerView {
+    const { protocol } = this.#handler;
+    return { name: this.name, protocol, host: this.#host, port: this.#port, connections: this.#sockets.size };
+  }
+
+  /** Bytes written to all sockets so far, including transport framing. */
+  get bytesSent(): number {
+    let bytes = this.#closedSocketBytes;
+    for (const socket of this.#sockets) bytes += socket.bytesWritten;
+    return bytes;
+  }
+
+  /** Starts accepting connections. Call it again to bind another address with the same port and limits. */
+  async bind(host = this.#host): Promise<void> {
+    const options = { noDelay: true, ...this.#handler.socketOptions };
+    const server = createServer(options, (socket) => this.#accept(socket));
+    await new Promise<void>((resolve, reject) =>
+      server.once('error', reject).listen(this.#port, host, resolve),
+    );
+    server.on('error', (error) => this.#handler.onError(error));
+    this.#port = (server.address() as AddressInfo).port;
+    this.#servers.push(server);
+  }
+
+  /** Applies to new connections only. */
+  setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: Limits): void {
+    this.#connectionsMax = connectionsMax;
+    this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
+    this.#admission.change(connectRateMax);
+  }
+
+  /** Stops accepting and closes the sockets not yet handed over. Resolves when all sockets are closed. Idempotent. */
+  async stop(): Promise<void> {
+    this.#stopped ??= Promise.all([
+      ...this.#servers.map((server) => new Promise((resolve) => server.close(resolve))),
+      ...[...this.#sockets].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
+    ]);
+    this.#admission.close();
+    for (const socket of this.#pending) socket.destroy();
+    await this.#stopped;
+  }
+
+  /** Like {@link stop}, but calls `onTimeout` and destroys the remaining sockets after `timeoutMs`. */
+  async drain(timeoutMs: number, onTimeout?: () => void): Promise<void> {
+    const timer = this.#handler.clock.setTimer(timeoutMs, () => {
+      onTimeout?.();
+      for (const socket of this.#sockets) socket.destroy();
+    });
+    await this.stop();
+    timer.cancel();
+  }
+
+  /** Destroys the socket unless the returned timer is cancelled within the handshake timeout. */
+  handshakeDeadline(socket: Socket, onTimeout: (reason: string) => void): Timer {
+    const timeoutMs = this.#handler.handshakeTimeoutMs?.() ?? HANDSHAKE_TIMEOUT_MS;
+    const timer = this.#handler.clock.setTimer(timeoutMs, () => {
+      onTimeout(`handshake not completed within ${timeoutMs} ms`);
+      socket.destroy();
+    });
+    socket.once('close', () => timer.cancel());
+    return timer;
+  }
+
+  #accept(socket: Socket): void {
+    this.#handler.onAccepted?.();
+    socket.on('error', ignoreError);
+    const address = plainAddress(socket.remoteAddress ?? 'unknown');
+    if (this.#sockets.size >= this.#connectionsMax) {
+      this.#drop(socket, 'connection-limit', address);
+      return;
+    }
+    this.#sockets.add(socket);
+    this.#pending.add(socket);
+    socket.on('close', () => {
+      this.#sockets.delete(socket);
+      this.#pending.delete(socket);
+      this.#closedSocketBytes += socket.bytesWritten;
+    });
+    if (this.#trustedProxies === undefined) this.#admit(socket, address);
+    else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address);
+    else this.#drop(socket, 'untrusted-proxy', address);
+  }
+
+  #readProxyHeader(socket: Socket, proxyAddress: string): void {
+    const drop = (detail: string) => this.#drop(socket, 'proxy-header', proxyAddress, detail);
+    const deadline = this.handshakeDeadline(socket, drop);
+    let bytes = Buffer.alloc(0);
+    const onData = (chunk: Buffer) => {
+      bytes = Buffer.concat([bytes, chunk]);
+      const header = readProxyHeader(bytes);
+      if (header.kind === 'need-more') return;
+      deadline.cancel();
+      socket.off('data', onData);
+      if (header.kind === 'malformed') return drop(header.reason);
+      socket.pause();
+      if (bytes.length > header.length) socket.unshift(bytes.subarray(header.length));
+      this.#admit(socket, header.address ?? proxyAddress);
+    };
+    socket.on('data', onData);
+  }
+
+  #admit(socket: Socket, remoteAddress: string): void {
+    const { addresses } = this.#handler;
+    const decision = addresses?.add(remoteAddress);
+    if (decision === 'drop') {
+      this.#drop(socket, 'address-limit', remoteAddress);
+      return;
+    }
+    socket.on('close', () => addresses?.remove(remoteAddress));
+    const handOver = (exceededLimit?: ExceededLimit) =>
+      this.#handOver(socket, { remoteAddress, exceededLimit });
+    if (decision === 'reject') handOver('address-limit');
+    else if (!this.#admission.enter(socket, handOver)) handOver('connect-rate');
+  }
+
+  /** The only path to the protocol. No bytes after the PROXY header have been consumed yet. */
+  #handOver(socket: Socket, peer: Peer): void {
+    this.#pending.delete(socket);
+    this.#handler.onConnection(socket, peer);
+    if (socket.isPaused()) socket.resume();
+  }
+
+  #drop(socket: Socket, reason: DropReason, address: string, detail?: string): void {
+    this.#sockets.delete(socket);
+    this.#handler.onDropped(reason, address, detail);
+    socket.destroy();
+  }
+}
+
+/** A socket destroys itself on error, but an `error` event without a handler would end the process. */
+function ignoreError(): void {}
