@@ -160,9 +160,14 @@ function readProblem(error: unknown): string {
 
 function parseDocument(text: string, { file, isEmbedded }: LoadOptions): WrittenTree | ConfigIssue {
   // An empty file is usually a failed copy, and the default retention could delete data that the real file keeps.
-  if (isEmbedded !== true && text.trim() === '') {
+  if (isEmbedded !== true && text.replace(/#.*/g, '').trim() === '') {
     const source = { kind: 'file', file, line: undefined } as const;
-    return { source, key: '', message: 'is empty', hint: 'to use the defaults, add a line such as [server]' };
+    return {
+      source,
+      key: '',
+      message: 'has no settings',
+      hint: 'to use the defaults, add a line such as [server]',
+    };
   }
   try {
     return {

@@ -80,7 +80,8 @@ it.each([
 });
 
 it.each([
-  ['\n', 'polylog.toml: is empty'],
+  ['\n', 'polylog.toml: has no settings'],
+  ['# Polylog\r\n  # [server]', 'polylog.toml: has no settings'],
   ['log.level =\u00A0"info"', 'column 12 is a non-breaking space'],
   ['log.level = “info”', 'column 13 is a typographic quote'],
 ])('names the cause when it rejects %j', (text, message) => {
