@@ -6,7 +6,7 @@ import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { Hub, ListenerView, Log, MessagingDirectory } from '../protocols/port/index.ts';
 import { packageVersion } from './cli/package-files.ts';
 import type { configSchema } from './config/schema.ts';
-import type { ConfigIssue } from './config/sources.ts';
+import { type ConfigIssue, formatIssue } from './config/sources.ts';
 import type { PolylogClient } from './embedded/types.ts';
 import type { Broker } from './lifecycle/running-broker.ts';
 
@@ -85,6 +85,9 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const loading = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
   const read = readConfig(stringify(withoutUndefined(config)), loading);
   if (read.config === undefined) throw new PolylogConfigError(read.issues);
+  for (const warning of read.config.warnings) {
+    process.emitWarning(formatIssue(warning), { code: 'POLYLOG_CONFIG' });
+  }
   const configuration = new Configuration({
     loaded: read.config,
     options: loading,

@@ -124,6 +124,8 @@ export interface Partition {
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
   readonly compactionCount: number;
   readonly deleted: boolean;
+  /** The error message if the log could not be opened. All offsets then read as 0. */
+  readonly openError?: string | undefined;
 
   /**
    * Appends one batch. `fill` is called before `append` returns, once, and must not await; if it throws,

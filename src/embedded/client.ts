@@ -16,7 +16,7 @@ import {
   publishOptionsSchema,
   subscribeOptionsSchema,
 } from './arguments.ts';
-import { Consumer } from './consumer.ts';
+import { Consumer, requireOpen } from './consumer.ts';
 import { PolylogError, type PolylogErrorCode, parseArgument } from './errors.ts';
 import { Producer, parseRecords } from './producer.ts';
 import { Readers } from './readers.ts';
@@ -77,7 +77,7 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
     async produce(topic, records) {
       checkOpen();
       checkTopicName(topic);
-      const inputs = parseRecords(records);
+      const inputs = parseRecords(topic, records);
       const bytes = inputs.reduce((sum, input) => sum + recordBytes(input), 0);
       return write(bytes, () => producer.append(topic, inputs));
     },
@@ -133,7 +133,9 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
     async offsets(topic) {
       checkOpen();
       checkTopicName(topic);
-      return existingTopic(topic).partitions.map((partition) => ({
+      const { partitions } = existingTopic(topic);
+      partitions.forEach(requireOpen);
+      return partitions.map((partition) => ({
         partition: partition.partition,
         logStart: partition.logStartOffset,
         lastStable: partition.lastStableOffset,

@@ -68,6 +68,7 @@ export class Consumer {
     }
     for (const partition of only === undefined ? partitions : [partitions[only]!]) {
       if (this.#positions.has(partition.partition)) continue;
+      requireOpen(partition);
       this.#positions.set(partition.partition, {
         partition,
         offset: startOffset(partition, from),
@@ -122,6 +123,11 @@ export class Consumer {
     }
     return records;
   }
+}
+
+/** A partition that could not be opened would otherwise appear empty. */
+export function requireOpen({ openError }: Partition): void {
+  if (openError !== undefined) throw new PolylogError('storage', openError);
 }
 
 /** A deleted partition counts as readable, so that the read reports the deletion. */

@@ -5,7 +5,7 @@ import { appendRecords } from '../admin/records/append.ts';
 import type { HeaderInput, RecordInput } from '../admin/records/input.ts';
 import { topicError } from '../admin/topics/errors.ts';
 import { recordsSchema } from './arguments.ts';
-import { fromAdminError, parseArgument, type RecordPosition } from './errors.ts';
+import { fromAdminError, PolylogError, parseArgument, type RecordPosition } from './errors.ts';
 
 export class Producer {
   readonly #hub: Hub;
@@ -32,8 +32,14 @@ export class Producer {
   }
 }
 
-export function parseRecords(records: unknown): RecordInput[] {
+export function parseRecords(topic: string, records: unknown): RecordInput[] {
   const parsed = parseArgument('records', recordsSchema, Array.isArray(records) ? records : [records]);
+  for (const [index, record] of parsed.entries()) {
+    // A record with an offset is a consumed record being copied, so it names its source topic.
+    if ((record.topic ?? topic) === topic || record.offset !== undefined) continue;
+    const message = `records.${index}.topic: must be "${topic}" or absent. Call produce() once per topic.`;
+    throw new PolylogError('invalid_request', message);
+  }
   return parsed.map(({ key, value, headers, partition, timestampMs, offset }) => ({
     key,
     value,

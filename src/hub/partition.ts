@@ -128,6 +128,10 @@ export class HubPartition implements Partition {
     this.#wakeUps.call();
   }
 
+  get openError(): string | undefined {
+    return this.#log === undefined && this.#noLog.refused === 'storage' ? this.#noLog.message : undefined;
+  }
+
   get deleted(): boolean {
     return this.#deleted;
   }

@@ -5,6 +5,8 @@ import '../../../src/broker.ts';
 import '../../../src/config/load.ts';
 import '../../../src/embedded/client.ts';
 import { getEventListeners } from 'node:events';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { connectAsync } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import {
@@ -46,7 +48,43 @@ async function storedValues(topic: string, options: ConsumeOptions = {}): Promis
 
 const sequence = (length: number) => Array.from({ length }, (_, index) => index);
 
+it('emits configuration warnings as process warnings', async () => {
+  mkdirSync(join(directory.path, '-data/meta'), { recursive: true });
+  const emitWarning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  onTestFinished(() => emitWarning.mockRestore());
+  const config = { server: { data_dir: `\${UNSET:-data}` } };
+  await (await startPolylog({ workingDirectory: directory.path, config })).close();
+  expect(emitWarning).toHaveBeenCalledWith(expect.stringContaining('earlier version'), {
+    code: 'POLYLOG_CONFIG',
+  });
+});
+
 describe('produce and consume', () => {
+  it('fails for a partition that could not be opened', async () => {
+    const dataDirectory = join(directory.path, 'unreadable');
+    const config = { server: { data_dir: dataDirectory } };
+    const first = await startPolylog({ config });
+    await first.produce('orders', { value: 'a' });
+    await first.close();
+    const files = readdirSync(dataDirectory, { recursive: true, encoding: 'utf8' });
+    const segment = files.find((file) => /orders.*\.log$/.test(file))!;
+    writeFileSync(join(dataDirectory, dirname(segment), 'manifest.json'), '{"formatVersion":9}');
+    const second = await startPolylog({ config });
+    onTestFinished(() => second.close());
+    await expect(second.offsets('orders')).rejects.toMatchObject({ code: 'storage' });
+    for (const options of [{}, { follow: false }, { from: 1 }]) {
+      expect(() => second.consume('orders', options)).toThrow(expect.objectContaining({ code: 'storage' }));
+    }
+  });
+
+  it('rejects a record that names another topic, unless it is a copy', async () => {
+    const record = { topic: 'source', value: 'a' };
+    await expect(polylog.produce('target', record)).rejects.toMatchObject({ code: 'invalid_request' });
+    await polylog.produce('source', record);
+    await polylog.produce('target', await take(polylog.consume('source'), 1));
+    expect(await storedValues('target')).toEqual(['a']);
+  });
+
   it('preserves bytes, nulls, headers and timestamps', async () => {
     const positions = await polylog.produce('bytes', [
       {
