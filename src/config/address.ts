@@ -1,4 +1,4 @@
-// Addresses of the configuration, `host:port` and `[v6]:port`, and what kind of host they name.
+// Parses and classifies `host:port` and `[IPv6]:port` addresses.
 import { isIP } from 'node:net';
 
 export interface Address {
@@ -24,21 +24,21 @@ export function formatAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Only addresses that can be nothing else, and the one name that RFC 6761 §6.3 reserves for them. */
+/** Matches loopback IP addresses and `localhost` (RFC 6761 §6.3), without a DNS lookup. */
 export function isLoopback(host: string): boolean {
-  const plain = host.toLowerCase().replace(/^::ffff:/, '');
-  return plain === 'localhost' || plain === '::1' || /^127(?:\.\d{1,3}){3}$/.test(plain);
+  const normalized = host.toLowerCase().replace(/^::ffff:/, '');
+  return normalized === 'localhost' || normalized === '::1' || /^127(?:\.\d{1,3}){3}$/.test(normalized);
 }
 
-/** All interfaces: fine to bind, useless to tell a client. */
+/** A wildcard address can be bound but not advertised. */
 export function isWildcard(host: string): boolean {
   return host === '*' || /^0+(?:\.0+){0,3}$/.test(host) || /^[0:]+$/.test(host) || host === '::ffff:0.0.0.0';
 }
 
-/** An IP address, or a network of them: `10.0.0.0/8`. */
+/** Matches an IP address or a CIDR range such as `10.0.0.0/8`. */
 export function isNetwork(text: string): boolean {
-  const [address = '', prefix, ...more] = text.split('/');
+  const [address = '', prefix, ...extra] = text.split('/');
   const bits = { 4: 32, 6: 128 }[isIP(address)];
-  if (bits === undefined || more.length > 0) return false;
+  if (bits === undefined || extra.length > 0) return false;
   return prefix === undefined || (/^[0-9]{1,3}$/.test(prefix) && Number(prefix) <= bits);
 }

@@ -1,4 +1,4 @@
-// What a check of the keys against each other finds.
+// Types shared by the cross-field validation rules.
 import type { Path } from './schema-tree.ts';
 
 export interface BrokenRule {
@@ -7,7 +7,7 @@ export interface BrokenRule {
   readonly hint?: string;
 }
 
-/** An element of an array, with its place there: others may have been refused. */
+/** An array element with its original index, which is preserved when invalid elements are filtered out. */
 export interface Numbered<T> {
   readonly index: number;
   readonly value: T;

@@ -1,49 +1,45 @@
-// What a broker is started with: plain, resolved values. The configuration file, the environment and the flags
-// end here; nothing below the composition root (src/broker.ts) reads any of them. Milliseconds and bytes are
-// numbers, addresses are host and port, paths are absolute.
+// The resolved broker configuration: durations and sizes are numbers, and paths are absolute. Code below src/broker.ts
+// never reads the file, the environment or flags. The schema files describe each setting.
 
 import type { MappingConfig } from './mappings.ts';
 
 export interface BrokerConfig {
-  /** Absolute path of `data/`. */
   readonly dataDirectory: string;
-  /** ≥ 0, as Kafka's `node.id`. */
   readonly nodeId: number;
   readonly rack?: string;
-  /** In the order of the file; names are unique. The one of protocol `http` is the admin server's. */
+  /** In file order. Names are unique. */
   readonly listeners: readonly ListenerConfig[];
   readonly storage: StorageConfig;
   readonly topics: TopicDefaults;
-  /** Made at the start if missing and brought to what is said of them; never deleted. */
+  /** Created or updated at startup and on reload; never deleted. */
   readonly declaredTopics: readonly DeclaredTopic[];
   readonly kafka: KafkaConfig;
   readonly mqtt: MqttConfig;
-  /** Whose partitions `/metrics/detailed` tells of when it is asked for none. */
+  /** The default topics of `/metrics/detailed`. */
   readonly detailedTopics: readonly string[];
 }
 
 export interface ListenerConfig {
   readonly name: string;
-  /** `kafka`, `mqtt`, `mqtt-ws` or `http`; a front end's protocol name otherwise. */
+  /** `kafka`, `mqtt`, `mqtt-ws`, `http`, or the protocol name of another front end. */
   readonly protocol: string;
   readonly host: string;
   /** 0 = any free port. */
   readonly port: number;
-  /** What clients are told to connect to; absent = the address that the client reached. Never a wildcard. */
+  /** Defaults to the address that the client connected to. Never a wildcard. */
   readonly advertised?: { readonly host: string; readonly port: number };
   readonly connectionsMax: number;
-  /** Absent = clients connect directly. */
+  /** Addresses and CIDR ranges of trusted proxies. Enables the PROXY protocol. */
   readonly proxyTrusted?: readonly string[];
-  /** Connections a second; 0 = any number. */
+  /** New connections per second; 0 = unlimited. */
   readonly connectRateMax?: number;
   readonly origins?: readonly string[];
-  /** The admin API's: names by which requests may address it beside its own. */
+  /** Additional Host header values that the admin API accepts. */
   readonly hosts?: readonly string[];
 }
 
 export interface StorageConfig {
   readonly flushTimeoutMs: number;
-  /** 0 = none. */
   readonly diskReserveBytes: number;
   readonly checkIntervalMs: number;
   readonly checkpointBytes: number;
@@ -52,79 +48,71 @@ export interface StorageConfig {
 }
 
 export interface TopicDefaults {
-  /** Partitions of a topic made with −1 or by first use. */
   readonly partitions: number;
-  /** Upper bound of the partitions that one topic may be made with. */
   readonly partitionsMax: number;
   readonly autoCreate: boolean;
-  /** First use makes no further topic when this many exist, internal ones not counted. */
+  /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;
-  /** Kafka's names and values, numbers without units: `{ 'segment.bytes': '1073741824' }`. */
+  /** Kafka topic configs, without units: `{ 'segment.bytes': '1073741824' }`. */
   readonly config: Readonly<Record<string, string>>;
-  /** Partitions of each internal state topic; fixed when the topic is first made. */
+  /** The partition count of each internal state topic, fixed at creation. */
   readonly statePartitions: number;
 }
 
 export interface DeclaredTopic {
   readonly name: string;
-  /** −1 = the default when it is made, and then as many as it has. */
+  /** -1 creates the topic with the default count and leaves an existing topic's count unchanged. */
   readonly partitions: number;
   readonly config: Readonly<Record<string, string>>;
-  /** For whoever tries to change it; absent = nobody can be told where. */
+  /** Quoted in the error when a client tries to change a declared setting. */
   readonly origin?: DeclaredOrigin;
 }
 
-/** Where it is said, each as `file:line` or the name of a variable or flag. */
+/** The source of each setting of a declared topic: `file:line`, a variable name or a flag. */
 export interface DeclaredOrigin {
   readonly topic: string;
   readonly partitions: string;
-  /** By Kafka's names. */
   readonly config: Readonly<Record<string, string>>;
 }
 
 export interface KafkaConfig {
   readonly requestBytesMax: number;
-  /** Of all listeners; 0 = any number. */
+  /** Counted across all listeners; 0 = unlimited. */
   readonly connectionsPerAddressMax: number;
   readonly fetchMaxWaitMs: number;
   readonly fetchBytesMax: number;
   /** Largest size of a compressed batch after decompression. Defaults to 64 MiB. */
   readonly decompressedBytesMax?: number;
   readonly fetchSessionsMax: number;
-  /** A connection that says nothing and waits for nothing is closed after this; 0 = never. */
+  /** 0 disables the timeout. */
   readonly idleTimeoutMs: number;
   readonly groupsMax: number;
   readonly groupMembersMax: number;
   readonly groupMinSessionTimeoutMs: number;
   readonly groupMaxSessionTimeoutMs: number;
   readonly groupInitialRebalanceDelayMs: number;
-  /** Of members of the consumer protocol (KIP-848), for which the server sets it. */
+  /** Applies to the consumer protocol (KIP-848), in which the broker sets the timeout. */
   readonly groupConsumerSessionTimeoutMs: number;
   readonly groupConsumerHeartbeatIntervalMs: number;
   readonly offsetMetadataBytesMax: number;
-  /** Committed offsets of a group without members are kept this long. */
   readonly offsetsRetentionMs: number;
-  /** Longest that a producer may ask its transactions to last. */
   readonly transactionTimeoutMaxMs: number;
   readonly transactionalIdsMax: number;
-  /** A transactional id that has done nothing for so long is forgotten. */
   readonly transactionalIdExpirationMs: number;
-  /** How often transactions are looked for that have lasted too long. */
   readonly transactionAbortCheckMs: number;
 }
 
 export interface MqttConfig {
   readonly packetBytesMax: number;
-  /** From the connection to a whole CONNECT. */
   readonly connectTimeoutMs: number;
-  /** Kept alive at most this long by the client's word; 0 = as long as it asks. */
+  /** 0 = unlimited. */
   readonly keepaliveMaxSeconds: number;
   readonly receiveMaximum: number;
   readonly inflightMax: number;
   readonly topicAliasMaximum: number;
-  /** A session outlives its connection no longer than this; 0xffffffff = for ever. */
+  /** 0xffffffff = unlimited. */
   readonly sessionExpiryMaxSeconds: number;
-  /** 0 = any number, as of the queue's limits. */
+  /** 0 = unlimited, also for `queueCountMax` and `queueAgeMaxMs`. */
   readonly sessionsMax: number;
   readonly queueCountMax: number;
   readonly queueAgeMaxMs: number;
@@ -138,11 +126,11 @@ export interface MqttConfig {
   readonly userPropertiesMax: number;
   readonly userPropertyBytesMax: number;
   readonly connectBytesMax: number;
-  /** 0 = any number, in these two. */
+  /** 0 = unlimited, also for `publishRateMax`. */
   readonly connectionsPerAddressMax: number;
   readonly publishRateMax: number;
-  /** 0 = no `$SYS/broker/…`. */
+  /** 0 disables the `$SYS/broker/` topics. */
   readonly sysIntervalMs: number;
-  /** In the order in which they count, without conflicts. */
+  /** In priority order, already checked for conflicts. */
   readonly mappings: readonly MappingConfig[];
 }

@@ -1,5 +1,4 @@
-// What another configuration changes of the one in use: which keys take effect at once, which after a restart, and the
-// configuration that is in use then, the one and the other put together.
+// Compares two configurations to find which changes a reload can apply and which need a restart.
 import { isDeepStrictEqual } from 'node:util';
 import type { Address } from './address.ts';
 import { portsCollide } from './rules.ts';
@@ -7,16 +6,15 @@ import { type CheckedConfig, type CheckedListener, configSchema } from './schema
 import { schemaTree, type TableNode } from './schema-tree.ts';
 
 export interface ConfigChanges {
-  /** Keys as messages have them: `mqtt.receive_maximum`, `listener.lan`; rules by what they match: `mapping."x/#".qos`. */
+  /** Dotted keys, such as `mqtt.receive_maximum`, `listener.lan` or `mapping."x/#".qos`. */
   readonly applied: readonly string[];
   readonly needsRestart: readonly string[];
   readonly unchanged: readonly string[];
-  /** What is in use once the first are applied. */
+  /** The running configuration with the `applied` changes. */
   readonly merged: CheckedConfig;
 }
 
-/** Collects keys while the sections are gone through. */
-interface Lists {
+interface KeyLists {
   readonly applied: string[];
   readonly needsRestart: string[];
   readonly unchanged: string[];
@@ -25,12 +23,12 @@ interface Lists {
 type Section = { readonly [key: string]: unknown };
 
 export function changesBetween(running: CheckedConfig, next: CheckedConfig): ConfigChanges {
-  const lists: Lists = { applied: [], needsRestart: [], unchanged: [] };
+  const lists: KeyLists = { applied: [], needsRestart: [], unchanged: [] };
   const root = schemaTree(configSchema);
-  if (root.kind !== 'table') throw new TypeError('the configuration is a table');
+  if (root.kind !== 'table') throw new TypeError('the configuration schema must be a table');
   const merged: { [section: string]: unknown } = {};
   for (const [name, node] of root.keys) {
-    // The type of the whole has a type of its own for each section, which the schema's tree does not tell.
+    // The schema tree does not carry the static type of each section.
     const [before, after] = [running, next].map((config) => (config as unknown as Section)[name]);
     if (name === 'listener') merged[name] = mergeListeners(running.listener, next.listener, lists);
     else if (name === 'topic') merged[name] = compareByName(name, running.topic, next.topic, lists);
@@ -39,11 +37,11 @@ export function changesBetween(running: CheckedConfig, next: CheckedConfig): Con
       merged[name] = mergeTable(name, node, before as Section, after as Section, lists);
     else merged[name] = compare(name, before, after, lists);
   }
-  // Each section is one of the two configurations', or both put together key by key.
+  // Every value comes from one of the two validated configurations.
   return { ...lists, merged: merged as unknown as CheckedConfig };
 }
 
-function compare(key: string, before: unknown, after: unknown, lists: Lists): unknown {
+function compare(key: string, before: unknown, after: unknown, lists: KeyLists): unknown {
   lists[isDeepStrictEqual(before, after) ? 'unchanged' : 'applied'].push(key);
   return after;
 }
@@ -52,39 +50,40 @@ function compareByName<T extends { readonly name: string }>(
   section: string,
   before: readonly T[],
   after: readonly T[],
-  lists: Lists,
+  lists: KeyLists,
 ): readonly T[] {
   const names = new Set([...before, ...after].map(({ name }) => name));
-  const find = (all: readonly T[], name: string) => all.find((each) => each.name === name);
+  const find = (elements: readonly T[], name: string) =>
+    elements.find((candidate) => candidate.name === name);
   for (const name of names) compare(`${section}.${name}`, find(before, name), find(after, name), lists);
   return after;
 }
 
 type Rule = CheckedConfig['mapping'][number];
 
-/** A rule's name is what it matches. Where the same rules come in another order, that is all that is told. */
-function compareRules(before: readonly Rule[], after: readonly Rule[], lists: Lists): readonly Rule[] {
+/** Identifies mapping rules by their `match`. A change of order is reported as the key `mapping`. */
+function compareRules(before: readonly Rule[], after: readonly Rule[], lists: KeyLists): readonly Rule[] {
   const nameOf = ({ match, preset }: Rule): string => `mapping.${JSON.stringify(match ?? preset ?? '')}`;
-  const left = [...before];
-  const same: Rule[] = [];
+  const removed = [...before];
+  const kept: Rule[] = [];
   const changed: string[] = [];
   for (const rule of after) {
     const name = nameOf(rule);
-    const at = left.findIndex((each) => nameOf(each) === name);
-    const [was] = at < 0 ? [] : left.splice(at, 1);
-    if (was === undefined) changed.push(name);
+    const index = removed.findIndex((candidate) => nameOf(candidate) === name);
+    const [previous] = index < 0 ? [] : removed.splice(index, 1);
+    if (previous === undefined) changed.push(name);
     else {
-      same.push(was);
-      const [one, other] = [was as Section, rule as Section];
-      const members = new Set([...Object.keys(one), ...Object.keys(other)]);
-      const differing = [...members].filter((key) => !isDeepStrictEqual(one[key], other[key]));
+      kept.push(previous);
+      const [oldFields, newFields] = [previous as Section, rule as Section];
+      const members = new Set([...Object.keys(oldFields), ...Object.keys(newFields)]);
+      const differing = [...members].filter((key) => !isDeepStrictEqual(oldFields[key], newFields[key]));
       if (differing.length === 0) lists.unchanged.push(name);
       for (const key of differing) changed.push(`${name}.${key}`);
     }
   }
-  for (const key of left.map(nameOf)) changed.push(key);
-  const wasInOrder = same.every(
-    (rule, index) => index === 0 || before.indexOf(same[index - 1]!) < before.indexOf(rule),
+  for (const key of removed.map(nameOf)) changed.push(key);
+  const wasInOrder = kept.every(
+    (rule, index) => index === 0 || before.indexOf(kept[index - 1]!) < before.indexOf(rule),
   );
   if (!wasInOrder) changed.push('mapping');
   if (before.length + after.length === 0) lists.unchanged.push('mapping');
@@ -92,64 +91,70 @@ function compareRules(before: readonly Rule[], after: readonly Rule[], lists: Li
   return after;
 }
 
-function mergeTable(key: string, table: TableNode, before: Section, after: Section, lists: Lists): Section {
+function mergeTable(
+  key: string,
+  table: TableNode,
+  before: Section,
+  after: Section,
+  lists: KeyLists,
+): Section {
   const merged: { [key: string]: unknown } = {};
   for (const [name, node] of table.keys) {
-    const inner = `${key}.${/^[A-Za-z0-9_-]+$/.test(name) ? name : JSON.stringify(name)}`;
+    const childKey = `${key}.${/^[A-Za-z0-9_-]+$/.test(name) ? name : JSON.stringify(name)}`;
     if (node.kind === 'table') {
-      merged[name] = mergeTable(inner, node, before[name] as Section, after[name] as Section, lists);
+      merged[name] = mergeTable(childKey, node, before[name] as Section, after[name] as Section, lists);
       continue;
     }
     if (before[name] === undefined && after[name] === undefined) continue;
     const isSame = isDeepStrictEqual(before[name], after[name]);
-    const waits = !isSame && node.kind === 'value' && node.restart;
-    lists[isSame ? 'unchanged' : waits ? 'needsRestart' : 'applied'].push(inner);
-    const value = waits ? before[name] : after[name];
+    const needsRestart = !isSame && node.kind === 'value' && node.restart;
+    lists[isSame ? 'unchanged' : needsRestart ? 'needsRestart' : 'applied'].push(childKey);
+    const value = needsRestart ? before[name] : after[name];
     if (value !== undefined) merged[name] = value;
   }
   return merged;
 }
 
 /**
- * One whose address or protocol is another stays as it is, whatever else is said of it; one that is new waits for a
- * restart when its port is still taken by one that was there.
+ * A listener whose address or protocol changed keeps all its old settings until a restart. A new listener needs a
+ * restart if a running listener holds its port.
  */
 function mergeListeners(
   before: readonly CheckedListener[],
   after: readonly CheckedListener[],
-  lists: Lists,
+  lists: KeyLists,
 ): readonly CheckedListener[] {
   const merged: CheckedListener[] = [];
-  const waiting = new Set<string>();
+  const deferred = new Set<string>();
   for (const listener of after) {
     const running = before.find(({ name }) => name === listener.name);
     if (running !== undefined) merged.push(mergeListener(running, listener, lists));
-    else if (before.some(({ bind }) => portsCollide(bind, listener.bind))) waiting.add(listener.name);
+    else if (before.some(({ bind }) => portsCollide(bind, listener.bind))) deferred.add(listener.name);
     else merged.push(listener);
   }
-  const wanted = (bind: Address) =>
-    after.some((each) => waiting.has(each.name) && portsCollide(bind, each.bind));
+  const isPortReused = (bind: Address) =>
+    after.some((candidate) => deferred.has(candidate.name) && portsCollide(bind, candidate.bind));
   for (const listener of before) {
     if (after.some(({ name }) => name === listener.name)) continue;
-    if (wanted(listener.bind)) merged.push(listener);
-    lists[wanted(listener.bind) ? 'needsRestart' : 'applied'].push(`listener.${listener.name}`);
+    if (isPortReused(listener.bind)) merged.push(listener);
+    lists[isPortReused(listener.bind) ? 'needsRestart' : 'applied'].push(`listener.${listener.name}`);
   }
   for (const { name } of after) {
-    if (waiting.has(name)) lists.needsRestart.push(`listener.${name}`);
-    else if (!before.some((each) => each.name === name)) lists.applied.push(`listener.${name}`);
+    if (deferred.has(name)) lists.needsRestart.push(`listener.${name}`);
+    else if (!before.some((candidate) => candidate.name === name)) lists.applied.push(`listener.${name}`);
   }
   return merged;
 }
 
-function mergeListener(before: CheckedListener, after: CheckedListener, lists: Lists): CheckedListener {
-  const own: Lists = { applied: [], needsRestart: [], unchanged: [] };
+function mergeListener(before: CheckedListener, after: CheckedListener, lists: KeyLists): CheckedListener {
+  const listenerLists: KeyLists = { applied: [], needsRestart: [], unchanged: [] };
   const root = schemaTree(configSchema);
   const node = root.kind === 'table' ? root.keys.get('listener') : undefined;
-  if (node?.kind !== 'tables') throw new TypeError('the listeners are an array of tables');
-  mergeTable(`listener.${after.name}`, node.element, before, after, own);
-  const waits = own.needsRestart.length > 0;
-  for (const key of own.unchanged) lists.unchanged.push(key);
-  for (const key of own.needsRestart) lists.needsRestart.push(key);
-  for (const key of own.applied) lists[waits ? 'needsRestart' : 'applied'].push(key);
-  return waits ? before : after;
+  if (node?.kind !== 'tables') throw new TypeError('the listener schema must be an array of tables');
+  mergeTable(`listener.${after.name}`, node.element, before, after, listenerLists);
+  const needsRestart = listenerLists.needsRestart.length > 0;
+  for (const key of listenerLists.unchanged) lists.unchanged.push(key);
+  for (const key of listenerLists.needsRestart) lists.needsRestart.push(key);
+  for (const key of listenerLists.applied) lists[needsRestart ? 'needsRestart' : 'applied'].push(key);
+  return needsRestart ? before : after;
 }

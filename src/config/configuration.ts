@@ -1,5 +1,4 @@
-// The configuration of a hub that runs: what is in effect, and reading the file again. A file with anything wrong in it
-// changes nothing; what can take effect does, and the rest is told.
+// Holds the configuration of a running hub and reloads it. An invalid file changes nothing.
 import type { Log } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { changesBetween } from './changes.ts';
@@ -7,24 +6,23 @@ import { type EffectiveValue, effectiveValues } from './effective.ts';
 import type { Environment } from './interpolation.ts';
 import { type ConfigResult, type LoadedConfig, type LoadOptions, loadConfig, readConfig } from './load.ts';
 import { PartlyAppliedError } from './partly-applied.ts';
-import { type LogConfig, resolveBroker, resolveLog } from './resolve.ts';
+import { type LogConfig, resolveBroker } from './resolve.ts';
 import { type ConfigIssue, formatIssue, formatSource, sourceOf } from './sources.ts';
 
 export interface ReloadLists {
-  /** In effect now. */
   readonly applied: readonly string[];
-  /** Different in the file, and as before in the hub. */
+  /** Keys that changed in the file but keep their old value until a restart. */
   readonly needsRestart: readonly string[];
   readonly unchanged: readonly string[];
 }
 
-/** With a problem nothing has changed but what is `applied` all the same: the disk may fail half way. */
+/** A failed reload lists in `applied` any changes that took effect before the failure, such as a disk error. */
 export type ReloadResult =
   | (ReloadLists & { readonly issues?: undefined })
   | { readonly issues: readonly ConfigIssue[]; readonly applied: readonly string[] };
 
 export interface ValueInEffect extends EffectiveValue {
-  /** What the file says by now, where that takes a restart. */
+  /** The value in the file, if it takes effect only after a restart. */
   readonly pending?: unknown;
 }
 
@@ -32,8 +30,8 @@ export interface ConfigurationOptions {
   readonly loaded: LoadedConfig;
   readonly options: LoadOptions;
   /**
-   * Puts it into effect. Throws, with a sentence for whoever configures, when that cannot be done; then nothing of it is,
-   * but for what a PartlyAppliedError names.
+   * Applies a configuration. If it throws, nothing has changed except the keys that a PartlyAppliedError lists. The
+   * error message is shown to the operator.
    */
   apply(broker: BrokerConfig, log: LogConfig): Promise<void>;
   readonly log: Log;
@@ -41,16 +39,16 @@ export interface ConfigurationOptions {
 
 export class Configuration {
   readonly file: string;
-  /** False where it is the options of a program that the hub is part of: there is nothing to read again. */
+  /** False for an embedded hub, which has no file to reload. */
   readonly isFile: boolean;
-  /** How often the file was read again, and what came of it. */
+  /** Reload counts by result. */
   readonly reloads = { applied: 0, refused: 0 };
   readonly #options: LoadOptions;
   readonly #log: Log;
   readonly #apply: ConfigurationOptions['apply'];
   #loaded: LoadedConfig;
   #inEffect: ReadonlyMap<string, ValueInEffect>;
-  /** One file is read after the other. */
+  /** Serializes reloads. */
   #reloading: Promise<unknown> = Promise.resolve();
 
   constructor({ loaded, options, apply, log }: ConfigurationOptions) {
@@ -63,24 +61,24 @@ export class Configuration {
     this.#inEffect = new Map(effectiveValues(loaded.written).map((value) => [value.key, value]));
   }
 
-  /** In the order of the file's schema; a secret has no value. */
+  /** Returns the values in schema order, with secrets redacted. */
   values(): readonly ValueInEffect[] {
     return [...this.#inEffect.values()];
   }
 
-  /** Never rejects for what is wrong with the file or cannot be put into effect. */
+  /** Validation and apply failures are returned as issues, not thrown. */
   reload(): Promise<ReloadResult> {
     const reloaded = this.#reloading.then(() => this.#reload());
     this.#reloading = reloaded.then(
-      (result) => this.#tell(result),
-      () => undefined, // the failure is the caller's
+      (result) => this.#report(result),
+      () => undefined, // the caller handles the rejection
     );
     return reloaded;
   }
 
   /**
-   * What would be wrong with another text of the file, or what a reload of it would do. Variables that the file in use does
-   * not name count as not set: whoever may ask this must not be told what else is in the environment.
+   * Performs a dry run of a reload with `text`. Variables that the current file does not reference are treated as
+   * unset, so that the caller cannot read the rest of the environment.
    */
   check(text: string): ReloadResult {
     const environment = this.#environmentInUse();
@@ -100,10 +98,10 @@ export class Configuration {
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     const next = result.config;
     const changes = changesBetween(this.#loaded.checked, next.checked);
-    const placeOf = (path: readonly (string | number)[]) => formatSource(sourceOf(next.written, path));
-    const broker = resolveBroker(changes.merged, this.#options.workingDirectory, placeOf);
+    const locate = (path: readonly (string | number)[]) => formatSource(sourceOf(next.written, path));
+    const broker = resolveBroker(changes.merged, this.#options.workingDirectory, locate);
     try {
-      await this.#apply(broker, resolveLog(changes.merged));
+      await this.#apply(broker, changes.merged.log);
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);
       const source = { kind: 'file', file: this.file, line: undefined } as const;
@@ -115,7 +113,7 @@ export class Configuration {
     return listsOf(changes);
   }
 
-  #tell(result: ReloadResult): void {
+  #report(result: ReloadResult): void {
     this.reloads[result.issues === undefined ? 'applied' : 'refused']++;
     if (result.issues !== undefined) {
       const problems = result.issues.map(formatIssue);
@@ -136,24 +134,26 @@ export class Configuration {
     });
   }
 
-  /** Of the new file, but for what waits for a restart. */
-  #valuesAfter(next: LoadedConfig, waiting: ReadonlySet<string>): ReadonlyMap<string, ValueInEffect> {
-    const isWaiting = (key: string) => waiting.has(key) || waiting.has(key.split('.', 2).join('.')); // a listener waits as a whole
+  /** Returns the new file's values, keeping the old value of each key that needs a restart. */
+  #valuesAfter(next: LoadedConfig, deferred: ReadonlySet<string>): ReadonlyMap<string, ValueInEffect> {
+    const isDeferred = (key: string) => deferred.has(key) || deferred.has(key.split('.', 2).join('.')); // a listener is deferred as a whole
     const after = effectiveValues(next.written).flatMap((value): ValueInEffect[] => {
-      if (!isWaiting(value.key)) return [value];
+      if (!isDeferred(value.key)) return [value];
       const { pending: _, ...before } = this.#inEffect.get(value.key) ?? {};
       return 'key' in before ? [{ ...(before as EffectiveValue), pending: value.value }] : [];
     });
-    const gone = [...this.#inEffect.values()].filter(
-      ({ key }) => isWaiting(key) && !after.some((value) => value.key === key),
+    const removed = [...this.#inEffect.values()].filter(
+      ({ key }) => isDeferred(key) && !after.some((value) => value.key === key),
     );
-    return new Map([...after, ...gone].map((value) => [value.key, value]));
+    return new Map([...after, ...removed].map((value) => [value.key, value]));
   }
 
   #environmentInUse(): Environment {
-    const asked = this.#loaded.written.variables;
-    const names = Object.entries(this.#options.environment);
-    return Object.fromEntries(names.filter(([name]) => name.startsWith('POLYLOG__') || asked.has(name)));
+    const referenced = this.#loaded.written.variables;
+    const variables = Object.entries(this.#options.environment);
+    return Object.fromEntries(
+      variables.filter(([name]) => name.startsWith('POLYLOG__') || referenced.has(name)),
+    );
   }
 }
 

@@ -1,21 +1,21 @@
-// What is in effect: every value of the configuration with its key and where it comes from.
+// Lists every effective configuration value with its key and source.
 import { configSchema } from './schema.ts';
 import { type Path, type SchemaNode, schemaTree } from './schema-tree.ts';
 import { dottedKey, type Source, sourceOf, valueAt, type WrittenTree } from './sources.ts';
 
 export interface EffectiveValue {
-  /** From the section on; elements of arrays by position. */
+  /** Identifies array elements by index. */
   readonly path: Path;
-  /** Dotted, elements of arrays by name. */
+  /** The dotted key, which identifies array elements by name. */
   readonly key: string;
-  /** As it is written, or would be; undefined for a secret. */
+  /** The value before unit conversion; undefined for a secret. */
   readonly value: unknown;
   readonly source: Source;
-  /** Another value would be in effect after a restart only. */
+  /** Whether a change requires a restart. */
   readonly restart: boolean;
 }
 
-/** In the order of the schema; what is neither written nor has a default is left out. */
+/** Returns the values in schema order, omitting unset keys that have no default. */
 export function effectiveValues(tree: WrittenTree): EffectiveValue[] {
   return [...valuesUnder(tree, schemaTree(configSchema), [])];
 }
@@ -32,10 +32,10 @@ function* valuesUnder(tree: WrittenTree, node: SchemaNode, path: Path): Generato
       return;
     }
     case 'value': {
-      const written = valueAt(tree.values, path);
-      const value = written ?? node.default;
+      const raw = valueAt(tree.values, path);
+      const value = raw ?? node.default;
       if (value === undefined) return;
-      const source: Source = written === undefined ? { kind: 'default' } : sourceOf(tree, path);
+      const source: Source = raw === undefined ? { kind: 'default' } : sourceOf(tree, path);
       const key = dottedKey(tree.values, path);
       yield { path, key, value: source.kind === 'secret' ? undefined : value, source, restart: node.restart };
       return;

@@ -1,5 +1,5 @@
-// `${NAME}`, `${NAME:default}` and `${NAME:-default}` in strings of the configuration file, replaced from the environment. They are
-// replaced in values, after parsing: what a variable holds can never become a key or a table.
+// Substitutes `${NAME}`, `${NAME:default}` and `${NAME:-default}` from the environment. Substitution runs after
+// parsing, so a variable cannot inject a key or a table.
 import { nodeAt, type Path, type SchemaNode } from './schema-tree.ts';
 import {
   type ConfigIssue,
@@ -12,7 +12,7 @@ import {
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Replaces in place. A value that is nothing but text from the environment may be a number or a boolean. */
+/** Substitutes in place and converts each changed value to the type of its key. */
 export function interpolate(tree: WrittenTree, schema: SchemaNode, environment: Environment): ConfigIssue[] {
   const issues: ConfigIssue[] = [];
   const visit = (value: unknown, path: Path): unknown => {
@@ -24,24 +24,24 @@ export function interpolate(tree: WrittenTree, schema: SchemaNode, environment: 
   const replace = (text: string, path: Path): unknown => {
     // In a retention, `${NAME:-1}` defaults to -1 (unlimited). The shell's reading, 1 ms or 1 byte, would delete the data.
     const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
-    const found = substitute(text, environment, tree.variables, { keepDash });
-    for (const problem of found.problems) {
+    const result = substitute(text, environment, tree.variables, { keepDash });
+    for (const problem of result.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
     }
-    return found.text === text ? text : readText(nodeAt(schema, path), found.text);
+    return result.text === text ? text : readText(nodeAt(schema, path), result.text);
   };
   visit(tree.values satisfies WrittenTable, []);
   return issues;
 }
 
 /**
- * Replaces the variables in one string and adds their names to `asked`. As in a shell, the default after `:-` also applies
+ * Replaces the variables in one string and adds their names to `referenced`. As in a shell, the default after `:-` also applies
  * to an empty variable. With `keepDash`, the dash is the first character of the default instead.
  */
 export function substitute(
   text: string,
   environment: Environment,
-  asked: Set<string>,
+  referenced: Set<string>,
   { keepDash }: { readonly keepDash: boolean },
 ) {
   const problems: { message: string; hint: string }[] = [];
@@ -51,13 +51,13 @@ export function substitute(
       if (match === '$${') return '${';
       if (name === undefined) {
         problems.push({
-          message: '"${" opens no variable',
-          // biome-ignore lint/suspicious/noTemplateCurlyInString: it is about just that.
-          hint: 'write "${NAME}", "${NAME:default}", or "$${" for the characters',
+          message: '"${" does not start a valid variable reference',
+          // biome-ignore lint/suspicious/noTemplateCurlyInString: the hint shows the variable syntax.
+          hint: 'write "${NAME}" or "${NAME:default}", or escape it as "$${"',
         });
         return match;
       }
-      asked.add(name);
+      referenced.add(name);
       if (!keepDash && fallback?.startsWith(':-')) return environment[name] || fallback.slice(2);
       const value = environment[name] ?? fallback?.slice(1);
       if (value === undefined) {
@@ -72,11 +72,11 @@ export function substitute(
   return { text: replaced, problems };
 }
 
-/** Text from the environment or a flag, as the type that its key has; as it is where it does not fit. */
+/** Converts a string to the type of its key. An unconvertible string is returned unchanged. */
 export function readText(node: SchemaNode | undefined, text: string): unknown {
   if (node?.kind !== 'value') return text;
   if (node.type === 'boolean' && /^(?:true|false)$/i.test(text)) return text.toLowerCase() === 'true';
   if (node.type === 'number' && /^-?\d{1,15}(?:\.\d+)?$/.test(text)) return Number(text);
-  if (node.type === 'list') return text === '' ? [] : text.split(',').map((each) => each.trim());
+  if (node.type === 'list') return text === '' ? [] : text.split(',').map((item) => item.trim());
   return text;
 }

@@ -1,5 +1,5 @@
-// Configuration: file → `${NAME}` → environment → flags → schema → rules → resolved values. Every problem is
-// collected before any is told; with one problem nothing is started.
+// Loads the configuration: file → `${NAME}` → environment → flags → schema → cross-field rules → resolved values. All
+// issues are collected and reported together.
 import { readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { parse, TomlError } from 'smol-toml';
@@ -7,7 +7,7 @@ import type { BrokerConfig } from './broker-config.ts';
 import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory.ts';
 import { type Environment, interpolate } from './interpolation.ts';
 import { overrideFromEnvironment, overrideFromFlags } from './overrides.ts';
-import { type LogConfig, resolveBroker, resolveLog } from './resolve.ts';
+import { type LogConfig, resolveBroker } from './resolve.ts';
 import { brokenRules } from './rules.ts';
 import { type CheckedConfig, configSchema } from './schema.ts';
 import { schemaIssues } from './schema-issues.ts';
@@ -29,9 +29,9 @@ export interface LoadedConfig {
   readonly file: string;
   readonly broker: BrokerConfig;
   readonly log: LogConfig;
-  /** What both were made of. */
+  /** The validated values from which `broker` and `log` were resolved. */
   readonly checked: CheckedConfig;
-  /** For showing each value with its source. */
+  /** The values before validation, with their sources. */
   readonly written: WrittenTree;
   /** Problems that do not prevent a start. */
   readonly warnings: readonly ConfigIssue[];
@@ -42,14 +42,14 @@ export type ConfigResult =
   | { readonly config?: undefined; readonly issues: readonly ConfigIssue[] };
 
 export interface LoadOptions {
-  /** As shown in messages, and opened relative to `workingDirectory`. */
+  /** Shown verbatim in messages and resolved against `workingDirectory`. */
   readonly file: string;
   readonly environment: Environment;
   /** `section.key=value`, from flags. */
   readonly settings: readonly string[];
-  /** What relative paths in the configuration start from. */
+  /** The base for relative paths. */
   readonly workingDirectory: string;
-  /** The hub is of use to who has it in his own process, without a listener too. */
+  /** An embedded hub needs no listener and gets no default listeners. */
   readonly isEmbedded?: boolean;
   /** Rejects a file without `[[listener]]` instead of adding the default listeners. */
   readonly requiresListener?: boolean;
@@ -63,7 +63,7 @@ const DEFAULT_LISTENERS = [
   { name: 'admin', protocol: 'http', bind: '127.0.0.1:9640' },
 ];
 
-/** Far above any real configuration; keeps a wrong file (a log, a device) from being read whole. */
+/** Guards against reading a wrong file, such as a log, into memory. */
 const FILE_BYTES_MAX = 16 * 1024 ** 2;
 
 export async function loadConfig(options: LoadOptions): Promise<ConfigResult> {
@@ -72,7 +72,7 @@ export async function loadConfig(options: LoadOptions): Promise<ConfigResult> {
   return readConfig(text, options);
 }
 
-/** {@link loadConfig} for the text of a file that is already there. */
+/** Like {@link loadConfig}, but takes the file's content. */
 export function readConfig(text: string, options: LoadOptions): ConfigResult {
   const document = parseDocument(text, options);
   if ('message' in document) return { issues: [document] };
@@ -85,14 +85,14 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   issues.push(...overrideFromFlags(tree, schema, options.settings));
   normalizeValues(tree.values, schema);
   const warnings = expandDataDirectory(tree, dataDirTemplate, options);
-  const checked = configSchema.safeParse(tree.values, ONCE);
-  if (!checked.success) issues.push(...schemaIssues(tree, schema, checked.error.issues));
-  for (const { path: at, ...broken } of brokenRules(tree.values, options)) {
-    issues.push({ source: sourceOf(tree, at), key: dottedKey(tree.values, at), ...broken });
+  const parsed = configSchema.safeParse(tree.values, ONCE);
+  if (!parsed.success) issues.push(...schemaIssues(tree, schema, parsed.error.issues));
+  for (const { path: keyPath, ...violation } of brokenRules(tree.values, options)) {
+    issues.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...violation });
   }
-  if (!checked.success || issues.length > 0)
-    return { issues: sortIssues(oncePerKey(issues)).map(withoutSecret) };
-  return { config: resolve(checked.data, tree, warnings, options) };
+  if (!parsed.success || issues.length > 0)
+    return { issues: sortIssues(firstIssuePerKey(issues)).map(redactSecret) };
+  return { config: resolve(parsed.data, tree, warnings, options) };
 }
 
 function addDefaultListeners(tree: WrittenTree): void {
@@ -102,14 +102,21 @@ function addDefaultListeners(tree: WrittenTree): void {
 }
 
 function resolve(
-  checked: CheckedConfig,
-  written: WrittenTree,
+  validated: CheckedConfig,
+  raw: WrittenTree,
   warnings: readonly ConfigIssue[],
   options: LoadOptions,
 ): LoadedConfig {
-  const placeOf = (path: Path) => formatSource(sourceOf(written, path));
-  const broker = resolveBroker(checked, options.workingDirectory, placeOf);
-  return { file: options.file, broker, log: resolveLog(checked), checked, written, warnings };
+  const locate = (path: Path) => formatSource(sourceOf(raw, path));
+  const broker = resolveBroker(validated, options.workingDirectory, locate);
+  return {
+    file: options.file,
+    broker,
+    log: validated.log,
+    checked: validated,
+    written: raw,
+    warnings,
+  };
 }
 
 async function readConfigFile(file: string, workingDirectory: string): Promise<string | ConfigIssue> {
@@ -118,10 +125,10 @@ async function readConfigFile(file: string, workingDirectory: string): Promise<s
     const absolute = path.resolve(workingDirectory, expandHome(file));
     const { size } = await stat(absolute);
     if (size > FILE_BYTES_MAX)
-      return { source, key: '', message: `is ${size} bytes, too large for a configuration` };
+      return { source, key: '', message: `is too large: ${size} bytes, the limit is ${FILE_BYTES_MAX}` };
     return decode(await readFile(absolute), file);
   } catch (error) {
-    return { source, key: '', message: readProblem(error) };
+    return { source, key: '', message: describeReadError(error) };
   }
 }
 
@@ -144,13 +151,13 @@ function detectEncoding([first, second]: Buffer): string {
   return 'UTF-8';
 }
 
-function readProblem(error: unknown): string {
+function describeReadError(error: unknown): string {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   switch (code) {
     case 'ENOENT':
-      return 'there is no such file';
+      return 'no such file';
     case 'EACCES':
-      return 'may not be read (permission denied)';
+      return 'permission denied';
     case 'EISDIR':
       return 'is a directory';
     default:
@@ -173,16 +180,16 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): Written
     return {
       file,
       values: parse(text, { integersAsBigInt: 'asNeeded' }),
-      // A program's options have no lines.
+      // Embedded options have no line numbers.
       lines: isEmbedded === true ? new Map() : locateKeys(text),
       overridden: new Map(),
       variables: new Set(),
     };
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
-    const said = error.message.split('\n', 1)[0]!.replace(/^Invalid TOML document: /, '');
+    const reason = error.message.split('\n', 1)[0]!.replace(/^Invalid TOML document: /, '');
     const source = { kind: 'file', file, line: error.line } as const;
-    return { source, key: '', message: `is not TOML: ${said}`, hint: syntaxHint(text, error) };
+    return { source, key: '', message: `invalid TOML: ${reason}`, hint: syntaxHint(text, error) };
   }
 }
 
@@ -194,14 +201,18 @@ function syntaxHint(text: string, { line, column }: TomlError): string {
   return `column ${column}`;
 }
 
-/** What is wrong with a secret is said without it. */
-function withoutSecret(issue: ConfigIssue): ConfigIssue {
+/** Redacts an issue about a secret, because messages quote the invalid value. */
+function redactSecret(issue: ConfigIssue): ConfigIssue {
   if (issue.source.kind !== 'secret' || issue.key === '') return issue;
-  return { ...issue, message: `${issue.source.file} does not hold what this key takes`, hint: undefined };
+  return {
+    ...issue,
+    message: `${issue.source.file} contains an invalid value for this key`,
+    hint: undefined,
+  };
 }
 
-/** A variable that is missing leaves its text in the value, which the schema then refuses once more. */
-function oncePerKey(issues: readonly ConfigIssue[]): ConfigIssue[] {
+/** Keeps the first issue per key. An unset variable would otherwise also be reported by the schema. */
+function firstIssuePerKey(issues: readonly ConfigIssue[]): ConfigIssue[] {
   const seen = new Set<string>();
   return issues.filter((issue) => {
     if (issue.key === '') return true;

@@ -1,5 +1,5 @@
-// What this machine has against the configuration, at this moment: ports that are taken, disks that are full, names that
-// nobody knows. None of it is wrong with the file, so it is told as warnings, and the hub may start all the same.
+// Checks the configuration against the host: ports in use, free disk space and DNS. These conditions can change, so
+// they are reported as warnings.
 import { lookup } from 'node:dns/promises';
 import { readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
@@ -8,44 +8,48 @@ import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import type { LoadedConfig } from './load.ts';
 import { lockHolder, portsOf } from './processes.ts';
-import { type ConfigIssue, type Source, sourceOf } from './sources.ts';
+import type { Path } from './schema-tree.ts';
+import { type ConfigIssue, dottedKey, type Source, sourceOf } from './sources.ts';
 import { formatSize } from './units.ts';
-
-type Path = readonly (string | number)[];
 
 export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]> {
   const { dataDirectory, listeners } = config.broker;
   const hubPid = await lockHolder(path.join(dataDirectory, 'index', 'LOCK'));
   const hubPorts = hubPid === undefined ? new Set<number>() : await portsOf(hubPid);
-  const found = await Promise.all([
+  const issues = await Promise.all([
     checkDataDirectory(config, hubPid),
     checkDisk(config),
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
   ]);
-  return found.flat();
+  return issues.flat();
 }
 
 async function checkDataDirectory(config: LoadedConfig, hubPid: number | undefined): Promise<ConfigIssue[]> {
   const { dataDirectory, nodeId } = config.broker;
   const issues: ConfigIssue[] = [];
   if (hubPid !== undefined) {
-    const hint = 'a second one would not start';
+    const hint = 'stop it before starting another';
     issues.push(
-      issueAt(config, ['server', 'data_dir'], `a hub runs on ${dataDirectory} (process ${hubPid})`, hint),
+      issueAt(
+        config,
+        ['server', 'data_dir'],
+        `${dataDirectory} is in use by a running hub (process ${hubPid})`,
+        hint,
+      ),
     );
   }
   const owner = await nodeIdOf(dataDirectory);
   if (owner !== undefined && owner !== nodeId) {
-    const message = `the data in ${dataDirectory} is that of node ${owner}`;
+    const message = `the data in ${dataDirectory} belongs to node ${owner}`;
     issues.push(
-      issueAt(config, ['server', 'node_id'], message, `write ${owner}, or choose another data_dir`),
+      issueAt(config, ['server', 'node_id'], message, `set node_id to ${owner}, or choose another data_dir`),
     );
   }
   return issues;
 }
 
-/** Undefined where there is no data yet, or what is there cannot be read: the start says more. */
+/** Returns undefined if node.json is missing or unreadable. Startup reports an unreadable file. */
 async function nodeIdOf(dataDirectory: string): Promise<number | undefined> {
   try {
     const node: unknown = JSON.parse(await readFile(path.join(dataDirectory, 'node.json'), 'utf8'));
@@ -61,31 +65,31 @@ async function checkDisk(config: LoadedConfig): Promise<ConfigIssue[]> {
   const free = await freeBytes(dataDirectory);
   if (free === undefined || free >= storage.diskReserveBytes) return [];
   const mebibytes = `${Math.floor(free / 1024 ** 2)}MiB`;
-  const message = `${mebibytes} are free on the disk, and the reserve is ${formatSize(storage.diskReserveBytes)}: appends would be refused`;
+  const message = `free disk space (${mebibytes}) is below the reserve (${formatSize(storage.diskReserveBytes)}); appends would be rejected`;
   return [issueAt(config, ['storage', 'disk_reserve_size'], message)];
 }
 
-/** Of the file system that the directory is, or will be, on. */
+/** Uses the nearest existing ancestor if the directory does not exist yet. */
 async function freeBytes(directory: string): Promise<number | undefined> {
-  for (let at = directory; ; at = path.dirname(at)) {
+  for (let ancestor = directory; ; ancestor = path.dirname(ancestor)) {
     try {
       // The same rule as the store's `blocksToBytes`; importing the store would load its native modules.
-      const status: { bavail: number; bsize: number; frsize?: number } = await statfs(at);
+      const status: { bavail: number; bsize: number; frsize?: number } = await statfs(ancestor);
       return status.bavail * (status.frsize || status.bsize);
     } catch {
-      if (path.dirname(at) === at) return undefined;
+      if (path.dirname(ancestor) === ancestor) return undefined;
     }
   }
 }
 
 const BIND_REASONS: Readonly<Record<string, string>> = {
-  EADDRNOTAVAIL: 'this machine has no such address now',
-  EACCES: 'this user may not listen there (ports below 1024 need a privilege)',
-  ENOTFOUND: 'the host name is not known',
-  EAI_AGAIN: 'the host name cannot be looked up now',
+  EADDRNOTAVAIL: 'address not available on this machine',
+  EACCES: 'permission denied (ports below 1024 require privileges)',
+  ENOTFOUND: 'host not found',
+  EAI_AGAIN: 'temporary failure in name resolution',
 };
 
-/** Listening for a moment is the only question that has a sure answer. */
+/** Binds the port briefly, which is the only reliable test. */
 async function checkPort(
   config: LoadedConfig,
   { host, port }: ListenerConfig,
@@ -96,10 +100,10 @@ async function checkPort(
   const problem = await listenProblem({ host, port });
   if (problem === undefined) return [];
   const code = problem.code ?? problem.message;
-  const taken = hubPorts.has(port)
-    ? 'the hub that runs on this data directory listens there'
-    : 'another program listens there';
-  const reason = code === 'EADDRINUSE' ? taken : (BIND_REASONS[code] ?? code);
+  const inUse = hubPorts.has(port)
+    ? 'address already in use by the hub running on this data directory'
+    : 'address already in use';
+  const reason = code === 'EADDRINUSE' ? inUse : (BIND_REASONS[code] ?? code);
   return [issueAt(config, ['listener', index, 'bind'], `${formatAddress({ host, port })}: ${reason}`)];
 }
 
@@ -109,26 +113,22 @@ async function checkAdvertised(
   index: number,
 ): Promise<ConfigIssue[]> {
   if (advertised === undefined) return [];
-  const at = ['listener', index, 'advertised'];
+  const keyPath = ['listener', index, 'advertised'];
   if (isLoopback(advertised.host) && !isLoopback(host)) {
-    const message = `clients on other machines would be told to connect to themselves (${advertised.host})`;
-    return [issueAt(config, at, message, 'write the name or address that they use')];
+    const message = `${advertised.host} is a loopback address, which remote clients cannot reach`;
+    return [issueAt(config, keyPath, message, 'advertise the host name or address that clients use')];
   }
   const code = await lookup(advertised.host).then(
     () => undefined,
     (error: NodeJS.ErrnoException) => error.code ?? error.message,
   );
   if (code === undefined) return [];
-  const message = `${advertised.host} cannot be looked up here (${code})`;
-  return [issueAt(config, at, message, 'clients must be able to')];
+  const message = `cannot resolve ${advertised.host} (${code})`;
+  return [issueAt(config, keyPath, message, 'make sure that clients can resolve it')];
 }
 
-function issueAt({ written }: LoadedConfig, at: Path, message: string, hint?: string): ConfigIssue {
-  const isWritten = written.values[String(at[0])] !== undefined;
-  const source: Source = isWritten ? sourceOf(written, at) : { kind: 'default' };
-  const element = typeof at[1] === 'number' ? written.values[String(at[0])] : undefined;
-  const named: unknown = Array.isArray(element) ? element[at[1] as number] : undefined; // the index of an element
-  const name = typeof named === 'object' && named !== null && 'name' in named ? String(named.name) : at[1];
-  const key = [at[0], name, ...at.slice(2)].join('.');
-  return { source, key, message, hint };
+function issueAt({ written }: LoadedConfig, keyPath: Path, message: string, hint?: string): ConfigIssue {
+  const isSet = written.values[String(keyPath[0])] !== undefined;
+  const source: Source = isSet ? sourceOf(written, keyPath) : { kind: 'default' };
+  return { source, key: dottedKey(written.values, keyPath), message, hint };
 }

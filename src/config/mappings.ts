@@ -1,4 +1,4 @@
-// `[[mapping]]`: its keys, what the rules must be to each other, and the rules as the MQTT front end takes them.
+// The schema, validation and resolution of `[[mapping]]` rules.
 import * as z from 'zod';
 import { mappingConflicts } from '../../protocols/mqtt/mapping/conflicts.ts';
 import type { MappingRule } from '../../protocols/mqtt/mapping/rule.ts';
@@ -7,48 +7,46 @@ import type { BrokenRule, Numbered } from './broken-rule.ts';
 export const mappingSchema = z.strictObject({
   match: z.string().min(1).max(1024).optional().meta({
     description:
-      'Which MQTT topics the rule is for: a topic filter whose levels may be named, as in `plant/{site}/+/telemetry/#`. The first rule that matches counts. Required without a preset.',
+      'MQTT topic filter with optional named levels, such as `plant/{site}/+/telemetry/#`. The first matching rule applies. Required unless `preset` is set.',
   }),
   preset: z.enum(['dotted']).optional().meta({
-    description:
-      '`dotted`: MQTT topic `a/b/c` is Kafka topic `a.b.c`, one to one. Takes the place of `topic`.',
+    description: '`dotted` maps MQTT topic `a/b/c` to Kafka topic `a.b.c`. Replaces `topic`.',
   }),
   topic: z.string().min(1).max(1024).optional().meta({
     description:
-      'Kafka topic, with `{name}` for what `match` has captured and `{mqttTopic}`. Unset: as without a rule.',
+      'Kafka topic template. May use `{mqttTopic}` and any `{name}` captured by `match`. Unset: the default mapping.',
   }),
   key: z.string().max(1024).prefault('{mqttTopic}').meta({
-    description: 'Key of the records, with `{name}`, `{mqttTopic}` and `{clientId}`.',
+    description: 'Record key template. May use `{name}`, `{mqttTopic}` and `{clientId}`.',
   }),
   qos: z
     .union([z.literal(0), z.literal(1), z.literal(2)])
     .prefault(1)
     .meta({
-      description: 'QoS of records that Kafka clients wrote, at most: a subscription may ask for less.',
+      description: 'Maximum QoS for delivering records written by Kafka clients.',
       form: '0, 1 or 2',
     }),
   retain: z.enum(['store', 'ignore']).prefault('store').meta({
-    description: '`ignore`: publishes are taken as not retained.',
+    description: '`ignore` clears the retain flag of incoming messages.',
   }),
   direction: z.enum(['both', 'in', 'out']).prefault('both').meta({
     description:
-      '`in`: from MQTT to the log alone, subscribers get nothing. `out`: to MQTT subscribers alone, publishes are refused.',
+      '`in`: publishes are stored but not delivered to MQTT subscribers. `out`: records are delivered but MQTT publishes are rejected.',
   }),
   isolation: z.enum(['read_committed', 'read_uncommitted']).prefault('read_committed').meta({
     description:
-      '`read_uncommitted`: subscribers get the records of transactions at once, whether or not they are committed.',
+      '`read_uncommitted` delivers transactional records to subscribers without waiting for the commit.',
   }),
   replay: z.boolean().prefault(true).meta({
-    description: 'Whether a subscriber may ask for history.',
+    description: 'Whether subscribers may replay stored messages.',
   }),
 });
 
-/** As broker-config.ts has it. */
 export type MappingConfig = MappingRule;
 
 export type CheckedMapping = z.output<typeof mappingSchema>;
 
-/** The preset is for everything, unless it says what for. */
+/** A preset without `match` applies to all topics. */
 export function resolveMapping({ match, preset, topic, ...rest }: CheckedMapping): MappingRule {
   return {
     match: match ?? '#',
@@ -65,7 +63,7 @@ export function* mappingRules(mappings: readonly Numbered<CheckedMapping>[]): Ge
     yield {
       path: ['mapping', index, 'match'],
       message: 'is missing',
-      hint: 'a topic filter such as "plant/{site}/#"; only a preset goes without',
+      hint: 'set a topic filter such as "plant/{site}/#", or use a preset',
     };
   }
   const indexOf = (position: number) => usable[position]!.index;

@@ -1,6 +1,6 @@
-// The known word that a mistyped one was most likely meant to be.
+// Finds "did you mean" suggestions for mistyped words.
 
-/** Undefined when nothing is near: a wrong suggestion is worse than none. */
+/** Returns the most similar known word, or undefined if none is close. */
 export function nearest(word: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Math.max(2, Math.floor(word.length / 3)) + 1;
@@ -14,13 +14,13 @@ export function nearest(word: string, known: readonly string[]): string | undefi
   return (
     best ??
     known.find((candidate) => sameWords(candidate, word)) ??
-    known.find((candidate) => begins(candidate, word))
+    known.find((candidate) => isEitherPrefix(candidate, word))
   );
 }
 
-/** Insertions, deletions, replacements and swaps of neighbours (optimal string alignment). */
+/** Optimal string alignment distance: counts insertions, deletions, substitutions and transpositions. */
 function editDistance(left: string, right: string): number {
-  // A key of any length may come from the environment; past this it resembles nothing.
+  // Bounds the work for arbitrarily long input.
   if (left.length > 64) return Number.POSITIVE_INFINITY;
   let beforeLast: number[] = [];
   let last = Array.from({ length: right.length + 1 }, (_, column) => column);
@@ -39,16 +39,14 @@ function editDistance(left: string, right: string): number {
   return last[right.length]!;
 }
 
-/** `packet_max_size` for `max_packet_size`. */
+/** Matches reordered words, such as `packet_max_size` and `max_packet_size`. */
 function sameWords(left: string, right: string): boolean {
   const words = (key: string) => key.toLowerCase().split(/[._-]/).sort().join(' ');
   return words(left) === words(right);
 }
 
-/** `keepalive` for `keepalive_max`, and the other way round. */
-function begins(left: string, right: string): boolean {
-  const [short, long] = [left.toLowerCase(), right.toLowerCase()].sort(
-    (one, other) => one.length - other.length,
-  );
+/** Matches if either word is a prefix of the other, such as `keepalive` and `keepalive_max`. */
+function isEitherPrefix(left: string, right: string): boolean {
+  const [short, long] = [left.toLowerCase(), right.toLowerCase()].sort((a, b) => a.length - b.length);
   return short!.length >= 4 && long!.startsWith(short!);
 }

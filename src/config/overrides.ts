@@ -1,5 +1,5 @@
-// `POLYLOG__SECTION__KEY`, or `POLYLOG__SECTION__KEY_FILE` with the name of a file that holds the value, and `--set section.key=value`: one value each, put over the file's.
-// An element of an array is named by its `name`: `POLYLOG__LISTENER__kafka__BIND`, `--set listener.kafka.bind=…`.
+// Applies overrides: `POLYLOG__SECTION__KEY`, `POLYLOG__SECTION__KEY_FILE` (reads the value from a file) and `--set
+// section.key=value`. Array elements are addressed by name, as in `POLYLOG__LISTENER__kafka__BIND`.
 import { readFileSync, statSync } from 'node:fs';
 import { expandHome } from './data-directory.ts';
 import { type Environment, readText } from './interpolation.ts';
@@ -19,22 +19,18 @@ const ENVIRONMENT_PREFIX = 'POLYLOG__';
 const FILE_SUFFIX = '_FILE';
 const SECRET_BYTES_MAX = 64 * 1024;
 
-/** How keys are spelt where the override comes from. */
-interface Spelling {
+/** The key syntax of environment variables or of flags. */
+interface KeySyntax {
   readonly separator: string;
-  /** What is compared; the same for all spellings of one key. */
-  normal(key: string): string;
-  /** The key as a user would write it there. */
-  written(key: string): string;
+  normalize(key: string): string;
 }
 
-const IN_ENVIRONMENT: Spelling = {
+const ENVIRONMENT_SYNTAX: KeySyntax = {
   separator: '__',
-  normal: (key) => key.toUpperCase().replace(/[.-]/g, '_'),
-  written: (key) => key.toUpperCase().replace(/[.-]/g, '_'),
+  normalize: (key) => key.toUpperCase().replace(/[.-]/g, '_'),
 };
 
-const IN_FLAG: Spelling = { separator: '.', normal: (key) => key, written: (key) => key };
+const FLAG_SYNTAX: KeySyntax = { separator: '.', normalize: (key) => key };
 
 export function overrideFromEnvironment(
   tree: WrittenTree,
@@ -59,31 +55,38 @@ function overrideByVariable(
 ): ConfigIssue | undefined {
   const source = { kind: 'environment', name } as const;
   const key = name.slice(ENVIRONMENT_PREFIX.length);
-  const found = find(tree.values, schema, key, IN_ENVIRONMENT);
+  const found = findKey(tree.values, schema, key, ENVIRONMENT_SYNTAX);
   const valueKey = key.endsWith(FILE_SUFFIX) ? key.slice(0, -FILE_SUFFIX.length) : undefined;
   if (!('message' in found) || valueKey === undefined)
-    return override(tree, schema, source, key, text, IN_ENVIRONMENT);
-  const ofFile = find(tree.values, schema, valueKey, IN_ENVIRONMENT);
-  if ('message' in ofFile) return { source, key: '', ...ofFile };
-  if (tree.overridden.has(pathKey(ofFile.path))) {
+    return override(tree, schema, source, key, text, ENVIRONMENT_SYNTAX);
+  const fileTarget = findKey(tree.values, schema, valueKey, ENVIRONMENT_SYNTAX);
+  if ('message' in fileTarget) return { source, key: '', ...fileTarget };
+  if (tree.overridden.has(pathKey(fileTarget.path))) {
     const hint = `unset it or ${ENVIRONMENT_PREFIX}${valueKey}`;
-    return { source, key: '', message: 'says the same key once more', hint };
+    return { source, key: '', message: 'sets the same key as another variable', hint };
   }
   const secret = readSecret(expandHome(text));
   if ('problem' in secret) return { source, key: '', message: secret.problem };
-  return override(tree, schema, { kind: 'secret', name, file: text }, valueKey, secret.text, IN_ENVIRONMENT);
+  return override(
+    tree,
+    schema,
+    { kind: 'secret', name, file: text },
+    valueKey,
+    secret.text,
+    ENVIRONMENT_SYNTAX,
+  );
 }
 
-/** The line's end at the end of the file is an editor's, not the secret's. */
+/** Reads a secret file and strips one trailing newline. */
 function readSecret(file: string): { readonly text: string } | { readonly problem: string } {
   try {
     const bytes = statSync(file).size;
     if (bytes > SECRET_BYTES_MAX)
-      return { problem: `names ${file}, which has ${bytes} bytes: too many for a value` };
+      return { problem: `${file} is too large: ${bytes} bytes, the limit is ${SECRET_BYTES_MAX}` };
     return { text: readFileSync(file, 'utf8').replace(/\r?\n$/, '') };
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
-    return { problem: `names a file that cannot be read: ${reason}` };
+    return { problem: `cannot read the file: ${reason}` };
   }
 }
 
@@ -101,7 +104,7 @@ export function overrideFromFlags(
     const issue =
       equals < 0
         ? { source, key: '', message: 'has no value', hint: 'write --set section.key=value' }
-        : override(tree, schema, source, unquote(key.trim()), setting.slice(equals + 1), IN_FLAG);
+        : override(tree, schema, source, unquote(key.trim()), setting.slice(equals + 1), FLAG_SYNTAX);
     if (issue) issues.push(issue);
   }
   return issues;
@@ -118,60 +121,60 @@ function override(
   source: Source,
   key: string,
   text: string,
-  spelling: Spelling,
+  syntax: KeySyntax,
 ): ConfigIssue | undefined {
-  const found = find(tree.values, schema, key, spelling);
+  const found = findKey(tree.values, schema, key, syntax);
   if ('message' in found) return { source, key: '', ...found };
   // Quotes and spaces can be part of free text, but not of a number, duration, size, address or choice.
-  const isFreeText = found.node.type === 'list' || ['text', 'path'].includes(found.node.form);
-  put(tree.values, found.path, readText(found.node, isFreeText ? text : unquote(text.trim())));
+  const isFreeText = found.node.type === 'list' || ['string', 'path'].includes(found.node.form);
+  setValue(tree.values, found.path, readText(found.node, isFreeText ? text : unquote(text.trim())));
   tree.overridden.set(pathKey(found.path), source);
   return undefined;
 }
 
-type Found =
+type KeyLookup =
   | { readonly path: Path; readonly node: ValueNode }
   | { readonly message: string; readonly hint?: string };
 
-function find(values: WrittenTable, schema: SchemaNode, key: string, spelling: Spelling): Found {
+function findKey(values: WrittenTable, schema: SchemaNode, key: string, syntax: KeySyntax): KeyLookup {
   let node = schema;
   let path: Path = [];
   let rest = key;
-  const before = () => key.slice(0, key.length - rest.length);
+  const consumed = () => key.slice(0, key.length - rest.length);
   for (;;) {
     const steps = stepsFrom(values, node, path);
-    const step = longestMatch(steps, rest, spelling);
+    const step = longestMatch(steps, rest, syntax);
     if (!step) {
-      const word = rest.split(spelling.separator, 1)[0]!;
+      const word = rest.split(syntax.separator, 1)[0]!;
       if (node.kind === 'tables') return unknownElement(path, word, steps);
-      const meant = nearest(
-        spelling.normal(word),
-        steps.map(([name]) => spelling.normal(name)),
+      const closest = nearest(
+        syntax.normalize(word),
+        steps.map(([name]) => syntax.normalize(name)),
       );
-      const full = steps.find(([name]) => spelling.normal(name) === meant)?.[0];
-      if (full === undefined) {
-        const known = steps.map(([name]) => spelling.written(name)).join(', ');
-        return { message: 'unknown key', hint: `known here: ${known}` };
+      const closestKey = steps.find(([name]) => syntax.normalize(name) === closest)?.[0];
+      if (closestKey === undefined) {
+        const known = steps.map(([name]) => syntax.normalize(name)).join(', ');
+        return { message: 'unknown key', hint: `valid keys: ${known}` };
       }
-      const prefix = spelling === IN_ENVIRONMENT ? ENVIRONMENT_PREFIX : '';
-      const meantKey = `${prefix}${before()}${spelling.written(full)}${rest.slice(word.length)}`;
-      return { message: 'unknown key', hint: `did you mean ${meantKey}?` };
+      const prefix = syntax === ENVIRONMENT_SYNTAX ? ENVIRONMENT_PREFIX : '';
+      const suggestion = `${prefix}${consumed()}${syntax.normalize(closestKey)}${rest.slice(word.length)}`;
+      return { message: 'unknown key', hint: `did you mean ${suggestion}?` };
     }
-    const [name, at, child] = step;
+    const [name, segment, child] = step;
     node = child;
-    path = [...path, at];
+    path = [...path, segment];
     if (rest.length === name.length) {
       if (node.kind === 'value') return { path, node };
-      const inside = stepsFrom(values, node, path).map(([inner]) => inner);
-      return { message: 'is a table, not a value', hint: `set one in it: ${inside.join(', ')}` };
+      const childKeys = stepsFrom(values, node, path).map(([childKey]) => childKey);
+      return { message: 'is a table, not a value', hint: `set one of its keys: ${childKeys.join(', ')}` };
     }
-    rest = rest.slice(name.length + spelling.separator.length);
+    rest = rest.slice(name.length + syntax.separator.length);
   }
 }
 
 type Step = readonly [name: string, at: string | number, child: SchemaNode];
 
-/** What may come next after `path`: keys of a table, names of an array's elements. */
+/** Lists the children of `path`: a table's keys or the names of an array's elements. */
 function stepsFrom(values: WrittenTable, node: SchemaNode, path: Path): Step[] {
   if (node.kind === 'table') return [...node.keys].map(([key, child]) => [key, key, child] as const);
   if (node.kind === 'value') return [];
@@ -185,34 +188,34 @@ function stepsFrom(values: WrittenTable, node: SchemaNode, path: Path): Step[] {
   return steps;
 }
 
-/** Keys may hold the separator (`segment.bytes`, a topic `a__b`), so the longest that fits is meant. */
-function longestMatch(steps: readonly Step[], rest: string, spelling: Spelling): Step | undefined {
-  const wanted = spelling.normal(rest);
+/** Picks the longest match, because keys may contain the separator (`segment.bytes`, a topic `a__b`). */
+function longestMatch(steps: readonly Step[], rest: string, syntax: KeySyntax): Step | undefined {
+  const normalized = syntax.normalize(rest);
   let best: Step | undefined;
   for (const step of steps) {
-    const name = spelling.normal(step[0]);
-    const fits = wanted === name || wanted.startsWith(name + spelling.separator);
-    if (fits && name.length > (best?.[0].length ?? -1)) best = step;
+    const name = syntax.normalize(step[0]);
+    const matches = normalized === name || normalized.startsWith(name + syntax.separator);
+    if (matches && name.length > (best?.[0].length ?? -1)) best = step;
   }
   return best;
 }
 
-function unknownElement(path: Path, word: string, steps: readonly Step[]): Found {
+function unknownElement(path: Path, word: string, steps: readonly Step[]): KeyLookup {
   const names = steps.map(([name]) => name);
   return {
     message: `no [[${path.join('.')}]] is named "${word}"`,
-    hint: names.length === 0 ? 'the file has none' : `named are ${names.join(', ')}`,
+    hint: names.length === 0 ? 'the file has none' : `valid names: ${names.join(', ')}`,
   };
 }
 
-/** Opens the tables on the way. One that is no table stays, for the schema to complain about. */
-function put(values: WrittenTable, path: Path, value: unknown): void {
+/** Creates missing parent tables. A parent of the wrong type is left for schema validation to report. */
+function setValue(values: WrittenTable, path: Path, value: unknown): void {
   let target = values;
   for (const step of path.slice(0, -1)) {
     if (!Object.hasOwn(target, step)) target[step] = {};
     const next = target[step];
     if (typeof next !== 'object' || next === null) return;
-    // An array is a table of its positions here.
+    // Arrays are indexed the same way as tables.
     target = next as WrittenTable;
   }
   target[path[path.length - 1]!] = value;

@@ -1,7 +1,7 @@
-// A configuration could not be put into effect, and some of it is in effect all the same: it cannot be taken back.
+// Thrown when a reload fails after making changes that cannot be rolled back.
 export class PartlyAppliedError extends Error {
   readonly code = 'partly-applied';
-  /** Keys, as messages have them: `topic.telemetry`. */
+  /** The dotted keys that took effect, such as `topic.telemetry`. */
   readonly applied: readonly string[];
 
   constructor(message: string, applied: readonly string[], cause: unknown) {

@@ -1,5 +1,4 @@
-// What the file system has to say about the configuration before anything is opened: a data directory that is a
-// file, or that may not be written, is told with the line that names it.
+// Checks that the data directory is usable before the store opens, so that the error can cite the line that sets it.
 import { access, constants, stat } from 'node:fs/promises';
 import path from 'node:path';
 import type { LoadedConfig } from './load.ts';
@@ -10,29 +9,29 @@ export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
   const problem = await directoryProblem(directory);
   if (problem === undefined) return [];
   const key = ['server', 'data_dir'];
-  const isWritten = config.written.values['server'] !== undefined;
-  const source: Source = isWritten ? sourceOf(config.written, key) : { kind: 'default' };
+  const isSet = config.written.values['server'] !== undefined;
+  const source: Source = isSet ? sourceOf(config.written, key) : { kind: 'default' };
   return [{ source, key: key.join('.'), message: `${directory} ${problem}` }];
 }
 
-/** Undefined when the directory can be written, or be made. */
+/** Returns undefined if the directory is writable or can be created. */
 async function directoryProblem(directory: string): Promise<string | undefined> {
-  const problem = await existingProblem(directory);
+  const problem = await accessProblem(directory);
   if (problem !== 'missing') return problem;
   let parent = path.dirname(directory);
-  let parentProblem = await existingProblem(parent);
+  let parentProblem = await accessProblem(parent);
   while (parentProblem === 'missing' && path.dirname(parent) !== parent) {
     parent = path.dirname(parent);
-    parentProblem = await existingProblem(parent);
+    parentProblem = await accessProblem(parent);
   }
-  if (parentProblem !== undefined) return `cannot be made: ${parent} ${parentProblem}`;
+  if (parentProblem !== undefined) return `cannot be created: ${parent} ${parentProblem}`;
   // The store creates the data directory, but not its parents.
   return parent === path.dirname(directory)
     ? undefined
-    : 'cannot be made: its parent directory does not exist';
+    : 'cannot be created: its parent directory does not exist';
 }
 
-async function existingProblem(directory: string): Promise<string | undefined> {
+async function accessProblem(directory: string): Promise<string | undefined> {
   try {
     if (!(await stat(directory)).isDirectory()) return 'is not a directory';
     await access(directory, constants.R_OK | constants.W_OK | constants.X_OK);
@@ -40,10 +39,10 @@ async function existingProblem(directory: string): Promise<string | undefined> {
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
     if (code === 'ENOENT') return 'missing';
-    // Something on the way is a file: the first directory up from here says so.
+    // An ancestor is a file. The caller finds it by walking up the path.
     if (code === 'ENOTDIR') return 'missing';
     if (code === 'EROFS') return 'is on a read-only file system';
-    if (code === 'EACCES' || code === 'EPERM') return 'may not be written by this user';
+    if (code === 'EACCES' || code === 'EPERM') return 'is not writable by this user';
     return `cannot be used: ${error instanceof Error ? error.message : String(error)}`;
   }
 }

@@ -1,4 +1,4 @@
-// The effective configuration as TOML, each value with where it comes from: `polylog check --print`.
+// Formats the effective configuration for `polylog check --print`: TOML annotated with each value's source.
 import { type EffectiveValue, effectiveValues } from './effective.ts';
 import { formatSource, type WrittenTree } from './sources.ts';
 
@@ -14,23 +14,23 @@ export function printConfig(tree: WrittenTree): string {
   return `${[...blocks.values()].map(printBlock).join('\n\n')}\n`;
 }
 
-/** `[name]`, or `[[name]]` and which of them. */
+/** Returns the section name, followed by the element index for an array of tables. */
 function sectionOf({ path }: EffectiveValue) {
   return path.slice(0, typeof path[1] === 'number' ? 2 : 1);
 }
 
 function printBlock(values: readonly EffectiveValue[]): string {
-  const section = sectionOf(values[0]!); // a block begins with a value
+  const section = sectionOf(values[0]!); // blocks are never empty
   const title = section.length === 2 ? `[[${section[0]}]]` : `[${section[0]}]`;
   const lines = values.map(({ path, value, source }) => {
-    const key = path.slice(section.length).map(shownKey).join('.');
-    const shown = source.kind === 'secret' ? '"(a secret)"' : JSON.stringify(value);
-    return { text: `${key} = ${shown}`, source: formatSource(source) };
+    const key = path.slice(section.length).map(formatKey).join('.');
+    const formatted = source.kind === 'secret' ? '"(a secret)"' : JSON.stringify(value);
+    return { text: `${key} = ${formatted}`, source: formatSource(source) };
   });
   const width = lines.reduce((widest, { text }) => Math.max(widest, Math.min(text.length, 48)), 0);
   return [title, ...lines.map(({ text, source }) => `${text.padEnd(width)}  # ${source}`)].join('\n');
 }
 
-function shownKey(key: string | number): string {
+function formatKey(key: string | number): string {
   return /^[A-Za-z0-9_-]+$/.test(String(key)) ? String(key) : JSON.stringify(key);
 }

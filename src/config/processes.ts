@@ -1,7 +1,7 @@
-// Which process holds a lock, and where a process listens, as Linux tells in /proc. Where it does not tell, nobody is named.
+// Reads file locks and listening ports from Linux's /proc. Results are empty on other systems.
 import { readdir, readFile, readlink, stat } from 'node:fs/promises';
 
-/** Of the `fcntl` lock on a file (LevelDB takes one); undefined = nobody holds it, or nobody knows. */
+/** Returns the PID that holds an `fcntl` write lock on the file, as LevelDB does, or undefined if none is found. */
 export async function lockHolder(file: string): Promise<number | undefined> {
   const inode = await stat(file).then(
     ({ ino }) => ino,

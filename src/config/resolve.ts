@@ -1,4 +1,4 @@
-// From the keys of the file to what the broker is started with: `max_packet_size = "1MiB"` → `packetBytesMax`.
+// Converts the validated configuration to a BrokerConfig.
 import path from 'node:path';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveMapping } from './mappings.ts';
@@ -13,15 +13,11 @@ export interface LogConfig {
 /** Session Expiry Interval of MQTT 5, section 3.1.2.11.2. */
 const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
 
-export function resolveLog(config: CheckedConfig): LogConfig {
-  return config.log;
-}
-
-/** @param placeOf where a key of the file is written: `file:line`, or the name of a variable or flag */
+/** @param locate returns the source of a key: `file:line`, a variable name or a flag */
 export function resolveBroker(
   config: CheckedConfig,
   workingDirectory: string,
-  placeOf?: (path: Path) => string,
+  locate?: (path: Path) => string,
 ): BrokerConfig {
   const { server, storage, topics, kafka, mqtt } = config;
   return {
@@ -51,7 +47,7 @@ export function resolveBroker(
     },
     declaredTopics: config.topic.map((topic, index) => ({
       ...resolveTopic(topic),
-      ...(placeOf === undefined ? {} : { origin: originOf(topic, index, placeOf) }),
+      ...(locate === undefined ? {} : { origin: originOf(topic, index, locate) }),
     })),
     detailedTopics: config.metrics.detailed_topics,
     kafka: {
@@ -105,14 +101,14 @@ export function resolveBroker(
       sysIntervalMs: mqtt.sys_interval,
       mappings: config.mapping.map((mapping, index) => ({
         ...resolveMapping(mapping),
-        ...(placeOf === undefined ? {} : { declaredAt: placeOf(['mapping', index]) }),
+        ...(locate === undefined ? {} : { declaredAt: locate(['mapping', index]) }),
       })),
     },
   };
 }
 
-/** Connections a second that a listener takes unless it is told otherwise. */
-const CONNECT_RATE_MAX = 1000;
+/** New connections per second. */
+const DEFAULT_CONNECT_RATE = 1000;
 
 function resolveListener(listener: CheckedListener): ListenerConfig {
   return {
@@ -122,8 +118,8 @@ function resolveListener(listener: CheckedListener): ListenerConfig {
     port: listener.bind.port,
     ...(listener.advertised === undefined ? {} : { advertised: listener.advertised }),
     connectionsMax: listener.limits.connections,
-    // MQTT's alone; others have been refused one.
-    connectRateMax: listener.limits.connect_rate ?? CONNECT_RATE_MAX,
+    // Only MQTT listeners use this limit.
+    connectRateMax: listener.limits.connect_rate ?? DEFAULT_CONNECT_RATE,
     ...(listener.proxy_trusted === undefined ? {} : { proxyTrusted: listener.proxy_trusted }),
     ...(listener.origins === undefined ? {} : { origins: listener.origins }),
     ...(listener.hosts === undefined ? {} : { hosts: listener.hosts }),
@@ -134,16 +130,16 @@ function resolveTopic(topic: CheckedTopic): DeclaredTopic {
   return { name: topic.name, partitions: topic.partitions ?? -1, config: kafkaConfig(topic.config) };
 }
 
-function originOf(topic: CheckedTopic, index: number, placeOf: (path: Path) => string): DeclaredOrigin {
-  const at = (...rest: Path) => placeOf(['topic', index, ...rest]);
+function originOf(topic: CheckedTopic, index: number, locate: (path: Path) => string): DeclaredOrigin {
+  const locateKey = (...rest: Path) => locate(['topic', index, ...rest]);
   return {
-    topic: at('name'),
-    partitions: at('partitions'),
-    config: Object.fromEntries(Object.keys(topic.config).map((key) => [key, at('config', key)])),
+    topic: locateKey('name'),
+    partitions: locateKey('partitions'),
+    config: Object.fromEntries(Object.keys(topic.config).map((key) => [key, locateKey('config', key)])),
   };
 }
 
-/** Kafka keeps its topic configs as text, numbers without units. */
+/** Kafka topic configs are strings without units. */
 function kafkaConfig(config: CheckedTopic['config']): Record<string, string> {
   return Object.fromEntries(
     Object.entries(config).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])),

@@ -1,5 +1,5 @@
-// What the keys of the configuration must be to each other. The schema has seen to each key alone; a part of the
-// configuration that it refused is left out here, so that one mistake does not hide the others.
+// Cross-field validation. Sections that fail the schema are skipped and the rest are still checked, so that one error
+// does not hide others.
 import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
 import { type Address, formatAddress, isLoopback, isNetwork, isWildcard } from './address.ts';
@@ -17,8 +17,7 @@ import type { Path } from './schema-tree.ts';
 import type { WrittenTable } from './sources.ts';
 import { ONCE } from './value-kinds.ts';
 
-/** Those parts of the configuration that are sound by themselves. */
-interface SoundParts {
+interface ValidSections {
   readonly listeners: readonly Numbered<CheckedListener>[];
   readonly declaredTopics: readonly Numbered<CheckedTopic>[];
   readonly mappings: readonly Numbered<CheckedMapping>[];
@@ -30,30 +29,30 @@ export function brokenRules(
   values: WrittenTable,
   { isEmbedded = false }: { readonly isEmbedded?: boolean } = {},
 ): BrokenRule[] {
-  const parts = soundParts(values);
+  const sections = validSections(values);
   return [
     ...(isEmbedded ? [] : missingListener(values)),
-    ...listenerRules(parts.listeners),
-    ...sameNames('topic', parts.declaredTopics),
-    ...nameRules(parts.declaredTopics),
-    ...topicRules(parts),
-    ...kafkaRules(parts.kafka),
-    ...mappingRules(parts.mappings),
+    ...listenerRules(sections.listeners),
+    ...duplicateNames('topic', sections.declaredTopics),
+    ...topicNameRules(sections.declaredTopics),
+    ...topicRules(sections),
+    ...kafkaRules(sections.kafka),
+    ...mappingRules(sections.mappings),
   ];
 }
 
-function soundParts(values: WrittenTable): SoundParts {
+function validSections(values: WrittenTable): ValidSections {
   const sections = configSchema.shape;
   return {
-    listeners: soundElements(values['listener'], (value) => listenerSchema.safeParse(value, ONCE).data),
-    declaredTopics: soundElements(values['topic'], (value) => topicSchema.safeParse(value, ONCE).data),
-    mappings: soundElements(values['mapping'], (value) => mappingSchema.safeParse(value, ONCE).data),
+    listeners: validElements(values['listener'], (value) => listenerSchema.safeParse(value, ONCE).data),
+    declaredTopics: validElements(values['topic'], (value) => topicSchema.safeParse(value, ONCE).data),
+    mappings: validElements(values['mapping'], (value) => mappingSchema.safeParse(value, ONCE).data),
     kafka: sections.kafka.safeParse(values['kafka'], ONCE).data,
     topics: sections.topics.safeParse(values['topics'], ONCE).data,
   };
 }
 
-function soundElements<T>(elements: unknown, check: (value: unknown) => T | undefined): Numbered<T>[] {
+function validElements<T>(elements: unknown, check: (value: unknown) => T | undefined): Numbered<T>[] {
   if (!Array.isArray(elements)) return [];
   return elements.flatMap((element: unknown, index) => {
     const value = check(element);
@@ -62,19 +61,19 @@ function soundElements<T>(elements: unknown, check: (value: unknown) => T | unde
 }
 
 function* missingListener(values: WrittenTable): Generator<BrokenRule> {
-  const written = values['listener'];
-  if (written === undefined || (Array.isArray(written) && written.length === 0)) {
+  const listeners = values['listener'];
+  if (listeners === undefined || (Array.isArray(listeners) && listeners.length === 0)) {
     yield {
       path: ['listener'],
       message: 'is missing',
-      hint: 'at least one [[listener]] with name, protocol and bind',
+      hint: 'add a [[listener]] with name, protocol and bind',
     };
   }
 }
 
 function* listenerRules(listeners: readonly Numbered<CheckedListener>[]): Generator<BrokenRule> {
-  yield* sameNames('listener', listeners);
-  yield* sameBinds(listeners);
+  yield* duplicateNames('listener', listeners);
+  yield* portConflicts(listeners);
   for (const { index, value } of listeners) {
     yield* anonymousRules(['listener', index], value);
     yield* advertisedRules(['listener', index], value);
@@ -85,15 +84,14 @@ function* listenerRules(listeners: readonly Numbered<CheckedListener>[]): Genera
 
 function* anonymousRules(path: Path, listener: CheckedListener): Generator<BrokenRule> {
   if (listener.anonymous === false) {
-    const hint =
-      'there is no authentication yet; leave it out and bind a loopback address to keep others away';
-    yield { path: [...path, 'anonymous'], message: 'false would let nobody in', hint };
+    const hint = 'authentication is not supported yet; remove this key and bind a loopback address';
+    yield { path: [...path, 'anonymous'], message: 'false would reject every client', hint };
   }
   if (listener.anonymous === undefined && !isLoopback(listener.bind.host)) {
     yield {
       path: [...path, 'bind'],
-      message: `${formatAddress(listener.bind)} can be reached from other machines, and there is no authentication yet`,
-      hint: 'bind 127.0.0.1, or let everyone in with anonymous = true',
+      message: `${formatAddress(listener.bind)} is reachable from other machines without authentication`,
+      hint: 'bind 127.0.0.1, or allow all clients with anonymous = true',
     };
   }
 }
@@ -101,22 +99,22 @@ function* anonymousRules(path: Path, listener: CheckedListener): Generator<Broke
 function* advertisedRules(path: Path, listener: CheckedListener): Generator<BrokenRule> {
   const { advertised, protocol } = listener;
   if (advertised === undefined) return;
-  const at = [...path, 'advertised'];
+  const keyPath = [...path, 'advertised'];
   if (protocol !== 'kafka') {
-    yield {
-      path: at,
-      message: `means nothing to ${protocol}`,
-      hint: 'Kafka clients alone are told an address',
-    };
+    yield { path: keyPath, message: `does not apply to ${protocol}`, hint: 'Kafka listeners only' };
   } else if (isWildcard(advertised.host)) {
     const hint =
-      'write the name or address that clients use, or leave it out to tell each the one it reached';
-    yield { path: at, message: `no client can connect to ${formatAddress(advertised)}`, hint };
+      'set the address that clients use, or remove this key to advertise the address they connected to';
+    yield {
+      path: keyPath,
+      message: `cannot advertise the wildcard address ${formatAddress(advertised)}`,
+      hint,
+    };
   } else if (advertised.port === 0) {
     yield {
-      path: at,
+      path: keyPath,
       message: 'must have a port other than 0',
-      hint: 'leave it out to tell each client the one it reached',
+      hint: 'remove this key to advertise the address that each client connected to',
     };
   }
 }
@@ -126,19 +124,20 @@ function* proxyRules(
   { protocol, proxy_trusted, origins, limits }: CheckedListener,
 ): Generator<BrokenRule> {
   if (proxy_trusted !== undefined) {
-    const at = [...path, 'proxy_trusted'];
+    const keyPath = [...path, 'proxy_trusted'];
     if (protocol !== 'mqtt' && protocol !== 'mqtt-ws') {
-      yield {
-        path: at,
-        message: `means nothing to ${protocol}`,
-        hint: 'MQTT listeners alone read PROXY headers',
-      };
+      yield { path: keyPath, message: `does not apply to ${protocol}`, hint: 'MQTT listeners only' };
     }
     for (const text of proxy_trusted) {
       if (!isNetwork(text))
-        yield { path: at, message: `"${text}" is no address`, hint: 'such as "10.0.0.0/8" or "::1"' };
+        yield {
+          path: keyPath,
+          message: `"${text}" is not an IP address or CIDR range`,
+          hint: 'such as "10.0.0.0/8" or "::1"',
+        };
     }
-    if (proxy_trusted.length === 0) yield { path: at, message: 'lets nobody in', hint: 'leave it out' };
+    if (proxy_trusted.length === 0)
+      yield { path: keyPath, message: 'must not be empty', hint: 'remove this key' };
   }
   if (
     limits.connect_rate !== undefined &&
@@ -146,33 +145,33 @@ function* proxyRules(
     protocol !== 'mqtt' &&
     protocol !== 'mqtt-ws'
   ) {
-    const message = `means nothing to ${protocol}`;
-    yield { path: [...path, 'limits', 'connect_rate'], message, hint: 'for MQTT listeners alone' };
+    const message = `does not apply to ${protocol}`;
+    yield { path: [...path, 'limits', 'connect_rate'], message, hint: 'MQTT listeners only' };
   }
   if (origins !== undefined && protocol !== 'mqtt-ws') {
-    const message = `means nothing to ${protocol}`;
-    yield { path: [...path, 'origins'], message, hint: 'web pages connect to mqtt-ws alone' };
+    const message = `does not apply to ${protocol}`;
+    yield { path: [...path, 'origins'], message, hint: 'mqtt-ws listeners only' };
   }
 }
 
 function* hostRules(path: Path, { protocol, hosts }: CheckedListener): Generator<BrokenRule> {
   if (hosts === undefined) return;
-  const at = [...path, 'hosts'];
+  const keyPath = [...path, 'hosts'];
   if (protocol !== 'http') {
-    const message = `means nothing to ${protocol}`;
-    yield { path: at, message, hint: 'requests of HTTP alone have a Host' };
+    const message = `does not apply to ${protocol}`;
+    yield { path: keyPath, message, hint: 'HTTP listeners only' };
   }
   for (const name of hosts) {
     if (isIP(name) !== 0 || /^[A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]+)*$/.test(name)) continue;
     yield {
-      path: at,
-      message: `"${name}" is no name of a host`,
+      path: keyPath,
+      message: `"${name}" is not a valid host name`,
       hint: 'such as "hub.example", without a port',
     };
   }
 }
 
-function* sameNames(
+function* duplicateNames(
   section: string,
   elements: readonly Numbered<{ readonly name: string }>[],
 ): Generator<BrokenRule> {
@@ -181,50 +180,49 @@ function* sameNames(
     if (seen.has(value.name)) {
       yield {
         path: [section, index, 'name'],
-        message: `another [[${section}]] is named "${value.name}" too`,
+        message: `duplicate [[${section}]] name "${value.name}"`,
       };
     }
     seen.add(value.name);
   }
 }
 
-function* sameBinds(listeners: readonly Numbered<CheckedListener>[]): Generator<BrokenRule> {
+function* portConflicts(listeners: readonly Numbered<CheckedListener>[]): Generator<BrokenRule> {
   for (const [position, { index, value }] of listeners.entries()) {
-    const rival = listeners
+    const conflict = listeners
       .slice(0, position)
       .find((earlier) => portsCollide(earlier.value.bind, value.bind));
-    if (rival) {
-      const message = `${formatAddress(value.bind)} is taken by listener ${rival.value.name} (${formatAddress(rival.value.bind)})`;
-      yield { path: ['listener', index, 'bind'], message, hint: 'each listener needs a port of its own' };
+    if (conflict) {
+      const message = `${formatAddress(value.bind)} conflicts with listener ${conflict.value.name} (${formatAddress(conflict.value.bind)})`;
+      yield { path: ['listener', index, 'bind'], message, hint: 'use a different port' };
     }
   }
 }
 
-/** Whether not both can be listened on. */
 export function portsCollide(left: Address, right: Address): boolean {
   if (left.port !== right.port || left.port === 0) return false;
   return left.host === right.host || isWildcard(left.host) || isWildcard(right.host);
 }
 
-function* nameRules(declaredTopics: readonly Numbered<CheckedTopic>[]): Generator<BrokenRule> {
+function* topicNameRules(declaredTopics: readonly Numbered<CheckedTopic>[]): Generator<BrokenRule> {
   const names = new Map<string, string>();
   for (const { index, value } of declaredTopics) {
     const path = ['topic', index, 'name'];
-    const rival = names.get(collisionKeyOf(value.name));
+    const conflict = names.get(collisionKeyOf(value.name));
     if (isReservedTopicName(value.name)) {
-      yield { path, message: `"${value.name}" is the hub's own`, hint: 'choose another name' };
-    } else if (rival !== undefined && rival !== value.name) {
+      yield { path, message: `"${value.name}" is reserved for internal use`, hint: 'choose another name' };
+    } else if (conflict !== undefined && conflict !== value.name) {
       yield {
         path,
-        message: `"${value.name}" collides with "${rival}"`,
-        hint: 'to Kafka "." and "_" are the same here',
+        message: `"${value.name}" collides with "${conflict}"`,
+        hint: 'Kafka treats "." and "_" in topic names as equivalent',
       };
     }
     names.set(collisionKeyOf(value.name), value.name);
   }
 }
 
-function* topicRules({ topics, declaredTopics }: SoundParts): Generator<BrokenRule> {
+function* topicRules({ topics, declaredTopics }: ValidSections): Generator<BrokenRule> {
   if (topics === undefined) return;
   if (topics.partitions > topics.partitions_max) {
     const message = `must be at most partitions_max, which is ${topics.partitions_max}`;

@@ -1,5 +1,4 @@
-// The schema seen as a tree of tables and values, for what zod itself does not do: finding a key by the path of an
-// override, naming the nearest known key, listing every key with its default.
+// A traversable view of the zod schema, used to resolve overrides, suggest keys and list defaults.
 import type * as z from 'zod';
 
 export type SchemaNode = TableNode | TablesNode | ValueNode;
@@ -18,30 +17,31 @@ export interface TablesNode {
 
 export interface ValueNode {
   readonly kind: 'value';
-  /** `list`: of texts. */
+  /** A `list` contains strings. */
   readonly type: 'number' | 'boolean' | 'string' | 'number-or-string' | 'list';
-  /** What is to be written, for people: `duration`, `size`, `true or false`, `kafka | mqtt | http`. */
+  /** The type as shown to users, such as `duration`, `size` or `kafka | mqtt | http`. */
   readonly form: string;
   readonly choices: readonly string[];
-  /** As it would be written; undefined when there is none. */
+  /** The default before unit conversion, if any. */
   readonly default: unknown;
   readonly required: boolean;
   readonly description: string;
-  /** In effect after a restart only. */
+  /** Whether a change requires a restart. */
   readonly restart: boolean;
 }
 
 export type Path = readonly (string | number)[];
 
-/** @throws when the schema uses a kind of type that this does not know: a mistake in schema.ts. */
+/** @throws TypeError if the schema uses an unsupported zod type */
 export function schemaTree(schema: z.ZodType): SchemaNode {
   const { inner, required, fallback, description, form, restart } = unwrap(schema);
   const definition = inner.def;
+  const common = { kind: 'value', default: fallback, required, description, restart } as const;
   switch (definition.type) {
     case 'object': {
       const keys = new Map<string, SchemaNode>();
       for (const [key, value] of Object.entries((definition as z.core.$ZodObjectDef).shape)) {
-        // The shape of a schema made with zod's classic API holds classic schemas; the core type does not say so.
+        // zod's core type does not express that the children of a classic schema are classic schemas.
         keys.set(key, schemaTree(value as z.ZodType));
       }
       return { kind: 'table', keys };
@@ -50,30 +50,19 @@ export function schemaTree(schema: z.ZodType): SchemaNode {
       const element = schemaTree((definition as z.core.$ZodArrayDef).element as z.ZodType);
       if (element.kind === 'table') return { kind: 'tables', element };
       if (element.kind !== 'value' || element.type !== 'string') {
-        throw new TypeError('an array of the configuration holds tables or texts');
+        throw new TypeError('a configuration array must contain tables or strings');
       }
-      const shape = { type: 'list', form: form ?? 'list of texts', choices: [] } as const;
-      return { kind: 'value', ...shape, default: fallback, required, description, restart };
+      return { ...common, type: 'list', form: form ?? 'list of strings', choices: [] };
     }
     case 'enum': {
       const choices = Object.values((definition as z.core.$ZodEnumDef).entries).map(String);
-      const shape = { type: 'string', form: choices.join(' | '), choices } as const;
-      return { kind: 'value', ...shape, default: fallback, required, description, restart };
+      return { ...common, type: 'string', form: choices.join(' | '), choices };
     }
     default: {
       const type = valueType(definition.type);
-      const plainForm = { number: 'whole number', boolean: 'true or false', string: 'text' } as const;
-      const written = form ?? (type === 'number-or-string' ? 'number or text' : plainForm[type]);
-      return {
-        kind: 'value',
-        type,
-        form: written,
-        choices: [],
-        default: fallback,
-        required,
-        description,
-        restart,
-      };
+      const plainForm = { number: 'integer', boolean: 'true or false', string: 'string' } as const;
+      const displayType = form ?? (type === 'number-or-string' ? 'number or string' : plainForm[type]);
+      return { ...common, type, form: displayType, choices: [] };
     }
   }
 }
@@ -81,10 +70,10 @@ export function schemaTree(schema: z.ZodType): SchemaNode {
 function valueType(type: string): Exclude<ValueNode['type'], 'list'> {
   if (type === 'number' || type === 'boolean' || type === 'string') return type;
   if (type === 'union') return 'number-or-string';
-  throw new TypeError(`the configuration has no key of type ${type}`);
+  throw new TypeError(`unsupported configuration type ${type}`);
 }
 
-/** Takes off what is around the type itself: defaults, optionality, conversions. */
+/** Strips default, optional and transform wrappers, and collects their metadata. */
 function unwrap(schema: z.ZodType) {
   let inner = schema;
   let required = true;
@@ -115,7 +104,6 @@ function unwrap(schema: z.ZodType) {
   }
 }
 
-/** The node that a path of the parsed file leads to: names of keys, positions in arrays. */
 export function nodeAt(root: SchemaNode, path: Path): SchemaNode | undefined {
   let node: SchemaNode | undefined = root;
   for (const step of path) {
@@ -126,7 +114,7 @@ export function nodeAt(root: SchemaNode, path: Path): SchemaNode | undefined {
   return node;
 }
 
-/** Every value of the schema with its path, `*` for any element of an array, in the order of the schema. */
+/** Yields every value node with its path, in schema order. `*` stands for any array element. */
 export function* schemaValues(
   node: SchemaNode,
   path: readonly string[] = [],

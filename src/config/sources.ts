@@ -1,53 +1,52 @@
-// Where each written value comes from, and how a problem with it is told: one line,
-// `file:line: key: message (hint)`.
+// Tracks the source of each value and formats issues as `file:line: key: message (hint)`.
 import type { Path } from './schema-tree.ts';
 import { type KeyLines, pathKey } from './toml-positions.ts';
 
 export type Source =
   | { readonly kind: 'file'; readonly file: string; readonly line: number | undefined }
   | { readonly kind: 'environment'; readonly name: string }
-  /** A secret: its value is shown to nobody. */
+  /** A value read from a file named by a `_FILE` variable. It is never displayed. */
   | { readonly kind: 'secret'; readonly name: string; readonly file: string }
   | { readonly kind: 'flag'; readonly flag: string }
   | { readonly kind: 'default' };
 
-/** One thing that is wrong with the configuration. */
+/** A configuration error or warning. */
 export interface ConfigIssue {
   readonly source: Source;
-  /** Dotted, elements of arrays by name; empty for the document as a whole. */
+  /** The dotted key, or empty if the issue concerns the whole file. */
   readonly key: string;
   readonly message: string;
   readonly hint?: string | undefined;
 }
 
-/** The values as written, from the file first and then changed by overrides, which leave their names here. */
+/** The unvalidated values from the file and overrides, with their sources. */
 export interface WrittenTree {
   readonly file: string;
   readonly values: WrittenTable;
   readonly lines: KeyLines;
   readonly overridden: Map<string, Source>;
-  /** Names of the variables that the file asks for. */
+  /** The environment variables that the file references. */
   readonly variables: Set<string>;
 }
 
 export type WrittenTable = { [key: string]: unknown };
 
 export function isTable(value: unknown): value is WrittenTable {
-  // Dates are the one kind of object that a TOML value can be besides tables and arrays.
+  // Dates are the only other object type in TOML.
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Date);
 }
 
 export function valueAt(tree: WrittenTable, path: Path): unknown {
   let value: unknown = tree;
   for (const step of path) {
-    // An array is a table of its positions here.
+    // Arrays are indexed the same way as tables.
     if (typeof value !== 'object' || value === null || !Object.hasOwn(value, step)) return undefined;
     value = (value as WrittenTable)[step];
   }
   return value;
 }
 
-/** Of a key that is missing: the table that it is missing from. */
+/** Returns the source of a key, or of its closest enclosing table if the key is unset. */
 export function sourceOf(tree: WrittenTree, path: Path): Source {
   for (let length = path.length; length > 0; length--) {
     const key = pathKey(path.slice(0, length));
@@ -89,21 +88,21 @@ export function formatSource(source: Source): string {
 }
 
 export function formatIssue(issue: ConfigIssue): string {
-  const isToldBySource = issue.source.kind === 'flag' && issue.source.flag.endsWith(` ${issue.key}`);
-  const key = issue.key === '' || isToldBySource ? '' : `${issue.key}: `;
+  const sourceNamesKey = issue.source.kind === 'flag' && issue.source.flag.endsWith(` ${issue.key}`);
+  const key = issue.key === '' || sourceNamesKey ? '' : `${issue.key}: `;
   const hint = issue.hint === undefined ? '' : ` (${issue.hint})`;
-  // A quoted value may hold anything; the promise is one line.
+  // A quoted value may contain line breaks.
   return oneLine(`${formatSource(issue.source)}: ${key}${issue.message}${hint}`);
 }
 
 function oneLine(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what must not reach a terminal.
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not reach the terminal.
   return text.replace(/[\u0000-\u001f\u007f-\u009f\u2028\u2029]/g, (character) => {
     return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   });
 }
 
-/** By line, then what came from elsewhere, in the order found. */
+/** Sorts file issues by line, followed by other issues in their original order. */
 export function sortIssues(issues: readonly ConfigIssue[]): ConfigIssue[] {
   const rank = ({ source }: ConfigIssue) =>
     source.kind === 'file' ? (source.line ?? 0) : Number.MAX_SAFE_INTEGER;

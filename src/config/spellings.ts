@@ -26,7 +26,9 @@ export function normalizeKeys(
     const line = tree.lines.get(pathKey(writtenPath));
     if (line !== undefined) lines.set(pathKey(path), line);
     if (node?.kind === 'tables' && Array.isArray(value)) {
-      return value.map((each, index) => visit(each, node.element, [...writtenPath, index], [...path, index]));
+      return value.map((element, index) =>
+        visit(element, node.element, [...writtenPath, index], [...path, index]),
+      );
     }
     if (node?.kind !== 'table' || !isTable(value)) return value;
     const entries = new Map<string, unknown>();

@@ -1,8 +1,7 @@
-// On which line each key of a TOML document stands. The parser says so only for its own errors, and an error that
-// the schema finds must name its line too. The text is known to be valid TOML: nothing is checked here twice.
+// Finds the line of each key in a TOML document, which the parser does not expose. The input must be valid TOML.
 import type { Path } from './schema-tree.ts';
 
-/** Lines, from 1, by {@link pathKey}. */
+/** One-based line numbers by {@link pathKey}. */
 export type KeyLines = ReadonlyMap<string, number>;
 
 export function pathKey(path: Path): string {
@@ -16,7 +15,7 @@ export function locateKeys(text: string): KeyLines {
 class Scanner {
   readonly #text: string;
   readonly #lines = new Map<string, number>();
-  /** Elements so far of each `[[array]]`, by path. */
+  /** The number of elements seen in each `[[array]]`, by path. */
   readonly #elementCounts = new Map<string, number>();
   #position = 0;
   #line = 1;
@@ -34,7 +33,7 @@ class Scanner {
     return this.#lines;
   }
 
-  /** `[a.b]` or `[[a.b]]`: gives the path of the table that it opens. */
+  /** Scans `[a.b]` or `[[a.b]]` and returns the table's path. */
   #header(): Path {
     this.#advance();
     const isElement = this.#peek() === '[';
@@ -46,23 +45,23 @@ class Scanner {
       path = [...path, key];
       const count = this.#elementCounts.get(pathKey(path));
       if (isElement && index === keys.length - 1) {
-        this.#note(path);
+        this.#recordLine(path);
         this.#elementCounts.set(pathKey(path), (count ?? 0) + 1);
         path = [...path, count ?? 0];
       } else if (count !== undefined) {
         path = [...path, count - 1];
       }
-      this.#note(path);
+      this.#recordLine(path);
     });
     return path;
   }
 
-  /** `key = value`; dotted keys open tables of their own. */
+  /** Scans `key = value`. Dotted keys define nested tables. */
   #pair(table: Path): void {
     let path = table;
     for (const key of this.#key()) {
       path = [...path, key];
-      this.#note(path);
+      this.#recordLine(path);
     }
     this.#advance();
     this.#value(path);
@@ -88,7 +87,7 @@ class Scanner {
         continue;
       }
       const element = [...path, index++];
-      this.#note(element);
+      this.#recordLine(element);
       this.#value(element);
     }
     this.#advance();
@@ -106,7 +105,7 @@ class Scanner {
     this.#advance();
   }
 
-  /** One or more keys with dots between them, up to what follows: `=` or `]`. */
+  /** Scans a possibly dotted key, up to `=` or `]`. */
   #key(): string[] {
     const keys: string[] = [];
     for (;;) {
@@ -122,16 +121,16 @@ class Scanner {
   #bareKey(): string {
     const start = this.#position;
     while (/[A-Za-z0-9_-]/.test(this.#peek())) this.#advance();
-    // Never stand still, whatever the parser may have let through.
+    // Guarantees progress on unexpected input.
     if (this.#position === start) this.#advance();
     return this.#text.slice(start, this.#position);
   }
 
-  /** Any of the four kinds; gives the content, with only the escapes resolved that JSON knows too. */
+  /** Scans any of TOML's four string types. Only JSON-compatible escapes are decoded. */
   #string(): string {
     const quote = this.#peek();
-    const isLong = this.#text.startsWith(quote.repeat(3), this.#position);
-    const end = isLong ? quote.repeat(3) : quote;
+    const isMultiline = this.#text.startsWith(quote.repeat(3), this.#position);
+    const end = isMultiline ? quote.repeat(3) : quote;
     this.#advance(end.length);
     const start = this.#position;
     while (this.#position < this.#text.length && !this.#text.startsWith(end, this.#position)) {
@@ -139,8 +138,8 @@ class Scanner {
     }
     const content = this.#text.slice(start, this.#position);
     this.#advance(end.length);
-    // Up to two quotes may stand before the closing three: """a""""" is a"".
-    while (isLong && this.#peek() === quote) this.#advance();
+    // Up to two quotes may precede the closing three: """a""""" is a"".
+    while (isMultiline && this.#peek() === quote) this.#advance();
     return quote === '"' && content.includes('\\') ? unescaped(content) : content;
   }
 
@@ -153,7 +152,7 @@ class Scanner {
     }
   }
 
-  #note(path: Path): void {
+  #recordLine(path: Path): void {
     const key = pathKey(path);
     if (!this.#lines.has(key)) this.#lines.set(key, this.#line);
   }
@@ -172,7 +171,6 @@ class Scanner {
 
 function unescaped(content: string): string {
   try {
-    // A cast that JSON.parse makes true: the text is one JSON string.
     return JSON.parse(`"${content}"`) as string;
   } catch {
     return content;

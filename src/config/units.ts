@@ -1,9 +1,8 @@
-// Durations and sizes as they are written in the configuration, in URLs and on the command line: `7d`, `250ms`,
-// `64MiB`. Everything past the configuration is a number of milliseconds or bytes.
+// Parses and formats durations and sizes such as `7d`, `250ms` and `64MiB`.
 
 export { formatDuration, parseDuration } from '../../protocols/time-spec.ts';
 
-const BYTES_OF: Readonly<Record<string, number>> = {
+const BYTES_PER_UNIT: Readonly<Record<string, number>> = {
   B: 1,
   KiB: 1024,
   MiB: 1024 ** 2,
@@ -20,19 +19,19 @@ export const SIZE_FORM = '"512B", "64KiB", "64MiB", "1GiB" (powers of 1024) or "
 
 /** Parses `64MiB`, `64Mi` or `1 gb` to bytes. `64M` gives undefined, because tools disagree on whether it is binary. */
 export function parseSize(text: string): number | undefined {
-  const [, amount, written = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/.exec(text.toLowerCase()) ?? [];
-  const name = written.replace(/^bytes?$/, 'b').replace(/i$/, 'ib');
-  const unit = Object.entries(BYTES_OF).find(([known]) => known.toLowerCase() === name);
-  return unit && wholeNumber(Number(amount) * unit[1]);
+  const [, amount, suffix = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/.exec(text.toLowerCase()) ?? [];
+  const name = suffix.replace(/^bytes?$/, 'b').replace(/i$/, 'ib');
+  const unit = Object.entries(BYTES_PER_UNIT).find(([known]) => known.toLowerCase() === name);
+  return unit && toSafeInteger(Number(amount) * unit[1]);
 }
 
 /** The shortest exact form in powers of 1024: `65536` → `64KiB`. */
 export function formatSize(bytes: number): string {
-  const unit = ['TiB', 'GiB', 'MiB', 'KiB'].find((name) => bytes > 0 && bytes % BYTES_OF[name]! === 0);
-  return unit === undefined ? `${bytes}B` : `${bytes / BYTES_OF[unit]!}${unit}`;
+  const unit = ['TiB', 'GiB', 'MiB', 'KiB'].find((name) => bytes > 0 && bytes % BYTES_PER_UNIT[name]! === 0);
+  return unit === undefined ? `${bytes}B` : `${bytes / BYTES_PER_UNIT[unit]!}${unit}`;
 }
 
-function wholeNumber(value: number): number | undefined {
+function toSafeInteger(value: number): number | undefined {
   const rounded = Math.round(value);
   return Number.isSafeInteger(rounded) ? rounded : undefined;
 }

@@ -1,5 +1,4 @@
-// Kinds of values of the configuration: durations, sizes, addresses. Written with their unit, checked to their bounds, read
-// as milliseconds, bytes, host and port.
+// zod schemas for durations, sizes and addresses.
 import * as z from 'zod';
 import { parseAddress } from './address.ts';
 import { DURATION_FORM, formatDuration, formatSize, parseDuration, parseSize, SIZE_FORM } from './units.ts';
@@ -7,42 +6,34 @@ import { DURATION_FORM, formatDuration, formatSize, parseDuration, parseSize, SI
 declare module 'zod' {
   /** Read by schema-tree.ts. */
   interface GlobalMeta {
-    /** What the key table of the README calls the type. */
+    /** The type name shown in messages and in the reference table. */
     form?: string;
-    /** A reload leaves it as it is; anything else is in effect at once. */
+    /** Set if a change requires a restart. */
     restart?: true;
   }
 }
 
-export const duration = (minMs: number, maxMs: number) =>
-  z
-    .string()
-    .transform((text, context) => {
-      const valueMs = parseDuration(text);
-      if (valueMs !== undefined && valueMs >= minMs && valueMs <= maxMs) return valueMs;
-      const message =
-        valueMs === undefined
-          ? `must be a duration such as ${DURATION_FORM}, not "${text}"`
-          : `must be from ${formatDuration(minMs)} to ${formatDuration(maxMs)}, not "${text}"`;
-      context.issues.push({ code: 'custom', message, input: text });
-      return z.NEVER;
-    })
-    .meta({ form: 'duration' });
+const quantity =
+  (form: string, examples: string, parse: typeof parseSize, format: typeof formatSize) =>
+  (min: number, max: number) =>
+    z
+      .string()
+      .transform((text, context) => {
+        const value = parse(text);
+        if (value !== undefined && value >= min && value <= max) return value;
+        const message =
+          value === undefined
+            ? `must be a ${form} such as ${examples}, not "${text}"`
+            : `must be from ${format(min)} to ${format(max)}, not "${text}"`;
+        context.issues.push({ code: 'custom', message, input: text });
+        return z.NEVER;
+      })
+      .meta({ form });
 
-export const size = (minBytes: number, maxBytes: number) =>
-  z
-    .string()
-    .transform((text, context) => {
-      const bytes = parseSize(text);
-      if (bytes !== undefined && bytes >= minBytes && bytes <= maxBytes) return bytes;
-      const message =
-        bytes === undefined
-          ? `must be a size such as ${SIZE_FORM}, not "${text}"`
-          : `must be from ${formatSize(minBytes)} to ${formatSize(maxBytes)}, not "${text}"`;
-      context.issues.push({ code: 'custom', message, input: text });
-      return z.NEVER;
-    })
-    .meta({ form: 'size' });
+/** Bounds and result are in milliseconds. */
+export const duration = quantity('duration', DURATION_FORM, parseDuration, formatDuration);
+/** Bounds and result are in bytes. */
+export const size = quantity('size', SIZE_FORM, parseSize, formatSize);
 
 export const address = (form: string, hint: string) =>
   z
@@ -56,7 +47,7 @@ export const address = (form: string, hint: string) =>
     })
     .meta({ form: 'host:port' });
 
-/** How the configuration is parsed: once, so that compiling a parser for it would take longer than it saves. */
+/** The configuration is parsed rarely, so compiling a parser would cost more time than it saves. */
 export const ONCE = { jitless: true } as const;
 
 export const MIB = 1024 ** 2;

@@ -1,10 +1,10 @@
-// How much each logger writes: as configured, unless whoever runs the hub has said otherwise, for good or for a time.
+// Per-logger levels: the configured level, with permanent or temporary run-time overrides.
 import { LOGGERS, type LoggerName } from './events.ts';
 
 export const LEVELS = ['debug', 'info', 'warn', 'error'] as const;
 export type Level = (typeof LEVELS)[number];
 
-/** `root`: all loggers that have no level of their own. */
+/** Loggers without an override inherit the level of `root`. */
 export const ROOT = 'root';
 export const LEVEL_NAMES = [ROOT, ...LOGGERS] as const;
 export type LevelName = (typeof LEVEL_NAMES)[number];
@@ -12,9 +12,9 @@ export type LevelName = (typeof LEVEL_NAMES)[number];
 export interface LevelView {
   readonly name: LevelName;
   readonly level: Level;
-  /** Who said so: the configuration, somebody at run time, or nobody for this logger, so that `root` counts. */
+  /** `root` means that the level is inherited. */
   readonly source: 'config' | 'runtime' | 'root';
-  /** When it goes back by itself, in milliseconds of the levels' clock; undefined = it does not. */
+  /** The expiry time of a temporary override. */
   readonly untilMs: number | undefined;
 }
 
@@ -24,7 +24,7 @@ export interface LevelClock {
   setTimer(delayMs: number, callback: () => void): { cancel(): void };
 }
 
-interface Passing {
+interface TemporaryLevel {
   readonly level: Level;
   readonly untilMs: number;
   readonly timer: { cancel(): void };
@@ -33,23 +33,23 @@ interface Passing {
 export class LogLevels {
   #configured: Level;
   readonly #clock: LevelClock;
-  /** Said at run time, for good and for a time: the second go before the first. */
-  readonly #lasting = new Map<LevelName, Level>();
-  readonly #passing = new Map<LevelName, Passing>();
-  /** By logger, and of the most talkative one: asked at every event. */
+  /** Run-time overrides. A temporary override takes precedence over a permanent one. */
+  readonly #permanent = new Map<LevelName, Level>();
+  readonly #temporary = new Map<LevelName, TemporaryLevel>();
+  /** Effective levels, cached because every event checks them. */
   readonly #ranks = new Map<LoggerName, number>();
   #lowestRank = 0;
   readonly #onChange: (view: LevelView) => void;
 
-  /** @param onChange called when somebody has changed a level, and when it has gone back by itself */
+  /** @param onChange called when an override is set, is removed or expires */
   constructor(configured: Level, clock: LevelClock, onChange: (view: LevelView) => void = () => undefined) {
     this.#configured = configured;
     this.#clock = clock;
     this.#onChange = onChange;
-    this.#settle();
+    this.#updateRanks();
   }
 
-  /** Whether any logger writes events of this level: false for most of what is not wanted. */
+  /** A fast check of whether any logger has this level enabled. */
   mayWrite(level: Level): boolean {
     return rankOf(level) >= this.#lowestRank;
   }
@@ -58,55 +58,52 @@ export class LogLevels {
     return rankOf(level) >= (this.#ranks.get(logger) ?? 0);
   }
 
-  /** What the configuration says of all of them; what was said at run time stays. */
+  /** Changes the configured level and keeps run-time overrides. */
   configure(level: Level): void {
     this.#configured = level;
-    this.#settle();
+    this.#updateRanks();
   }
 
   view(name: LevelName): LevelView {
-    const passing = this.#passing.get(name);
-    const level = passing?.level ?? this.#lasting.get(name);
-    if (level !== undefined) return { name, level, source: 'runtime', untilMs: passing?.untilMs };
+    const temporary = this.#temporary.get(name);
+    const level = temporary?.level ?? this.#permanent.get(name);
+    if (level !== undefined) return { name, level, source: 'runtime', untilMs: temporary?.untilMs };
     if (name === ROOT) return { name, level: this.#configured, source: 'config', untilMs: undefined };
     const root = this.view(ROOT);
     return { name, level: root.level, source: 'root', untilMs: root.untilMs };
   }
 
-  /**
-   * @param level undefined = as if nobody had said anything
-   * @param forMs how long; undefined = for good. After a time what was said for good counts again.
-   */
-  set(name: LevelName, level: Level | undefined, forMs?: number): LevelView {
-    this.#end(name);
-    if (level !== undefined && forMs !== undefined) {
-      const timer = this.#clock.setTimer(forMs, () => {
-        this.#end(name);
+  /** Sets an override, or removes it if `level` is undefined. With `durationMs`, the override is temporary. */
+  set(name: LevelName, level: Level | undefined, durationMs?: number): LevelView {
+    this.#clearTemporary(name);
+    if (level !== undefined && durationMs !== undefined) {
+      const timer = this.#clock.setTimer(durationMs, () => {
+        this.#clearTemporary(name);
         this.#changed(name);
       });
-      this.#passing.set(name, { level, untilMs: this.#clock.now() + forMs, timer });
-    } else if (level !== undefined) this.#lasting.set(name, level);
-    else this.#lasting.delete(name);
+      this.#temporary.set(name, { level, untilMs: this.#clock.now() + durationMs, timer });
+    } else if (level !== undefined) this.#permanent.set(name, level);
+    else this.#permanent.delete(name);
     return this.#changed(name);
   }
 
   close(): void {
-    for (const { timer } of this.#passing.values()) timer.cancel();
+    for (const { timer } of this.#temporary.values()) timer.cancel();
   }
 
-  #end(name: LevelName): void {
-    this.#passing.get(name)?.timer.cancel();
-    this.#passing.delete(name);
+  #clearTemporary(name: LevelName): void {
+    this.#temporary.get(name)?.timer.cancel();
+    this.#temporary.delete(name);
   }
 
   #changed(name: LevelName): LevelView {
-    this.#settle();
+    this.#updateRanks();
     const view = this.view(name);
     this.#onChange(view);
     return view;
   }
 
-  #settle(): void {
+  #updateRanks(): void {
     for (const logger of LOGGERS) this.#ranks.set(logger, rankOf(this.view(logger).level));
     this.#lowestRank = Math.min(...this.#ranks.values());
   }

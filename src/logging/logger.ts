@@ -1,7 +1,5 @@
-// The process's log: pino behind the port's `Log`. One event a line: time, level, event name, fields. As text for
-// people or as JSON for collectors. Warnings and errors of one event are limited (repeat-limit.ts); what is less
-// serious is not, since it is written only when asked for or seldom. How much is written is said for each logger, at any
-// time (levels.ts).
+// Implements `Logger` with pino, as text or JSON. Repeated warnings and errors are rate-limited. Debug and info events
+// are not, because they are opt-in or rare.
 import { type Logger as PinoLogger, pino } from 'pino';
 import type { Log } from '../../protocols/port/index.ts';
 import type { LogConfig } from '../config/resolve.ts';
@@ -9,7 +7,6 @@ import { loggerOf } from './events.ts';
 import { type Level, type LevelClock, LogLevels } from './levels.ts';
 import { RepeatLimit } from './repeat-limit.ts';
 
-/** Where lines go; `process.stderr`, or what a test gives. */
 export interface LogOutput {
   write(line: string): unknown;
   readonly isTTY?: boolean | undefined;
@@ -17,17 +14,17 @@ export interface LogOutput {
 
 export interface HubLog extends Log {
   readonly levels: LogLevels;
-  /** For the last event of a process: never limited, written before this returns. */
+  /** Logs synchronously, without rate limiting, before the process exits. */
   fatal(event: string, fields?: object): void;
-  /** Writes the counts that are still held back. */
+  /** Logs any pending counts of suppressed events. */
   close(): void;
 }
 
 export interface HubLogOptions extends LogConfig {
   readonly output: LogOutput;
-  /** Milliseconds from any start; a test gives its own. */
+  /** A monotonic clock in milliseconds, replaceable in tests. */
   readonly now?: () => number;
-  /** Of levels that go back by themselves; a test gives its own. */
+  /** The clock that expires temporary levels, replaceable in tests. */
   readonly levelClock?: LevelClock;
 }
 
@@ -37,10 +34,10 @@ const REPEAT_EVENTS_MAX = 256;
 
 export async function openLog(options: HubLogOptions): Promise<HubLog> {
   const { format, output } = options;
-  const form = format === 'text' ? await textForm(output.isTTY === true) : (line: string) => line;
+  const formatLine = format === 'text' ? await textFormatter(output.isTTY === true) : (line: string) => line;
   const logger = pino(
     {
-      // Levels are judged here, by logger: pino is given what is to be written.
+      // LogLevels does the filtering, so pino must pass everything.
       level: 'debug',
       base: null,
       messageKey: 'event',
@@ -48,12 +45,11 @@ export async function openLog(options: HubLogOptions): Promise<HubLog> {
       formatters: { level: (label) => ({ level: label }) },
       serializers: { error: errorFields },
     },
-    { write: (line: string) => void output.write(escaped(form(line))) },
+    { write: (line: string) => void output.write(escapeForTerminal(formatLine(line))) },
   );
-  return new LimitedLog(logger, options);
+  return new RateLimitedLogger(logger, options);
 }
 
-/** Keeps no process alive. */
 const LEVEL_CLOCK: LevelClock = {
   now: () => Date.now(),
   setTimer: (delayMs, callback) => {
@@ -62,8 +58,8 @@ const LEVEL_CLOCK: LevelClock = {
   },
 };
 
-/** Imported here only: a hub that logs JSON never needs it. */
-async function textForm(isColored: boolean): Promise<(line: string) => string> {
+/** Loads pino-pretty lazily, because JSON logging does not need it. */
+async function textFormatter(isColored: boolean): Promise<(line: string) => string> {
   const { prettyFactory } = await import('pino-pretty');
   return prettyFactory({
     colorize: isColored,
@@ -75,7 +71,7 @@ async function textForm(isColored: boolean): Promise<(line: string) => string> {
   });
 }
 
-class LimitedLog implements HubLog {
+class RateLimitedLogger implements HubLog {
   readonly levels: LogLevels;
   readonly #logger: PinoLogger;
   readonly #limit: RepeatLimit;
@@ -96,23 +92,24 @@ class LimitedLog implements HubLog {
   }
 
   debug(event: string, fields?: object): void {
-    if (this.#writes('debug', event)) this.#logger.debug(fields ?? {}, event);
+    if (this.#isEnabled('debug', event)) this.#logger.debug(fields ?? {}, event);
   }
 
   info(event: string, fields?: object): void {
-    if (this.#writes('info', event)) this.#logger.info(fields ?? {}, event);
+    if (this.#isEnabled('info', event)) this.#logger.info(fields ?? {}, event);
   }
 
   warn(event: string, fields?: object): void {
-    if (this.#writes('warn', event) && this.#admits(event, fields)) this.#logger.warn(fields ?? {}, event);
+    if (this.#isEnabled('warn', event) && this.#admits(event, fields)) this.#logger.warn(fields ?? {}, event);
   }
 
   error(event: string, fields?: object): void {
-    if (this.#writes('error', event) && this.#admits(event, fields)) this.#logger.error(fields ?? {}, event);
+    if (this.#isEnabled('error', event) && this.#admits(event, fields))
+      this.#logger.error(fields ?? {}, event);
   }
 
   fatal(event: string, fields?: object): void {
-    this.#tellSuppressed(true);
+    this.#reportSuppressed(true);
     this.#logger.fatal(fields ?? {}, event);
   }
 
@@ -120,40 +117,39 @@ class LimitedLog implements HubLog {
     this.levels.close();
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    this.#tellSuppressed(true);
+    this.#reportSuppressed(true);
   }
 
-  #writes(level: Level, event: string): boolean {
+  #isEnabled(level: Level, event: string): boolean {
     return this.levels.mayWrite(level) && this.levels.writes(loggerOf(event), level);
   }
 
   #admits(event: string, fields: object | undefined): boolean {
-    this.#tellSuppressed(false);
+    this.#reportSuppressed(false);
     const admitted = this.#limit.admits(event, fields);
-    if (!admitted && this.#timer === undefined) this.#schedule();
+    if (!admitted && this.#timer === undefined) this.#scheduleReport();
     return admitted;
   }
 
-  /** Tells the counts of a storm that ended, though nothing more is logged. Keeps no process alive. */
-  #schedule(): void {
+  /** Reports suppressed events when their window ends, even if nothing else is logged. */
+  #scheduleReport(): void {
     const delayMs = this.#limit.nextEndMs();
     if (delayMs === undefined) return;
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
-      this.#tellSuppressed(false);
-      this.#schedule();
+      this.#reportSuppressed(false);
+      this.#scheduleReport();
     }, delayMs);
     this.#timer.unref();
   }
 
-  #tellSuppressed(all: boolean): void {
+  #reportSuppressed(all: boolean): void {
     for (const { event, count, fields } of this.#limit.takeSuppressed(all)) {
       this.#logger.warn({ repeated: event, count, last: fields }, 'repeats-left-out');
     }
   }
 }
 
-/** An error as fields: code, message, where it came from; its cause inside it. */
 function errorFields(error: unknown): unknown {
   if (!(error instanceof Error)) return error;
   const code = 'code' in error ? error.code : undefined;
@@ -165,8 +161,8 @@ function errorFields(error: unknown): unknown {
   };
 }
 
-/** JSON leaves some control characters as they are (RFC 8259 §7), and terminals obey them. */
-function escaped(line: string): string {
+/** Escapes the control characters that JSON allows (RFC 8259 §7) but terminals interpret. */
+function escapeForTerminal(line: string): string {
   return line.replace(/[\u007f-\u009f\u2028\u2029]/g, (character) => {
     return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   });

@@ -1,7 +1,6 @@
-// A fault that happens ten thousand times a second must not be logged ten thousand times: after the first few of
-// one event in a window the rest are counted, and one line at the window's end tells how many.
+// Rate-limits repeated log events. After a burst, further occurrences in the same time window are only counted.
 
-/** What was left out in a window: how many, and the fields of the last one. */
+/** The number of occurrences suppressed in a window, and the fields of the last one. */
 export interface Suppressed {
   readonly event: string;
   readonly count: number;
@@ -9,10 +8,10 @@ export interface Suppressed {
 }
 
 export interface RepeatLimitOptions {
-  /** Of one event, let through in each window. */
+  /** Occurrences of each event allowed per window. */
   readonly burst: number;
   readonly windowMs: number;
-  /** Events counted apart at once; those past it share one count. Events are names in the source, so few. */
+  /** Maximum event names tracked separately. Further names share one counter. */
   readonly eventsMax: number;
   now(): number;
 }
@@ -35,7 +34,7 @@ export class RepeatLimit {
     this.#options = options;
   }
 
-  /** Whether this one is to be written. When not, it is counted. */
+  /** Counts an occurrence and returns whether to log it. */
   admits(event: string, fields: object | undefined): boolean {
     const window = this.#window(event);
     window.seen++;
@@ -45,7 +44,7 @@ export class RepeatLimit {
     return false;
   }
 
-  /** Milliseconds until the next window that left something out ends; undefined when none did. */
+  /** Returns the delay until the next window with suppressed events ends, if there is one. */
   nextEndMs(): number | undefined {
     let next: number | undefined;
     for (const { suppressed, endsAtMs } of this.#windows.values()) {
@@ -54,7 +53,7 @@ export class RepeatLimit {
     return next === undefined ? undefined : Math.max(0, next - this.#options.now());
   }
 
-  /** What the windows that are over left out; `all` closes those that are not over too. */
+  /** Closes expired windows, or all windows if `all` is set, and returns their suppressed counts. */
   takeSuppressed(all = false): Suppressed[] {
     const now = this.#options.now();
     const taken: Suppressed[] = [];
@@ -72,7 +71,7 @@ export class RepeatLimit {
     const name = this.#windows.has(event) || this.#windows.size < this.#options.eventsMax ? event : OVERFLOW;
     const open = this.#windows.get(name);
     const now = this.#options.now();
-    // One that is over but left something out stays until that was told; it goes on counting meanwhile.
+    // An expired window keeps counting until its suppressed events have been reported.
     if (open && (open.endsAtMs > now || open.suppressed > 0)) return open;
     const window: Window = {
       event: name,

@@ -1,5 +1,4 @@
-// Every metric that the hub gives beside those of its process: name (after the prefix), type, what it says, labels. What
-// is not here cannot be counted, and dashboards and alerts are held to it.
+// Defines the hub's metrics. Collected samples, the shipped dashboard and the alerts are checked against this list.
 
 export const PREFIX = 'polylog_';
 
@@ -20,89 +19,73 @@ const histogram = (help: string, ...labels: string[]): MetricDefinition => ({
 });
 
 export const METRICS = {
-  build_info: gauge('1, with the version of the hub and of Node', 'version', 'node_version'),
-  up_seconds: gauge('Since the start'),
-  ready: gauge('1 when it serves everything'),
-  faults: gauge('What keeps it from serving everything: partitions that did not open, mostly'),
+  build_info: gauge('Always 1, labelled with the Polylog and Node.js versions', 'version', 'node_version'),
+  up_seconds: gauge('Time since startup'),
+  ready: gauge('1 if the hub is ready, otherwise 0'),
+  faults: gauge('Conditions that prevent readiness, such as partitions that failed to open'),
 
-  connections: gauge('Open now', 'protocol', 'listener'),
-  connections_total: counter(
-    'Accepted by their protocol, or refused for a limit or a fault',
-    'protocol',
-    'result',
-  ),
+  connections: gauge('Open connections', 'protocol', 'listener'),
+  connections_total: counter('Connections accepted or refused', 'protocol', 'result'),
 
-  records_appended_total: counter('Records that clients wrote', 'source'),
-  bytes_appended_total: counter('Bytes of those, as they came', 'source'),
-  records_delivered_total: counter('Records given to readers, each as often as it was given', 'sink'),
-  dropped_total: counter('Messages that a subscriber did not get, by why', 'reason'),
-  request_seconds: histogram(
-    'From the moment a request is taken until its answer is written',
-    'protocol',
-    'api',
-  ),
+  records_appended_total: counter('Records written by clients', 'source'),
+  bytes_appended_total: counter('Record bytes received from clients', 'source'),
+  records_delivered_total: counter('Records delivered to clients, counted once per delivery', 'sink'),
+  dropped_total: counter('Messages not delivered to a subscriber, by reason', 'reason'),
+  request_seconds: histogram('Time from receiving a request to writing its response', 'protocol', 'api'),
   fetch_wait_seconds: histogram('Time that a Kafka fetch waited for records'),
 
-  mqtt_packets_total: counter('MQTT packets', 'type', 'direction'),
-  mqtt_sessions: gauge('Sessions with and without a client', 'state'),
-  mqtt_subscriptions: gauge('Subscriptions of all sessions that have a client'),
+  mqtt_packets_total: counter('MQTT packets sent and received', 'type', 'direction'),
+  mqtt_sessions: gauge('MQTT sessions, by connection state', 'state'),
+  mqtt_subscriptions: gauge('Subscriptions of connected clients'),
   mqtt_retained_messages: gauge('Retained messages'),
-  mqtt_retained_bytes: gauge('Bytes of those in the log'),
-  mqtt_inflight: gauge('Messages sent to clients at QoS 1 and 2 and not acknowledged'),
-  mqtt_refused_total: counter('What clients were refused, by why', 'reason'),
+  mqtt_retained_bytes: gauge('Stored size of retained messages'),
+  mqtt_inflight: gauge('Unacknowledged QoS 1 and 2 messages sent to clients'),
+  mqtt_refused_total: counter('Rejected MQTT operations, by reason', 'reason'),
 
   groups: gauge('Consumer groups', 'state'),
-  group_lag_max: gauge(
-    'Records that the partition furthest behind is behind, of the groups with the largest',
-    'group',
-  ),
+  group_lag_max: gauge('Maximum partition lag in records, for the groups with the highest lag', 'group'),
 
-  transactions: gauge('Transactions under way', 'state'),
-  transactions_total: counter('Transactions that ended', 'result'),
-  transaction_oldest_open_seconds: gauge(
-    'Age of the transaction that is open for longest; readers of committed records wait for it',
-  ),
-  transactional_ids: gauge('Transactional ids that are known'),
-  transaction_markers_pending: gauge('Markers of decided transactions that are not written'),
-  transaction_markers_total: counter('Markers', 'result'),
-  transaction_offsets_pending: gauge('Offsets of transactions that have not ended'),
+  transactions: gauge('Transactions in progress', 'state'),
+  transactions_total: counter('Completed transactions', 'result'),
+  transaction_oldest_open_seconds: gauge('Age of the oldest open transaction'),
+  transactional_ids: gauge('Known transactional IDs'),
+  transaction_markers_pending: gauge('Transaction markers waiting to be written'),
+  transaction_markers_total: counter('Transaction markers, by result', 'result'),
+  transaction_offsets_pending: gauge('Offset commits pending in open transactions'),
 
-  topics: gauge('Topics, internal ones among them'),
+  topics: gauge('Topics, including internal topics'),
   partitions: gauge('Partitions of all topics'),
   log_bytes: gauge('Bytes of all logs on disk'),
-  log_segments: gauge('Files of all logs'),
-  log_appended_records_total: counter('Records appended to all logs, the own state of the hub among them'),
-  log_appended_bytes_total: counter('Bytes of those on disk'),
-  log_unflushed_bytes: gauge('Appended and not on disk yet'),
-  log_flush_seconds: histogram('From the start of a write until it is on disk'),
-  log_flush_batches: histogram('Batches that shared a flush'),
-  log_room_bytes: gauge('Zeros on disk ahead of what is appended, which is where the next records go'),
-  log_room_made_bytes_total: counter('Zeros written ahead of what is appended'),
-  log_compactions_total: counter('Logs compacted'),
-  log_recovery_seconds: gauge('What opening the logs took at the start'),
-  log_recovered_bytes: gauge('Bytes that had to be read again at the start'),
-  disk_free_bytes: gauge('Free on the file system of the data'),
-  disk_total_bytes: gauge('Size of the file system of the data'),
+  log_segments: gauge('Segment files of all logs'),
+  log_appended_records_total: counter('Records appended, including to internal topics'),
+  log_appended_bytes_total: counter('Bytes appended, including to internal topics'),
+  log_unflushed_bytes: gauge('Bytes appended but not yet flushed'),
+  log_flush_seconds: histogram('Time from the start of a write to the end of its flush'),
+  log_flush_batches: histogram('Batches per flush'),
+  log_room_bytes: gauge('Unused preallocated space in active segments'),
+  log_room_made_bytes_total: counter('Bytes written to preallocate segments'),
+  log_compactions_total: counter('Completed log compactions'),
+  log_recovery_seconds: gauge('Duration of log recovery at startup'),
+  log_recovered_bytes: gauge('Bytes scanned during recovery at startup'),
+  disk_free_bytes: gauge('Free space on the data file system'),
+  disk_total_bytes: gauge('Size of the data file system'),
 
-  buffer_bytes: gauge(
-    'Memory for records, and for what of requests and answers is on its way, by what for',
-    'use',
-  ),
-  buffer_bytes_max: gauge('What of that there may be', 'use'),
-  event_loop_delay_seconds: histogram('How late the event loop comes to what is due'),
+  buffer_bytes: gauge('Buffer memory for records, requests and responses, by use', 'use'),
+  buffer_bytes_max: gauge('Buffer memory limit, by use', 'use'),
+  event_loop_delay_seconds: histogram('Event loop delay'),
 
-  config_reload_total: counter('Times that another configuration was to be taken', 'result'),
+  config_reload_total: counter('Configuration reloads', 'result'),
 } as const satisfies Readonly<Record<string, MetricDefinition>>;
 
 export type MetricName = keyof typeof METRICS;
 
-/** By topic, and only where they were asked for: as many series as there are partitions. */
+/** Per-partition metrics, collected only for selected topics to limit cardinality. */
 export const DETAILED_METRICS = {
   topic_log_start_offset: gauge('First offset that can be read', 'topic', 'partition'),
-  topic_high_watermark: gauge('Readers see offsets below it', 'topic', 'partition'),
-  topic_last_stable_offset: gauge('Readers of committed records see offsets below it', 'topic', 'partition'),
+  topic_high_watermark: gauge('High watermark; consumers can read below this offset', 'topic', 'partition'),
+  topic_last_stable_offset: gauge('Read limit for read_committed consumers', 'topic', 'partition'),
   topic_log_end_offset: gauge('Next offset to be assigned', 'topic', 'partition'),
   topic_log_bytes: gauge('Bytes on disk', 'topic', 'partition'),
-  topic_log_segments: gauge('Files', 'topic', 'partition'),
-  topic_leader_epoch: gauge('Raised at each start', 'topic', 'partition'),
+  topic_log_segments: gauge('Segment files', 'topic', 'partition'),
+  topic_leader_epoch: gauge('Leader epoch, incremented at each startup', 'topic', 'partition'),
 } as const satisfies Readonly<Record<string, MetricDefinition>>;

@@ -1,5 +1,4 @@
-// What of the hub, its store and its front ends is told when somebody asks: a walk over what is in memory anyway. The
-// number of series is bounded: nothing is named that clients can make any number of.
+// Collects metrics from in-memory state at scrape time. Clients cannot create an unbounded number of series.
 import type {
   GroupDirectory,
   Hub,
@@ -18,14 +17,14 @@ export interface MetricsTarget {
   readonly groups: GroupDirectory;
   listeners(): readonly ListenerView[];
   ready(): readonly string[];
-  /** What front ends, and whoever else counts, have to add. */
+  /** Adds the metrics of the front ends and other components. */
   collect(sink: MetricSink): void;
 }
 
-/** Groups that are told by name: those that are furthest behind. */
-const GROUPS_NAMED_MAX = 200;
-/** Committed offsets that one answer looks at; groups after that are counted, and not told how far behind they are. */
-const OFFSETS_LOOKED_AT_MAX = 200_000;
+/** Lag is reported for this many groups, highest lag first. */
+const LAG_GROUPS_MAX = 200;
+/** Maximum committed offsets examined per scrape. Later groups are counted but report no lag. */
+const SCANNED_OFFSETS_MAX = 200_000;
 
 export async function collectHub(target: MetricsTarget, version: string, sink: MetricSink): Promise<void> {
   const { hub, startedAtMs } = target;
@@ -61,15 +60,15 @@ function collectStore({ storeCounters: counters, recovery }: MetricsTarget, sink
 
 function collectLogs(topics: Topics, sink: MetricSink): void {
   let [partitions, bytes, segments] = [0, 0, 0];
-  const all = topics.list();
-  for (const topic of all) {
+  const allTopics = topics.list();
+  for (const topic of allTopics) {
     for (const partition of topic.partitions) {
       partitions++;
       bytes += partition.byteSize;
       segments += partition.segmentCount;
     }
   }
-  sink.add('topics', all.length);
+  sink.add('topics', allTopics.length);
   sink.add('partitions', partitions);
   sink.add('log_bytes', bytes);
   sink.add('log_segments', segments);
@@ -77,20 +76,20 @@ function collectLogs(topics: Topics, sink: MetricSink): void {
 
 function collectGroups(groups: GroupDirectory, topics: Topics, sink: MetricSink): void {
   const lags: { readonly group: string; readonly lag: number }[] = [];
-  let lookedAt = 0;
+  let scanned = 0;
   for (const { groupId, state } of groups.list()) {
     sink.add('groups', 1, { state });
-    if (lookedAt >= OFFSETS_LOOKED_AT_MAX) continue;
+    if (scanned >= SCANNED_OFFSETS_MAX) continue;
     let lag = -1;
     for (const { topic, partition, committed } of groups.offsets(groupId) ?? []) {
-      lookedAt++;
+      scanned++;
       const end = topics.partition(topic, partition)?.highWatermark;
       if (end !== undefined && committed >= 0) lag = Math.max(lag, end - committed);
     }
     if (lag >= 0) lags.push({ group: groupId, lag });
   }
   lags.sort((left, right) => right.lag - left.lag);
-  for (const { group, lag } of lags.slice(0, GROUPS_NAMED_MAX)) sink.add('group_lag_max', lag, { group });
+  for (const { group, lag } of lags.slice(0, LAG_GROUPS_MAX)) sink.add('group_lag_max', lag, { group });
 }
 
 export function collectTopic({ name: topic, partitions }: TopicView, sink: MetricSink): void {

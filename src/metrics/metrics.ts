@@ -1,12 +1,12 @@
-// `/metrics` as text: what hub, store and front ends have counted, and the process's own. prom-client writes the format
-// and watches the process; nothing is counted through it, so that counting costs an addition.
+// Renders `/metrics`. prom-client only formats the output and supplies process metrics; the hub's counters are plain
+// numbers, which are cheaper to update.
 import { collectDefaultMetrics, Registry } from 'prom-client';
 import type { TopicView } from '../../protocols/port/index.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from './definitions.ts';
 import { collectHub, collectTopic, type MetricsTarget } from './hub-metrics.ts';
 import { Samples } from './samples.ts';
 
-/** prom-client's look at the event loop, which is not told: this is how seldom it may be. */
+/** Effectively disables prom-client's event loop sampling. */
 const EVENT_LOOP_PRECISION_MS = 2 ** 31 - 1;
 const EVENT_LOOP_PREFIX = 'nodejs_eventloop_lag';
 
@@ -23,14 +23,14 @@ export class Metrics {
   async text(): Promise<string> {
     const samples = new Samples(METRICS, PREFIX);
     await collectHub(this.#target, this.#version, samples);
-    return `${await textOf(METRICS, samples)}\n${await this.#process.metrics()}`;
+    return `${await render(METRICS, samples)}\n${await this.#process.metrics()}`;
   }
 
-  /** Of each partition of these topics. */
+  /** Renders per-partition metrics. */
   async detailedText(topics: readonly TopicView[]): Promise<string> {
     const samples = new Samples(DETAILED_METRICS, PREFIX);
     for (const topic of topics) collectTopic(topic, samples);
-    return textOf(DETAILED_METRICS, samples);
+    return render(DETAILED_METRICS, samples);
   }
 
   close(): void {
@@ -38,7 +38,7 @@ export class Metrics {
   }
 }
 
-/** What prom-client knows of the process, but for the event loop, of which `event_loop_delay_seconds` tells. */
+/** prom-client's default metrics, except those that `event_loop_delay_seconds` replaces. */
 export function processRegistry(): Registry {
   const registry = new Registry();
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_PRECISION_MS });
@@ -47,7 +47,7 @@ export function processRegistry(): Registry {
   return registry;
 }
 
-async function textOf(
+async function render(
   definitions: Readonly<Record<string, MetricDefinition>>,
   samples: Samples,
 ): Promise<string> {
@@ -56,7 +56,7 @@ async function textOf(
     const values = samples.of(name);
     if (values.length === 0) continue;
     const metric = { name: PREFIX + name, help, type, get: async () => ({ ...metric, values }) };
-    // A cast: the registry takes whatever has these, and its type knows prom-client's own classes only.
+    // The registry accepts any object of this shape, but its type lists only prom-client's classes.
     registry.registerMetric(metric as unknown as Parameters<Registry['registerMetric']>[0]);
   }
   return registry.metrics();

@@ -1,12 +1,11 @@
-// What is collected for one answer: numbers by name and labels. A name or label that nobody has defined is a fault of
-// the one who counts, and thrown.
+// Accumulates the samples of one scrape. An undefined metric or label is a programming error and throws.
 
 import type { Histogram, MetricLabels, MetricSink } from '../../protocols/port/index.ts';
 import { escapeControlCharacters } from '../control-characters.ts';
 import type { MetricDefinition } from './definitions.ts';
 
 export interface Sample {
-  /** Of a histogram's parts: the name with its ending. */
+  /** For histograms, the full name including `_bucket`, `_sum` or `_count`. */
   readonly metricName?: string;
   readonly labels: Readonly<Record<string, string | number>>;
   value: number;
@@ -15,7 +14,7 @@ export interface Sample {
 export class Samples implements MetricSink {
   readonly #definitions: Readonly<Record<string, MetricDefinition>>;
   readonly #prefix: string;
-  /** By name, then by what the labels say. */
+  /** Keyed by metric name, then by label values. */
   readonly #numbers = new Map<string, Map<string, Sample>>();
   readonly #histograms = new Map<string, Sample[]>();
 
@@ -30,12 +29,12 @@ export class Samples implements MetricSink {
     const samples = this.#numbers.get(name) ?? new Map<string, Sample>();
     this.#numbers.set(name, samples);
     const key = Object.values(labels).join('\n');
-    const before = samples.get(key);
-    if (before === undefined) samples.set(key, { labels, value });
-    else before.value += value;
+    const existing = samples.get(key);
+    if (existing === undefined) samples.set(key, { labels, value });
+    else existing.value += value;
   }
 
-  /** As Prometheus has them: how many were at most so large, how many there were, and their sum. */
+  /** Converts a histogram to Prometheus's cumulative buckets, sum and count. */
   addHistogram(name: string, histogram: Histogram, rawLabels: MetricLabels = {}): void {
     const labels = escapeLabels(rawLabels);
     this.#check(name, labels, true);
@@ -44,8 +43,8 @@ export class Samples implements MetricSink {
     const metricName = `${this.#prefix}${name}`;
     const bucket = `${metricName}_bucket`;
     let count = 0;
-    for (const [range, bound] of histogram.bounds.entries()) {
-      count += histogram.counts[range]!;
+    for (const [index, bound] of histogram.bounds.entries()) {
+      count += histogram.counts[index]!;
       samples.push({ metricName: bucket, labels: { le: bound, ...labels }, value: count });
     }
     count += histogram.counts[histogram.bounds.length]!;
@@ -61,13 +60,13 @@ export class Samples implements MetricSink {
   #check(name: string, labels: MetricLabels, isHistogram: boolean): void {
     const definition = this.#definitions[name];
     if (definition === undefined || (definition.type === 'histogram') !== isHistogram)
-      throw new TypeError(`there is no such metric: ${name}`);
-    const given = Object.keys(labels);
+      throw new TypeError(`unknown metric: ${name}`);
+    const labelNames = Object.keys(labels);
     if (
-      given.length !== definition.labels.length ||
-      !given.every((label, at) => label === definition.labels[at])
+      labelNames.length !== definition.labels.length ||
+      !labelNames.every((label, index) => label === definition.labels[index])
     )
-      throw new TypeError(`${name} has the labels ${definition.labels}, not ${given}`);
+      throw new TypeError(`${name} has the labels ${definition.labels}, not ${labelNames}`);
   }
 }
 

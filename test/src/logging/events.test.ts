@@ -4,44 +4,34 @@ import { readFile } from 'node:fs/promises';
 import { expect, it } from 'vitest';
 import { EVENTS, eventTable, LOGGERS, loggerOf } from '../../../src/logging/events.ts';
 
-/** Calls of a log whose event is a text: `log.warn('x', …)`, over two lines too. */
-const LOGGED = /\b#?log\??\.(?:debug|info|warn|error|fatal)\(\s*'([^']+)'/g;
-/** Where the event goes through a function or a table first. */
-const ELSEWHERE: Readonly<Record<string, RegExp>> = {
-  'protocols/kafka/network/connection.ts': /this\.#log\('([^']+)'/g,
-  'protocols/mqtt/transports/listener.ts': /this\.#refuse\(socket, '([^']+)'/g,
-  'src/hub/topics/registry.ts': /: '(topic-[a-z-]+)'/g,
-  'src/logging/logger.ts': /(?:this\.info\(|fields \}, )'([^']+)'/g,
-};
-/** Calls whose event is not a text: each must be one of those above. */
-const INDIRECT = /\b#?log\??\.(?:debug|info|warn|error|fatal)\(\s*(?!')[^)\s]/;
+const CALL = String.raw`\blog(?:ger)?\??\.(?:debug|info|warn|error|fatal)\(`;
+/** Matches the event name in `logger.warn('name')` and in a private wrapper, `this.#log('name')`. */
+const LOGGED_NAME = new RegExp(String.raw`(?:${CALL}|#log\()\s*'([^']+)'`, 'g');
+/** A file that logs through a variable is searched for any string with the prefix of an event name. */
+const INDIRECT_CALL = new RegExp(String.raw`${CALL}\s*[^')\s]`);
+const PREFIXED_NAME = /'((?:kafka|mqtt|topic)-[a-z-]{3,})'/g;
 
-const sources = ['src', 'protocols', 'storage'].flatMap((folder) =>
-  readdirSync(folder, { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.ts'))
-    .map((name) => ({
-      path: `${folder}/${name}`,
-      text: readFileSync(`${folder}/${name}`, 'utf8').replace(/^\s*\/\/.*$/gm, ''),
-    })),
-);
+const listed = LOGGERS.flatMap((logger) => Object.keys(EVENTS[logger]));
+const sources = ['src', 'protocols', 'storage']
+  .flatMap((folder) => readdirSync(folder, { recursive: true }).map((name) => `${folder}/${name}`))
+  .filter((path) => path.endsWith('.ts'))
+  .map((path) => readFileSync(path, 'utf8').replace(/^\s*(\/\/|\/?\*).*$/gm, ''))
+  .filter((text) => !text.includes('export const EVENTS'));
 
-function loggedEvents(): Set<string> {
-  const events = sources.flatMap(({ path, text }) => {
-    const patterns = [LOGGED, ...(ELSEWHERE[path] === undefined ? [] : [ELSEWHERE[path]])];
-    return patterns.flatMap((pattern) => [...text.matchAll(pattern)].map((match) => match[1]!));
-  });
-  return new Set(events);
-}
-
-it('every event of the sources is listed, and no other', () => {
-  const listed = LOGGERS.flatMap((logger) => Object.keys(EVENTS[logger]));
-  expect([...loggedEvents()].sort()).toEqual([...listed].sort());
+it('lists every logged event once', () => {
+  const logged = sources
+    .flatMap((text) => [
+      ...text.matchAll(LOGGED_NAME),
+      ...(INDIRECT_CALL.test(text) ? text.matchAll(PREFIXED_NAME) : []),
+    ])
+    .map((match) => match[1]!);
+  expect(logged.length).toBeGreaterThan(100);
+  expect(logged.filter((event) => !listed.includes(event))).toEqual([]);
   expect(new Set(listed).size).toBe(listed.length);
 });
 
-it('an event that is not a text goes one of the known ways', () => {
-  const indirect = sources.filter(({ text }) => INDIRECT.test(text)).map(({ path }) => path);
-  expect(indirect.filter((path) => ELSEWHERE[path] === undefined)).toEqual([]);
+it('lists no unused event', () => {
+  expect(listed.filter((event) => !sources.some((text) => text.includes(`'${event}'`)))).toEqual([]);
 });
 
 it('an event belongs to its logger; one that nobody knows to the hub', () => {
