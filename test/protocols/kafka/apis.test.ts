@@ -1,17 +1,17 @@
-// The list of APIs: what is advertised is what is served, and what the READMEs say.
+// Checks the supported API versions and their table in docs/kafka.md.
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { renderApiTable } from '../../../protocols/kafka/api-table.ts';
 import { APIS } from '../../../protocols/kafka/apis.ts';
+import { renderApiTable } from './api-table.ts';
 
-function tableIn(readme: string): string {
-  return /<!-- apis -->\n+([\s\S]*?)\n+<!-- \/apis -->/.exec(readFileSync(readme, 'utf8'))?.[1] ?? 'no table';
+function tableIn(path: string): string {
+  return /<!-- apis -->\n+([\s\S]*?)\n+<!-- \/apis -->/.exec(readFileSync(path, 'utf8'))?.[1] ?? 'no table';
 }
 
 describe('the list of APIs', () => {
-  test.each(['protocols/kafka/README.md', 'README.md'])('is the table of %s', (readme) => {
-    expect(tableIn(readme)).toBe(renderApiTable(APIS));
+  test('matches the documented table', () => {
+    expect(tableIn('docs/kafka.md')).toBe(renderApiTable(APIS));
   });
 
   test('has each version of a key once', () => {

@@ -24,7 +24,7 @@ import {
   withDirectory,
 } from '../../helpers/store-fixture.ts';
 
-const page = readFileSync(join(import.meta.dirname, '../../../storage/FORMAT.md'), 'utf8');
+const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
 
 /** The lines of the example: bytes, and what the page says of them. */
 const lines = /```hex\n([\s\S]*?)```/
@@ -263,7 +263,7 @@ describe('the tables', () => {
     withDirectory(async (directory) => {
       await writeEverything(directory);
       const documented = new Map(
-        tableOf('## Small files', 'file').map(([file = '', fields = '']) => [
+        tableOf('## Metadata files', 'file').map(([file = '', fields = '']) => [
           file.replaceAll('`', ''),
           fields,
         ]),
@@ -299,10 +299,7 @@ describe('the tables', () => {
         expect(some.length, key).toBeGreaterThan(0);
         for (const row of some) {
           expect(row.key.length, key).toBe(bytesOf(key));
-          // The offset of an entry counts from its run's key: "offset − the key's u32".
-          const entry = value.startsWith('a run')
-            ? bytesOf(value.replace("− the key's", ''))
-            : row.value.length;
+          const entry = value.startsWith('a run') ? bytesOf(value) : row.value.length;
           expect(row.value.length % entry, value).toBe(0);
           if (!value.startsWith('a run')) expect(row.value.length, value).toBe(bytesOf(value));
         }

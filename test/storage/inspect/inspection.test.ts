@@ -254,7 +254,7 @@ describe('damage', () => {
 
 /** The batch of FORMAT.md's worked example, changed, under a right checksum. */
 function batchWith(change: (bytes: Buffer) => void): Buffer {
-  const page = readFileSync(join(import.meta.dirname, '../../../storage/FORMAT.md'), 'utf8');
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
   const hex = /```hex\n([\s\S]*?)```/.exec(page)?.[1]?.replace(/;.*$/gm, '').replace(/\s/g, '') ?? '';
   const bytes = Buffer.from(hex, 'hex');
   change(bytes);

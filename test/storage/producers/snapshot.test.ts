@@ -8,7 +8,7 @@ import { ProducerStates } from '../../../storage/producers/producer-states.ts';
 import { producerImage, readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 
-const page = readFileSync(join(import.meta.dirname, '../../../storage/FORMAT.md'), 'utf8');
+const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
 const example = exampleBehind('### producer-state.snapshot');
 
 function exampleBehind(title: string): Buffer {
