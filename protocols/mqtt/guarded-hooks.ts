@@ -18,8 +18,19 @@ const VERDICT: ResultRule = {
 };
 const IDENTITY: ResultRule = {
   expected: '{}, { principal } or { refusal: reasonCode }',
-  isValid: (result) =>
-    typeof result === 'object' && result !== null && VERDICT.isValid((result as Identity).refusal),
+  // `{}` admits the client, so an Error, an array or a misspelled key must not be mistaken for it.
+  isValid(result) {
+    if (typeof result !== 'object' || result === null) return false;
+    const { principal = '', refusal, ...unknown } = result as Identity;
+    const prototype: unknown = Object.getPrototypeOf(result);
+    const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+    return (
+      isPlain &&
+      Object.keys(unknown).length === 0 &&
+      typeof principal === 'string' &&
+      VERDICT.isValid(refusal)
+    );
+  },
 };
 const BOOLEAN: ResultRule = { expected: 'true or false', isValid: (result) => typeof result === 'boolean' };
 const IGNORED: ResultRule = { expected: 'any value', isValid: () => true };

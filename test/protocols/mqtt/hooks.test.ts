@@ -1,5 +1,6 @@
 // A policy at each of the places where one may look; what it refuses, and what happens without one.
 import { describe, expect, it } from 'vitest';
+import { guardHooks } from '../../../protocols/mqtt/guarded-hooks.ts';
 import type { HookClient, HookPublish, Hooks } from '../../../protocols/mqtt/hooks.ts';
 import { ALLOW_ALL } from '../../../protocols/mqtt/hooks.ts';
 import { eventually, serve } from './front-end-fixture.ts';
@@ -212,3 +213,12 @@ it('a message is passed over for those who may not have it', async () => {
   expect(await two.expect('publish')).toMatchObject({ topic: 'a/2' });
   expect(frontEnd.counters.hookRefusals).toBe(1);
 });
+
+it.each([[new Error('no')], [{ refused: 0x86 }], [{ ok: false }], [[]], [{ principal: false }]])(
+  'rejects the client when authenticate returns %o',
+  async (result) => {
+    const hooks = guardHooks({ authenticate: () => result as never }, { error() {} } as never);
+    const { client } = await serveWith(hooks);
+    expect((await client(5)).connack.reasonCode).toBe(0x87);
+  },
+);
