@@ -3,13 +3,12 @@
 import type { Duplex } from 'node:stream';
 import type { Timer, TopicError } from '../port/index.ts';
 import type { Accepted, Client, ConnectedClient, Context, Handled, PacketHandler } from './client.ts';
-import type { ConnectionOptions } from './connection-options.ts';
 import { countConnection } from './counters.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
 import { KeepAlive } from './keep-alive.ts';
-import { Output } from './output/output.ts';
+import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
 import { FRAME, findFrame, flagsAreLegal, PACKET_TYPE } from './packets/framing.ts';
@@ -20,6 +19,19 @@ import type { OwnRoutes, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
 import type { Session } from './session/session.ts';
 import type { Unwelcome } from './transports/rejection.ts';
+
+interface ConnectionOptions {
+  /** A socket, or what behaves like one. */
+  readonly stream: Duplex;
+  /** Counted apart. */
+  readonly isWebSocket: boolean;
+  readonly listener: string;
+  readonly remoteAddress: string;
+  readonly unwelcome: Unwelcome | undefined;
+  readonly context: Context;
+  readonly buffers: OutputBuffers;
+  readonly flushQueue: FlushQueue;
+}
 
 const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ length: 16 }, (_, type) =>
   HANDLERS.find((handler) => handler.type === type),
@@ -362,15 +374,13 @@ export class Connection implements Client {
   #endSession(): void {
     const session = this.session;
     if (session === undefined) return;
-    const { clients, dispatchers, retained, sessions, wills } = this.context;
+    const { clients, dispatchers, sessions, wills } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
     const published = wills.connectionEnded(session, this.#will);
     sessions.detach(session, this.publishes, published);
     session.close();
-    if (session.durable !== undefined && session.retained !== undefined) {
-      retained.left.keep(session.clientId, session.retained.leave());
-    }
+    if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.forget(session);
     this.publishes?.close();
   }

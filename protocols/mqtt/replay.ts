@@ -1,5 +1,6 @@
 // Where a subscription begins that asks for history: the user property `polylog.from` of SUBSCRIBE, or below version 5 a
 // filter `$replay/<from>/<filter>`. `earliest`, an offset, a time in milliseconds or as ISO 8601, or how long ago.
+import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { Hub, Partition } from '../port/index.ts';
 import { parseTimeSpec } from '../time-spec.ts';
 
@@ -47,16 +48,10 @@ export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<P
     .list()
     .filter(({ internal }) => !internal)
     .flatMap((topic) => topic.partitions);
-  const offsets = new Map<Partition, number>();
-  const queue = partitions.values();
-  const search = async () => {
-    for (const partition of queue) {
-      const offset = await offsetIn(partition, start);
-      offsets.set(partition, Math.max(offset, partition.logStartOffset));
-    }
-  };
-  await Promise.all(Array.from({ length: SEARCHES }, search));
-  return offsets;
+  const entries = await mapConcurrently(partitions, SEARCHES, async (partition) => {
+    return [partition, Math.max(await offsetIn(partition, start), partition.logStartOffset)] as const;
+  });
+  return new Map(entries);
 }
 
 async function offsetIn(partition: Partition, start: ReplayStart): Promise<number> {

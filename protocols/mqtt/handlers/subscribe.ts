@@ -14,8 +14,7 @@ import { isFailure, REASON, REFUSAL_REASON, SUBACK_FAILURE_3 } from '../reason-c
 import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
 import { retainedDeliveryOf } from '../retained/retained-delivery.ts';
-import type { RetainedRequest } from '../retained/retained-request.ts';
-import type { Session } from '../session/session.ts';
+import type { RetainedRequest, Session } from '../session/session.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
 

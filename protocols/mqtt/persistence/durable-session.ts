@@ -2,6 +2,7 @@
 // be on disk, writes it, and holds packets back that may not go out before. All that one turn has changed is one write,
 // and one write is under way at a time; packets keep their order.
 import type { Partition, Refused } from '../../port/index.ts';
+import type { SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredExchange } from '../state-records/delivery-record.ts';
 import type { Place } from '../state-records/log-positions.ts';
@@ -50,7 +51,7 @@ export interface DurableSessionOptions {
   onTouched(session: DurableSession): void;
 }
 
-export class DurableSession {
+export class DurableSession implements SessionPersistence {
   readonly sessionNumber: number;
   readonly received: ReceivedPublishes;
   expirySeconds: number;

@@ -4,10 +4,10 @@ import type { Clock, Hub, Log, Refused } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
-import type { GroupRecords } from '../share/share-groups.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { Place } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
+import type { GroupRecords } from '../state-records/share-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { ConnectedSessions } from './connected-sessions.ts';
 import { DurableSession } from './durable-session.ts';
@@ -317,7 +317,7 @@ export class Sessions {
    */
   detach(session: Session, publishes: PublishFlow | undefined, will: Promise<void> | undefined): void {
     const { durable, clientId } = session;
-    if (durable === undefined) return;
+    if (!(durable instanceof DurableSession)) return;
     this.#connected.delete(durable);
     const atMs = this.#clock.now();
     const changes = durable.close(atMs);

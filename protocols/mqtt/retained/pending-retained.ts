@@ -1,7 +1,7 @@
 // What clients have not been sent yet of the retained messages of their filters when their connections end: it waits for them
 // where it stood, as any message does that their sessions owe them (section 4.1). After a restart it is not known any more how
 // far it was; then it begins anew, for the filters that their records name.
-import type { RetainedRequest } from './retained-request.ts';
+import type { RetainedRequest } from '../session/session.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTopic, TopicWalk } from './topic-index.ts';
 

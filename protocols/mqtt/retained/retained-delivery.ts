@@ -5,14 +5,12 @@ import type { Clock, Log, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Routes } from '../publish/routes.ts';
 import { MessageView } from '../records/message-view.ts';
-import type { Session } from '../session/session.ts';
-import type { RetainedPart } from '../session/session-options.ts';
+import type { RetainedPart, RetainedRequest, Session } from '../session/session.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { RetainedWork, UnsentTopic } from './pending-retained.ts';
 import type { RetainedMessages } from './retained-messages.ts';
-import type { RetainedRequest } from './retained-request.ts';
 import type { FoundMessage } from './retained-table.ts';
 import { hasWildcard, isScanCheaper } from './scan-choice.ts';
 import { TableScan } from './table-scan.ts';
@@ -37,7 +35,7 @@ export interface RetainedDeliveryOptions {
   readonly counters: MqttCounters;
 }
 
-export class RetainedDelivery {
+export class RetainedDelivery implements RetainedPart {
   readonly #options: RetainedDeliveryOptions;
   /** The first is under way. */
   #work: RetainedWork[] = [];
@@ -68,6 +66,11 @@ export class RetainedDelivery {
   /** Whether something of the filter has not been sent that the client must not miss. */
   isPending(filter: string): boolean {
     return this.#work.some(({ request }) => request.filter === filter && request.qos > 0);
+  }
+
+  suspend(): void {
+    const { retained, session } = this.#options;
+    retained.left.keep(session.clientId, this.leave());
   }
 
   /** The session is closed: resolves with what it still is to be sent. */

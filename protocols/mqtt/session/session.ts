@@ -1,13 +1,12 @@
 // What the server keeps for one client while it is connected: its subscriptions, the messages on their way to it, and the
 // QoS 2 exchanges it has begun. Of a session that outlives its connection, `durable` says what has to be on disk and when;
 // another connection of its client begins with another object, made of what is there. See sessions/README.md.
-import type { Access, Clock, Log, Principal, Timer } from '../../port/index.ts';
+import type { Access, Clock, Log, Partition, Principal, Timer } from '../../port/index.ts';
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
 import { protocolError } from '../errors.ts';
-import { writeMessage } from '../output/message-output.ts';
+import { OwnPart, writeMessage } from '../output/message-output.ts';
 import type { Output } from '../output/output.ts';
-import { OwnPart } from '../output/per-client-properties.ts';
 import { ACKNOWLEDGEMENT, acknowledgementLength, writeAcknowledgement } from '../packets/acknowledgement.ts';
 import { encodeRefusedPublish } from '../packets/cold-packets.ts';
 import type { QoS, Version } from '../packets/publish.ts';
@@ -19,14 +18,91 @@ import {
   packetLength,
   publishRemainingLength,
 } from '../packets/publish-writer.ts';
-import type { DurableSession } from '../persistence/durable-session.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
+import type { Place } from '../state-records/log-positions.ts';
+import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Lag, type LogSource, type Origin, placeOf } from '../subscriptions/log-source.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AWAIT, Exchanges } from './in-flight.ts';
-import type { RetainedPart, SessionOpening, SessionOptions, SharedPart } from './session-options.ts';
+
+/** How its client has connected: for those who ask about it. */
+export interface SessionOpening {
+  readonly atMs: number;
+  /** 0 = it may be silent for ever. */
+  readonly keepAliveSeconds: number;
+  readonly clean: boolean;
+}
+
+export interface SessionOptions {
+  readonly clientId: string;
+  readonly version: Version;
+  readonly principal: Principal;
+  /** Absent of what is no client. */
+  readonly opening?: SessionOpening;
+  readonly access: Access;
+  readonly log: Log;
+  readonly output: Output;
+  readonly counters: MqttCounters;
+  /** QoS 1 and 2 messages unacknowledged at most: the client's Receive Maximum and the server's own bound. */
+  readonly inflightMax: number;
+  /** The client's Maximum Packet Size. */
+  readonly packetBytesMax: number;
+  readonly outputBytesMax: number;
+  /** Request Problem Information (section 3.1.2.11.7); absent = yes, which has an effect in version 5 alone. */
+  readonly wantsProblemInformation?: boolean;
+  /** Topic aliases that the client takes; 0 below version 5. */
+  readonly topicAliasMaximum: number;
+  /** See hooks.ts; absent = everything is delivered. */
+  readonly mayForward?: (topic: string) => boolean;
+}
+
+/** What a session tells its shared subscriptions. */
+export interface SharedPart {
+  readonly groups: Map<string, unknown>;
+  /** An exchange has ended. */
+  freed(packetId: number): void;
+  roomMade(): void;
+  /** The connection has ended. */
+  left(): void;
+}
+
+/** What a session is sent because it has subscribed; see retained/retained-delivery.ts. */
+export interface RetainedPart {
+  add(requests: readonly RetainedRequest[]): void;
+  isPending(filter: string): boolean;
+  /** Saves the unsent retained messages for the client's next connection. */
+  suspend(): void;
+}
+
+export interface RetainedRequest {
+  readonly filter: string;
+  readonly qos: QoS;
+  readonly noLocal: boolean;
+  /** 0 = none. */
+  readonly identifier: number;
+}
+
+/** Persists the changes of a session. Implemented and documented by `DurableSession`. */
+export interface SessionPersistence {
+  readonly sessionNumber: number;
+  expirySeconds: number;
+  will: StoredWill | undefined;
+  readonly received: { stored(packetId: number): void; refused(packetId: number): void };
+  readonly isHolding: boolean;
+  readonly heldBytes: number;
+  hold(packet: Buffer): void;
+  sent(packetId: number, place: Place, retain: boolean, source: LogSource | undefined): void;
+  proceeded(): void;
+  freed(packetId: number): void;
+  moved(source: LogSource): void;
+  subscribed(filters: readonly string[]): void;
+  retainedSent(filter: string): void;
+  unsubscribed(filters: readonly string[]): void;
+  receiving(packetId: number, partition: Partition, offset: number): void;
+  released(packetId: number): void;
+}
 
 /** A subscription of a session; `starts` says from which offset on, where that is not simply "from now on". */
 export interface SessionSubscription extends Subscription<Session> {
@@ -51,7 +127,7 @@ export class Session {
   /** Its shared subscriptions, once it has one; see share/. */
   shared: SharedPart | undefined;
   /** Undefined for a session that ends with its connection. */
-  durable: DurableSession | undefined;
+  durable: SessionPersistence | undefined;
   readonly own: OwnPart;
   /** Whether answers may say why in words [MQTT-3.1.2-29]. */
   readonly wantsReasons: boolean;

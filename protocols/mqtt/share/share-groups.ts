@@ -14,7 +14,7 @@ import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { Place } from '../state-records/log-positions.ts';
 import { decodePlaces, encodePlaces } from '../state-records/log-positions.ts';
-import type { GroupChanges, GroupValues } from '../state-records/share-record.ts';
+import type { GroupRecords } from '../state-records/share-record.ts';
 import { decodeGroup, encodeGroup } from '../state-records/share-record.ts';
 import { isShared, sharedFilterOf } from '../topic-filter.ts';
 import { SharedGroup } from './share-group.ts';
@@ -28,14 +28,6 @@ const COMPLETE_INTERVAL_MS = 60_000;
 /** A write has failed: what is on disk is no name of positions. */
 const UNKNOWN_BASE = '';
 const NO_PLACES = encodePlaces([]);
-
-/** Records of groups; see sessions/session-store.ts. */
-export interface GroupRecords {
-  /** What there was at the start; given away once. */
-  take(): Iterable<readonly [filter: string, values: GroupValues]>;
-  /** null removes one, undefined leaves it. Never rejects. */
-  write(filter: string, changes: GroupChanges): Promise<undefined | Refused>;
-}
 
 export interface SharedGroupsOptions {
   readonly hub: Hub;

@@ -7,6 +7,7 @@
 //   h: a cursor per partition, now and then, as sessions have it; see ./delivery-record.ts
 //
 // Version 1 has all cursors in `g`; the first that was written had nothing of what is owed either.
+import type { Refused } from '../../port/index.ts';
 import type { StoredCursors } from './delivery-record.ts';
 import { decodeCursors } from './delivery-record.ts';
 import type { Place } from './log-positions.ts';
@@ -75,4 +76,12 @@ function readMembers(parser: RecordParser): Set<string> {
   for (let rest = parser.count(1); rest > 0; rest--) memberIds.add(parser.string());
   if (parser.remaining > 0) throw new RecordUnreadable('it goes on behind its end');
   return memberIds;
+}
+
+/** Records of groups; see sessions/session-store.ts. */
+export interface GroupRecords {
+  /** What there was at the start; given away once. */
+  take(): Iterable<readonly [filter: string, values: GroupValues]>;
+  /** null removes one, undefined leaves it. Never rejects. */
+  write(filter: string, changes: GroupChanges): Promise<undefined | Refused>;
 }
