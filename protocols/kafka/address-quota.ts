@@ -1,8 +1,8 @@
-// How many groups, or transactional ids, the clients of each address have made since the start, so that one of them
-// cannot make all that there can be. What is from before the start is nobody's.
+// Limits how many groups or transactional ids one client address may create, so that a single client cannot exhaust the
+// broker-wide limit. Entries loaded at startup are not charged to any address.
 
 export interface Made {
-  /** The address of the client that made it; undefined = nobody's. */
+  /** Address of the client that created the entry, if it counts towards a quota. */
   madeBy: string | undefined;
 }
 
@@ -10,24 +10,24 @@ export class ClientShares {
   readonly #entriesMax: () => number;
   readonly #entries = new Map<string, number>();
 
-  /** @param entriesMax asked each time: it may change */
+  /** @param entriesMax a getter, because the limit can be reloaded */
   constructor(entriesMax: () => number) {
     this.#entriesMax = entriesMax;
   }
 
-  hasRoom(client: string): boolean {
-    return (this.#entries.get(client) ?? 0) < this.#entriesMax();
+  hasRoom(address: string): boolean {
+    return (this.#entries.get(address) ?? 0) < this.#entriesMax();
   }
 
-  add(entry: Made, client: string): void {
-    entry.madeBy = client;
-    this.#entries.set(client, (this.#entries.get(client) ?? 0) + 1);
+  add(entry: Made, address: string): void {
+    entry.madeBy = address;
+    this.#entries.set(address, (this.#entries.get(address) ?? 0) + 1);
   }
 
   remove(entry: Made): void {
     if (entry.madeBy === undefined) return;
-    const left = (this.#entries.get(entry.madeBy) ?? 0) - 1;
-    if (left > 0) this.#entries.set(entry.madeBy, left);
+    const remaining = (this.#entries.get(entry.madeBy) ?? 0) - 1;
+    if (remaining > 0) this.#entries.set(entry.madeBy, remaining);
     else this.#entries.delete(entry.madeBy);
     entry.madeBy = undefined;
   }

@@ -1,15 +1,13 @@
-// What an API is to a connection: a key, the versions served, and a handler from request to answer. Each file of
-// handlers/ makes one; apis.ts lists them; ApiVersions, the README's table and dispatch read that list.
+// The interface between connections and request handlers. Each file in handlers/ defines one `Api`.
 
-import type { Hub, ListenerView, Operation, Principal, RecordCursor, ResourceKind } from '../port/index.ts';
-import type { EncodedStretches } from './fetch/encoded-range-cache.ts';
+import type { ListenerView, Operation, Principal, ResourceKind } from '../port/index.ts';
+import type { FetchContext } from './fetch/encoding.ts';
 import type { FetchSessions } from './fetch/sessions.ts';
 import type { GroupAdministration } from './groups/administration.ts';
 import type { GroupCoordinator } from './groups/coordinator.ts';
 import type { GroupOffsets } from './groups/offsets.ts';
 import type { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import type { KafkaCounters, RequestTimings } from './metrics.ts';
-import type { BatchEncoder } from './records/batch-encoder.ts';
 import type { KafkaSettings } from './settings.ts';
 import type { TransactionCoordinator } from './transactions/coordinator.ts';
 import { finishRequestHeader, writeResponseFrame } from './wire/headers.ts';
@@ -18,9 +16,8 @@ import type { WireReader } from './wire/reader.ts';
 import type { Fields, StructInput, StructValue } from './wire/schema.ts';
 import type { WireWriter } from './wire/writer.ts';
 
-/** What every handler works with: one for the whole front end. */
-export interface KafkaContext {
-  readonly hub: Hub;
+/** State shared by all handlers of the front end. */
+export interface KafkaContext extends FetchContext {
   readonly settings: KafkaSettings;
   readonly groups: GroupCoordinator;
   readonly offsets: GroupOffsets;
@@ -29,54 +26,48 @@ export interface KafkaContext {
   readonly transactions: TransactionCoordinator;
   readonly fetchSessions: FetchSessions;
   readonly apis: readonly Api[];
-  /** Those of the front end. */
   listeners(): readonly ListenerView[];
-  /** Its output lives until the answer is written: no await between. */
-  readonly encoder: BatchEncoder;
-  readonly stretches: EncodedStretches;
-  readonly cursor: RecordCursor;
   readonly counters: KafkaCounters;
   readonly timings: RequestTimings;
 }
 
-/** One request's surroundings. */
+/** Per-request context passed to a handler. */
 export interface Call {
   readonly kafka: KafkaContext;
   readonly version: number;
   readonly clientId: string | null;
   readonly principal: Principal;
-  /** Where the client reached us: what it is told when the listener advertises nothing. */
+  /** Local address of the connection. Advertised when the listener has no advertised address. */
   readonly reached: { readonly host: string; readonly port: number };
   /**
-   * Called once when waiting makes no sense any more: the client is gone and nobody reads the answer, or the
-   * hub is stopping and wants it now. Returns its removal.
+   * Registers a callback that ends a wait early, because the client disconnected or the broker is stopping. It is
+   * called at most once. Returns a function that unregisters it.
    */
   onHurry(listener: (why: 'gone' | 'stopping') => void): () => void;
 }
 
-/** For Produce with acks=0 alone. */
-export const NO_ANSWER = Symbol('no answer');
-/** The connection is closed instead: how a producer that wants no answers learns of an error. */
-export const HANG_UP = Symbol('hang up');
+/** Send no response. Used only by Produce with acks=0. */
+export const NO_ANSWER = Symbol('no response');
+/** Close the connection instead of responding. This is how an acks=0 producer detects an error. */
+export const HANG_UP = Symbol('close connection');
 export type Silence = typeof NO_ANSWER | typeof HANG_UP;
 
 export type Answer<Response> = Response | Silence;
 
-/** What there is to say of a {@link Later}, if it is anything. */
 export interface LaterOptions {
-  /** When what may not overlap can start, if that is after the answer. */
+  /** Settles when non-overlapping requests may start, if that is later than `ready`. */
   readonly settled?: Promise<unknown> | undefined;
-  /** Memory that is taken until then and is not counted elsewhere. */
+  /** Memory held until `settled` that is not accounted for elsewhere. */
   readonly heldBytes?: number;
-  /** Called when the client has been sent the answer. */
+  /** Called after the response has been sent. */
   readonly afterwards?: () => void;
 }
 
-/** The request took effect; the answer comes later, and what the client sends next need not wait for it. */
+/** The pending response to a request that has taken effect. The connection can process further requests meanwhile. */
 export class Later<Response> {
-  /** When the answer can be written. Requests that have the same promise are answered together. */
+  /** Resolves when the response can be written. Responses that share a promise are written together. */
   readonly ready: Promise<unknown>;
-  /** Makes the answer, given what `ready` resolved with, when its turn to be written has come. */
+  /** Builds the response from the result of `ready`. */
   readonly answer: (result: unknown) => Answer<Response>;
   readonly settled: Promise<unknown>;
   readonly heldBytes: number;
@@ -84,35 +75,35 @@ export class Later<Response> {
 
   private constructor(
     ready: Promise<unknown>,
-    answer: (result: unknown) => Answer<Response>,
+    build: (result: unknown) => Answer<Response>,
     options: LaterOptions,
   ) {
     this.ready = ready;
-    this.answer = answer;
+    this.answer = build;
     this.settled = options.settled ?? ready;
     this.heldBytes = options.heldBytes ?? 0;
     this.afterwards = options.afterwards;
   }
 
-  /** @param answer called once, so that what is large is made when it is written and never held in line as bytes. */
+  /** @param build called once, just before the write, so that large responses are never queued as bytes */
   static of<Response, Result>(
     ready: Promise<Result>,
-    answer: (result: Result) => Answer<Response>,
+    build: (result: Result) => Answer<Response>,
     options: LaterOptions = {},
   ): Later<Response> {
-    // What it is called with is what this very promise resolved with.
-    return new Later(ready, answer as (result: unknown) => Answer<Response>, options);
+    // The cast is safe because `build` only ever receives the result of `ready`.
+    return new Later(ready, build as (result: unknown) => Answer<Response>, options);
   }
 }
 
 export type Outcome<Response> = Answer<Response> | Later<Response>;
 
-/** Writes one response frame, or says why there is none. `result` is what {@link Later.ready} resolved with. */
+/** Writes one response frame, or returns a `NoResponse`. `result` is the value of {@link DeferredResponse.ready}. */
 export type WriteAnswer = (writer: WireWriter, correlationId: number, result: unknown) => Silence | undefined;
 
 export interface WrittenOutcome {
   readonly write: WriteAnswer;
-  /** Undefined: the answer can be written at once. */
+  /** Undefined if the response can be written immediately. */
   readonly later: Later<unknown> | undefined;
 }
 
@@ -121,18 +112,18 @@ export interface Api {
   readonly name: string;
   readonly min: number;
   readonly max: number;
-  /** Advertised so that clients accept the hub, and answered with UNSUPPORTED_VERSION. */
+  /** Advertised only for client compatibility. Requests fail with UNSUPPORTED_VERSION. */
   readonly isRefused: boolean;
   /**
-   * What may start while a request of this API took effect and is not answered yet (its outcome is Later):
-   * 'itself' = only more of the same, everything else waits until it is done (Produce: pipelined requests share
-   * a flush, and what comes after sees them); 'others' = everything but more of the same (what parks: Fetch,
-   * JoinGroup, SyncGroup).
+   * The requests that may start on a connection while a response of this API is deferred:
+   * - 'itself': only requests of the same API. Pipelined Produce requests share a flush, and later requests see their
+   *   records.
+   * - 'others': only requests of other APIs. Used by Fetch, JoinGroup and SyncGroup, which can wait a long time.
    */
   readonly overlaps: 'itself' | 'others';
-  /** Decodes and handles what follows the header. While a promise is pending nothing else of the connection runs. */
+  /** Decodes and handles the request body. A returned promise blocks the connection until it settles. */
   handle(reader: WireReader, call: Call): WrittenOutcome | Promise<WrittenOutcome>;
-  /** Answers a version that is not served; without it the connection is closed. For ApiVersions alone (KIP-35). */
+  /** Handles an unsupported version instead of closing the connection. Only ApiVersions has this (KIP-35). */
   readonly answerUnserved: ((call: Call) => WrittenOutcome) | undefined;
 }
 
@@ -152,18 +143,18 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
   readonly answerUnserved?: (call: Call) => WrittenOutcome;
 }
 
-/** Ties a handler to the schemas of its messages; the types end here. */
+/** Binds a handler to its request and response schemas and erases their types. */
 export function defineApi<Req extends Fields, Res extends Fields>(definition: ApiDefinition<Req, Res>): Api {
   const { key, name, min, max, request, response } = definition;
 
-  function written(given: Outcome<StructInput<Res>>, version: number): WrittenOutcome {
-    const later = given instanceof Later ? given : undefined;
+  function toWritable(outcome: Outcome<StructInput<Res>>, version: number): WrittenOutcome {
+    const deferred = outcome instanceof Later ? outcome : undefined;
     return {
-      later,
+      later: deferred,
       write(writer, correlationId, result) {
-        const answer = given instanceof Later ? given.answer(result) : given;
-        if (isSilence(answer)) return answer;
-        writeResponseFrame(writer, correlationId, response, version, answer);
+        const reply = outcome instanceof Later ? outcome.answer(result) : outcome;
+        if (isNoResponse(reply)) return reply;
+        writeResponseFrame(writer, correlationId, response, version, reply);
         return undefined;
       },
     };
@@ -179,15 +170,15 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
     answerUnserved: definition.answerUnserved,
     handle(reader, call) {
       finishRequestHeader(reader, request, call.version);
-      const given = definition.handle(request.read(reader, call.version), call);
-      return given instanceof Promise
-        ? given.then((late) => written(late, call.version))
-        : written(given, call.version);
+      const outcome = definition.handle(request.read(reader, call.version), call);
+      return outcome instanceof Promise
+        ? outcome.then((resolved) => toWritable(resolved, call.version))
+        : toWritable(outcome, call.version);
     },
   };
 }
 
-function isSilence(answer: unknown): answer is Silence {
+function isNoResponse(answer: unknown): answer is Silence {
   return answer === NO_ANSWER || answer === HANG_UP;
 }
 
@@ -195,7 +186,7 @@ export function allows(call: Call, operation: Operation, kind: ResourceKind, nam
   return call.kafka.hub.access.allows(call.principal, operation, kind, name);
 }
 
-/** As Kafka shows and records it: Java's text form of an address. */
+/** The client address in Java's `InetAddress` format, as Kafka reports and stores it. */
 export function clientHostOf(call: Call): string {
   return `/${call.principal.remoteAddress}`;
 }

@@ -1,4 +1,4 @@
-// Every API that is served, in the order of keys. ApiVersions, dispatch and the README's table read this list.
+// The supported APIs, ordered by key. Used for request dispatch and by ApiVersions.
 
 import type { Api } from './api.ts';
 import { addOffsetsToTxn } from './handlers/add-offsets-to-txn.ts';

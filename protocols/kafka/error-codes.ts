@@ -1,5 +1,4 @@
-// Kafka's error codes (of 4.4), and the one place where the hub's refusals become codes.
-// Code 0 is success. `RETRIABLE_ERROR_CODES` are those that clients are told to try again.
+// Kafka 4.4's error codes, and the tables that map the hub's errors to them.
 
 import type { ReadRefusal, Refusal, TopicErrorCode } from '../port/index.ts';
 import type { RecordsErrorCode } from './records/errors.ts';
@@ -193,8 +192,8 @@ export function errorName(code: number): string {
 }
 
 /**
- * Why an append was refused. DUPLICATE_SEQUENCE_NUMBER tells a producer that its batch is in the log, and nobody knows
- * where any more; one of its last five is no refusal and is answered with its offset.
+ * Codes for rejected appends. DUPLICATE_SEQUENCE_NUMBER means that the batch is in the log but its offset is no longer
+ * cached. A retry of one of the producer's last five batches succeeds with the original offset.
  */
 export const APPEND_ERROR_CODES = {
   'not-leader': ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
@@ -221,7 +220,7 @@ export const READ_ERROR_CODES = {
   'not-leader': ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
 } as const satisfies Record<ReadRefusal, ErrorCode>;
 
-/** `conflict` (two changes of the metadata at once) takes a code that makes a client look and try again. */
+/** `conflict` (concurrent metadata changes) maps to a code that makes clients refresh metadata and retry. */
 export const TOPIC_ERROR_CODES = {
   exists: ERROR_CODES.TOPIC_ALREADY_EXISTS,
   'unknown-topic': ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,
@@ -237,7 +236,7 @@ export const TOPIC_ERROR_CODES = {
   storage: ERROR_CODES.KAFKA_STORAGE_ERROR,
 } as const satisfies Record<TopicErrorCode, ErrorCode>;
 
-/** What is wrong with a produced batch. Clients retry CORRUPT_MESSAGE, so it is for damage on the way alone. */
+/** Codes for invalid produced batches. Clients retry CORRUPT_MESSAGE, so it is reserved for corruption in transit. */
 export const RECORDS_ERROR_CODES = {
   'corrupt-batch': ERROR_CODES.CORRUPT_MESSAGE,
   'invalid-record': ERROR_CODES.INVALID_RECORD,

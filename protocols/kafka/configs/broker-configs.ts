@@ -1,5 +1,5 @@
-// The configuration of the node under Kafka's names, with what is true here. All of it comes from the hub's
-// configuration file and none of it can be changed over the protocol. A name that means nothing here is not in it.
+// The broker's settings under Kafka's config names. They come from the configuration file and are read-only over the
+// protocol. Kafka configs with no equivalent are omitted.
 
 import type { ListenerView, TopicConfigEntry } from '../../port/index.ts';
 import type { Call } from '../api.ts';
@@ -10,11 +10,10 @@ export interface BrokerConfig {
   readonly value: string | null;
   readonly type: TopicConfigEntry['type'];
   readonly documentation: string;
-  /** What counts where nobody says anything; null = nothing. */
   readonly byDefault: string | null;
 }
 
-/** The name under which the node's configuration has the default of a topic's; absent = it has none. */
+/** Maps a topic config to the broker config that supplies its default. */
 export const BROKER_NAMES: ReadonlyMap<string, string> = new Map([
   ['cleanup.policy', 'log.cleanup.policy'],
   ['compression.gzip.level', 'compression.gzip.level'],
@@ -50,8 +49,8 @@ export const BROKER_NAMES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Of these the broker has no default under the name above, since Kafka has it under another one, in another unit
- * (`log.retention.hours`): what is not configured has no synonym.
+ * Topic configs whose default has no synonym, because Kafka defines it under another name and unit, such as
+ * `log.retention.hours`.
  */
 export const WITHOUT_BROKER_DEFAULT: ReadonlySet<string> = new Set([
   'flush.ms',
@@ -62,30 +61,33 @@ export const WITHOUT_BROKER_DEFAULT: ReadonlySet<string> = new Set([
 
 const MINUTE_MS = 60_000;
 const INT32_MAX = 0x7fff_ffff;
-/** What Kafka has when the file says nothing. */
+/** Kafka's default listener name. */
 const PLAINTEXT = 'PLAINTEXT';
 
 /** Sorted by name. */
 export function brokerConfigs(call: Call): readonly BrokerConfig[] {
-  return [...ofTopics(call), ...ofNode(call), ...ofGroups(call), ...ofTransactions(call)].sort(
-    (left, right) => (left.name < right.name ? -1 : 1),
-  );
+  return [
+    ...topicDefaults(call),
+    ...nodeConfigs(call),
+    ...groupCoordinatorConfigs(call),
+    ...transactionConfigs(call),
+  ].sort((left, right) => (left.name < right.name ? -1 : 1));
 }
 
-/** Dynamic configuration that a group would have: what the hub tells its members (KIP-848). */
+/** Configs of a group resource (KIP-848). */
 export function groupConfigs(call: Call): readonly BrokerConfig[] {
   const { consumer } = call.kafka.settings.groups;
   return [
     int('consumer.heartbeat.interval.ms', consumer.heartbeatIntervalMs, 5_000, [
-      'How often members of the consumer protocol are told to send a heartbeat.',
+      'The heartbeat interval given to members that use the consumer protocol.',
     ]),
     int('consumer.session.timeout.ms', consumer.sessionTimeoutMs, 45_000, [
-      'How long a member of the consumer protocol may be silent before it is out.',
+      'The timeout used to detect failed members that use the consumer protocol.',
     ]),
   ];
 }
 
-function* ofTopics(call: Call): Iterable<BrokerConfig> {
+function* topicDefaults(call: Call): Iterable<BrokerConfig> {
   for (const entry of call.kafka.hub.topics.describeNewConfig({})) {
     const name = BROKER_NAMES.get(entry.name);
     if (name === undefined) continue;
@@ -94,111 +96,103 @@ function* ofTopics(call: Call): Iterable<BrokerConfig> {
   }
 }
 
-function ofNode(call: Call): BrokerConfig[] {
+function nodeConfigs(call: Call): BrokerConfig[] {
   const { hub, settings } = call.kafka;
   const { dataDirectory, defaultPartitions, autoCreate, statePartitions } = hub.settings;
   const { nodeId } = hub.cluster;
   const rack = hub.cluster.nodes().find((node) => node.nodeId === nodeId)?.rack ?? null;
   return [
     list('advertised.listeners', listenersOf(call, advertisedAddress), null, [
-      'Where clients are told to connect; a listener that advertises nothing has the address that the client reached.',
+      'Addresses advertised to clients. Defaults to the address that the client connected to.',
     ]),
-    boolean('auto.create.topics.enable', autoCreate, true, ['Whether first use makes a topic.']),
+    boolean('auto.create.topics.enable', autoCreate, true, ['Create topics on first use.']),
     int('broker.id', nodeId, null, ['The id of this node.']),
     { ...text, name: 'broker.rack', value: rack, documentation: 'The rack of this node.', byDefault: null },
     long('connections.max.idle.ms', settings.idleTimeoutMs, 600_000, [
-      'A connection that says nothing and waits for nothing is closed after this.',
+      'Idle connections are closed after this time.',
     ]),
-    int('default.replication.factor', 1, 1, ['Copies of a topic that is made without saying how many.']),
+    int('default.replication.factor', 1, 1, ['The default replication factor of new topics.']),
     boolean('delete.topic.enable', true, true, ['Whether topics can be deleted.']),
-    int('fetch.max.bytes', settings.fetchBytesMax, null, ['Record data in one answer to a Fetch, at most.']),
-    list('listeners', listenersOf(call, boundAddress), null, ['Where this node listens.']),
-    boolean('log.cleaner.enable', true, true, ['Whether compacted topics are compacted.']),
-    list('log.dirs', dataDirectory, null, ['Where the data is.']),
+    int('fetch.max.bytes', settings.fetchBytesMax, null, ['The maximum bytes returned by a fetch.']),
+    list('listeners', listenersOf(call, boundAddress), null, ['The addresses to listen on.']),
+    boolean('log.cleaner.enable', true, true, ['Whether log compaction is enabled.']),
+    list('log.dirs', dataDirectory, null, ['The data directory.']),
     int('node.id', nodeId, null, ['The id of this node.']),
-    int('num.partitions', defaultPartitions, 1, [
-      'Partitions of a topic that is made without saying how many.',
-    ]),
+    int('num.partitions', defaultPartitions, 1, ['The default number of partitions per topic.']),
     int('max.connections.per.ip', settings.connectionsPerAddressMax || INT32_MAX, INT32_MAX, [
-      'Connections of one address.',
+      'The maximum number of connections from each IP address.',
     ]),
     int('max.incremental.fetch.session.cache.slots', settings.fetchSessions.sessionsMax, 1_000, [
-      'Fetch sessions that are kept.',
+      'The maximum number of incremental fetch sessions.',
     ]),
-    int('offsets.topic.num.partitions', statePartitions, 50, [
-      'Partitions of the topic of committed offsets.',
-    ]),
-    int('offsets.topic.replication.factor', 1, 3, ['Copies of the topic of committed offsets.']),
-    int('socket.request.max.bytes', settings.requestBytesMax, 104_857_600, ['The longest request.']),
+    int('offsets.topic.num.partitions', statePartitions, 50, ['The partition count of the offsets topic.']),
+    int('offsets.topic.replication.factor', 1, 3, ['The replication factor of the offsets topic.']),
+    int('socket.request.max.bytes', settings.requestBytesMax, 104_857_600, ['The maximum request size.']),
   ];
 }
 
-function ofGroups(call: Call): BrokerConfig[] {
+function groupCoordinatorConfigs(call: Call): BrokerConfig[] {
   const { groups, offsets } = call.kafka.settings;
   const { consumer } = groups;
   return [
     list('group.consumer.assignors', [...ASSIGNORS.keys()].join(','), 'uniform,range', [
-      'How partitions can be given to the members of a group of the consumer protocol; the first is the default.',
+      'The server-side assignors. The first is the default.',
     ]),
     int('group.consumer.heartbeat.interval.ms', consumer.heartbeatIntervalMs, 5_000, [
-      'How often members of the consumer protocol are told to send a heartbeat.',
+      'The heartbeat interval given to members that use the consumer protocol.',
     ]),
-    int('group.consumer.max.size', consumer.membersMax, null, [
-      'Members of one group of the consumer protocol.',
-    ]),
+    int('group.consumer.max.size', consumer.membersMax, null, ['The maximum size of a consumer group.']),
     int('group.consumer.session.timeout.ms', consumer.sessionTimeoutMs, 45_000, [
-      'How long a member of the consumer protocol may be silent before it is out.',
+      'The timeout used to detect failed members that use the consumer protocol.',
     ]),
     {
       ...text,
       name: 'group.consumer.migration.policy',
       value: 'bidirectional',
-      documentation: 'Groups turn from one protocol to the other with their members.',
+      documentation: 'Whether groups can migrate online between the classic and consumer protocols.',
       byDefault: 'bidirectional',
     },
-    list('group.coordinator.rebalance.protocols', 'classic,consumer', null, [
-      'The protocols that groups may have.',
-    ]),
+    list('group.coordinator.rebalance.protocols', 'classic,consumer', null, ['The enabled group protocols.']),
     int('group.initial.rebalance.delay.ms', groups.initialRebalanceDelayMs, 3_000, [
       'How long a new group waits for more members.',
     ]),
     int('group.max.session.timeout.ms', groups.maxSessionTimeoutMs, 1_800_000, [
-      'The longest session timeout that a member may ask for.',
+      'The maximum session timeout of a member.',
     ]),
-    int('group.max.size', groups.membersMax, null, ['Members of one group.']),
+    int('group.max.size', groups.membersMax, null, ['The maximum size of a classic group.']),
     int('group.min.session.timeout.ms', groups.minSessionTimeoutMs, 6_000, [
-      'The shortest session timeout that a member may ask for.',
+      'The minimum session timeout of a member.',
     ]),
     int('offset.metadata.max.bytes', offsets.metadataBytesMax, 4_096, [
-      'The longest text that may be kept with an offset.',
+      'The maximum size of offset metadata.',
     ]),
     long('offsets.retention.check.interval.ms', offsets.retentionCheckMs, 600_000, [
-      'How often offsets are looked for that have outlived their group.',
+      'How often to check for expired offsets.',
     ]),
     int('offsets.retention.minutes', Math.floor(offsets.retentionMs / MINUTE_MS), 10_080, [
-      'How long offsets outlive the last member of their group.',
+      'How long offsets are retained after their group becomes empty.',
     ]),
   ];
 }
 
-function ofTransactions(call: Call): BrokerConfig[] {
+function transactionConfigs(call: Call): BrokerConfig[] {
   const { timeoutMaxMs, idExpirationMs, abortCheckMs, expirationCheckMs } = call.kafka.settings.transactions;
   return [
     int('transaction.abort.timed.out.transaction.cleanup.interval.ms', abortCheckMs, 10_000, [
-      'How often transactions are looked for that have lasted too long.',
+      'How often to abort transactions that have timed out.',
     ]),
-    int('transaction.max.timeout.ms', timeoutMaxMs, 900_000, [
-      'Longest that a producer may ask its transactions to last.',
-    ]),
+    int('transaction.max.timeout.ms', timeoutMaxMs, 900_000, ['The maximum transaction timeout.']),
     int('transaction.remove.expired.transaction.cleanup.interval.ms', expirationCheckMs, 3_600_000, [
-      'How often transactional ids are looked for that have done nothing for too long.',
+      'How often to remove expired transactional ids.',
     ]),
     int('transaction.state.log.num.partitions', call.kafka.hub.settings.statePartitions, 50, [
-      'Partitions of the topic of transactional ids.',
+      'The partition count of the transaction topic.',
     ]),
-    int('transaction.state.log.replication.factor', 1, 3, ['Copies of the topic of transactional ids.']),
+    int('transaction.state.log.replication.factor', 1, 3, [
+      'The replication factor of the transaction topic.',
+    ]),
     int('transactional.id.expiration.ms', idExpirationMs, 604_800_000, [
-      'A transactional id that has done nothing for so long is forgotten.',
+      'How long an inactive transactional id is retained.',
     ]),
   ];
 }
@@ -216,33 +210,49 @@ function boundAddress(_call: Call, { host, port }: ListenerView): string {
 
 function advertisedAddress(call: Call, listener: ListenerView): string {
   const { cluster } = call.kafka.hub;
-  const isReached = listener.name === call.principal.listener;
+  const isCurrentListener = listener.name === call.principal.listener;
   const address =
-    cluster.endpoint(cluster.nodeId, listener.name) ?? (isReached ? call.reached : { ...listener });
+    cluster.endpoint(cluster.nodeId, listener.name) ?? (isCurrentListener ? call.reached : { ...listener });
   return `${bracketed(address.host)}:${address.port}`;
 }
 
-/** An IPv6 address in a list of addresses. */
+/** Encloses an IPv6 address in brackets. */
 function bracketed(host: string): string {
   return host.includes(':') ? `[${host}]` : host;
 }
 
 const text = { type: 'string' } as const;
 
-function int(name: string, value: number, byDefault: number | null, documentation: string[]): BrokerConfig {
-  const by = byDefault === null ? null : String(byDefault);
-  return { name, value: String(value), type: 'int', documentation: documentation.join(' '), byDefault: by };
+function int(
+  name: string,
+  value: number,
+  defaultValue: number | null,
+  documentation: string[],
+): BrokerConfig {
+  const defaultText = defaultValue === null ? null : String(defaultValue);
+  return {
+    name,
+    value: String(value),
+    type: 'int',
+    documentation: documentation.join(' '),
+    byDefault: defaultText,
+  };
 }
 
-function long(name: string, value: number, byDefault: number, documentation: string[]): BrokerConfig {
-  return { ...int(name, value, byDefault, documentation), type: 'long' };
+function long(name: string, value: number, defaultValue: number, documentation: string[]): BrokerConfig {
+  return { ...int(name, value, defaultValue, documentation), type: 'long' };
 }
 
-function boolean(name: string, value: boolean, byDefault: boolean, documentation: string[]): BrokerConfig {
-  const values = { value: String(value), byDefault: String(byDefault) };
+function boolean(name: string, value: boolean, defaultValue: boolean, documentation: string[]): BrokerConfig {
+  const values = { value: String(value), byDefault: String(defaultValue) };
   return { name, type: 'boolean', documentation: documentation.join(' '), ...values };
 }
 
-function list(name: string, value: string, byDefault: string | null, documentation: string[]): BrokerConfig {
-  return { name, value, type: 'list', documentation: documentation.join(' '), byDefault };
+function list(
+  name: string,
+  value: string,
+  defaultValue: string | null,
+  documentation: string[],
+): BrokerConfig {
+  return { name, value, type: 'list', documentation: documentation.join(' '), byDefault: defaultValue };
 }

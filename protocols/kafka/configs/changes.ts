@@ -1,5 +1,4 @@
-// What AlterConfigs and IncrementalAlterConfigs have in common: each resource once, each key once, topics changed by the
-// hub, and everything else refused: the hub's own configuration is a file.
+// Logic shared by AlterConfigs and IncrementalAlterConfigs. Only topic configs can be altered.
 
 import type { TopicConfigChange } from '../../port/index.ts';
 import { allows, type Call } from '../api.ts';
@@ -20,24 +19,24 @@ export interface ResourceAnswer {
   readonly resourceName: string;
 }
 
-/** @param options.changesOf what a resource asks for, or what is wrong with how it is written */
-export async function alterResources<Asked extends Resource>(
+/** @param options.changesOf parses the changes requested for a resource */
+export async function alterResources<R extends Resource>(
   call: Call,
-  resources: readonly Asked[],
+  resources: readonly R[],
   options: {
-    readonly changesOf: (resource: Asked) => readonly TopicConfigChange[] | ResourceFault;
+    readonly changesOf: (resource: R) => readonly TopicConfigChange[] | ResourceFault;
     readonly others: 'kept' | 'reset';
     readonly validateOnly: boolean;
   },
 ): Promise<ResourceAnswer[]> {
-  const mentions = new Map<string, number>();
-  for (const resource of resources) mentions.set(keyOf(resource), (mentions.get(keyOf(resource)) ?? 0) + 1);
+  const counts = new Map<string, number>();
+  for (const resource of resources) counts.set(keyOf(resource), (counts.get(keyOf(resource)) ?? 0) + 1);
   return Promise.all(
     resources.map(async (resource) => {
       const { resourceType, resourceName } = resource;
       const fault =
-        (mentions.get(keyOf(resource)) ?? 0) > 1
-          ? invalid('a resource is named once')
+        (counts.get(keyOf(resource)) ?? 0) > 1
+          ? invalid('Each resource must appear at most once.')
           : await alterResource(call, resource, options);
       return {
         errorCode: fault?.code ?? ERROR_CODES.NONE,
@@ -53,19 +52,19 @@ function keyOf({ resourceType, resourceName }: Resource): string {
   return `${resourceType}/${resourceName}`;
 }
 
-async function alterResource<Asked extends Resource>(
+async function alterResource<R extends Resource>(
   call: Call,
-  resource: Asked,
-  options: Parameters<typeof alterResources<Asked>>[2],
+  resource: R,
+  options: Parameters<typeof alterResources<R>>[2],
 ): Promise<ResourceFault | undefined> {
   const { resourceType, resourceName } = resource;
-  const refusal = refusalOf(call, resource);
+  const refusal = checkResource(call, resource);
   if (refusal !== undefined) return refusal;
   const names = new Set(resource.configs.map(({ name }) => name));
-  if (names.size < resource.configs.length) return invalid('a config is named once');
+  if (names.size < resource.configs.length) return invalid('Error due to duplicate config keys.');
   const changes = options.changesOf(resource);
   if ('code' in changes) return changes;
-  if (resourceType !== RESOURCE_TYPES.topic) return unchangeable(changes);
+  if (resourceType !== RESOURCE_TYPES.topic) return checkReadOnly(changes);
   const { hub } = call.kafka;
   try {
     const error = await hub.topics.alterConfig(resourceName, changes, options);
@@ -74,42 +73,47 @@ async function alterResource<Asked extends Resource>(
     hub.log.warn('kafka-config-refused', fields);
     return { code: TOPIC_ERROR_CODES[error.error], message: error.message };
   } catch (error) {
-    return { code: unexpected(hub, `configuring ${resourceName}`, error), message: 'it is in the log' };
+    return {
+      code: unexpected(hub, `configuring ${resourceName}`, error),
+      message: 'Unexpected server error. See the broker log.',
+    };
   }
 }
 
-/** Undefined when there is such a resource, and the client may alter it. */
-function refusalOf(call: Call, { resourceType, resourceName }: Resource): ResourceFault | undefined {
+/** Checks that the resource exists and that the client may alter it. */
+function checkResource(call: Call, { resourceType, resourceName }: Resource): ResourceFault | undefined {
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
-      return resourceName === '' ? invalid('a topic has a name') : topicFault(call, resourceName, 'alter');
+      return resourceName === ''
+        ? invalid('Default configs are not supported for topic resources.')
+        : topicFault(call, resourceName, 'alter');
     case RESOURCE_TYPES.broker:
     case RESOURCE_TYPES.brokerLogger:
     case RESOURCE_TYPES.clientMetrics:
       if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) {
-        const message = 'not allowed to alter the cluster';
+        const message = 'Cluster authorization failed.';
         return { code: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, message };
       }
-      // Without a name it is the default of all brokers.
+      // An empty name means the cluster-wide default.
       if (resourceType === RESOURCE_TYPES.clientMetrics || resourceName === '') return undefined;
       return nodeFault(call, resourceName);
     case RESOURCE_TYPES.group:
       if (allows(call, 'alter', 'group', resourceName)) return undefined;
       return {
         code: ERROR_CODES.GROUP_AUTHORIZATION_FAILED,
-        message: `not allowed to alter group ${resourceName}`,
+        message: `Not authorized to alter group '${resourceName}'.`,
       };
     default:
-      return invalid(`there are no resources of type ${resourceType}`);
+      return invalid(`Unknown resource type ${resourceType}.`);
   }
 }
 
-/** To take back what nobody can have set changes nothing: Apache's reassignment tool does so with each broker. */
-function unchangeable(changes: readonly TopicConfigChange[]): ResourceFault | undefined {
+/** Deleting a non-topic config succeeds as a no-op, because Kafka's reassignment tool does that for every broker. */
+function checkReadOnly(changes: readonly TopicConfigChange[]): ResourceFault | undefined {
   const names = changes.filter(({ operation }) => operation !== 'delete').map(({ name }) => name);
   if (names.length === 0) return undefined;
   return invalid(
-    `only topics are configured over the protocol, this is in the hub's configuration file: ${names.join(', ')}`,
+    `Cannot update these configs dynamically: ${names.join(', ')}. Edit the broker's configuration file instead.`,
   );
 }
 

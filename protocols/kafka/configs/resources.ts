@@ -1,4 +1,4 @@
-// What the APIs about configurations share: kinds of resources, where a value comes from, and of what type it is.
+// Constants and resource checks shared by the config APIs.
 
 import type { TopicConfigEntry } from '../../port/index.ts';
 import { allows, type Call } from '../api.ts';
@@ -12,7 +12,7 @@ export const RESOURCE_TYPES = {
   group: 32,
 } as const;
 
-/** Dynamic configuration of the topic, static of the broker, default. */
+/** Kafka's DYNAMIC_TOPIC_CONFIG, STATIC_BROKER_CONFIG and DEFAULT_CONFIG. */
 export const CONFIG_SOURCES = { topic: 1, hub: 4, default: 5 } as const;
 
 export const CONFIG_TYPES = {
@@ -29,7 +29,7 @@ export interface ResourceFault {
   readonly message: string;
 }
 
-/** Undefined when there is such a topic, and the client may do that with it. */
+/** Checks that the topic exists and that the client may perform the operation. */
 export function topicFault(
   call: Call,
   name: string,
@@ -37,21 +37,21 @@ export function topicFault(
 ): ResourceFault | undefined {
   const { topics } = call.kafka.hub;
   if (!allows(call, operation, 'topic', name)) {
-    const message = `not allowed to ${operation} topic ${name}`;
+    const message = `Not authorized to ${operation} topic '${name}'.`;
     return { code: ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, message };
   }
   const illegal = topics.illegalName(name);
   if (illegal !== undefined) return { code: ERROR_CODES.INVALID_TOPIC_EXCEPTION, message: illegal };
   if (topics.get(name) !== undefined) return undefined;
-  return { code: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, message: `there is no topic ${name}` };
+  return { code: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, message: `Topic '${name}' does not exist.` };
 }
 
-/** Undefined when the name is that of this node. */
+/** Checks that a broker resource name is this node's id. */
 export function nodeFault(call: Call, name: string): ResourceFault | undefined {
   const { nodeId } = call.kafka.hub.cluster;
   if (name === String(nodeId)) return undefined;
   const message = /^[+-]?\d+$/.test(name)
-    ? `this is node ${nodeId}, not ${name}`
-    : `the name of a node is its id, a number, not "${name}"`;
+    ? `Unexpected broker id, expected ${nodeId}, but received ${name}.`
+    : `Broker id must be an integer, but it is '${name}'.`;
   return { code: ERROR_CODES.INVALID_REQUEST, message };
 }

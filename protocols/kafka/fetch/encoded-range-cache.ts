@@ -1,33 +1,32 @@
-// Stretches of a partition as Fetch has encoded them, for the readers that come behind: when many consumers read one
-// partition, its records are encoded once, and each answer after the first costs the system's copy to its socket.
+// Caches offset ranges in Kafka's wire format, so that many consumers of one partition share a single encoding.
 //
-// Where one reader is, nothing is kept: a stretch is worth keeping once two have begun at the same place lately. Readers
-// that follow each other do, because an answer that begins with a stretch ends with one (readItem in reading.ts).
+// Caching starts once two recent fetches begin at the same offset, so a lone consumer caches nothing. Consumers stay
+// aligned because a response that starts with a cached range also ends with one (see `readItem`). A range prefetched
+// for a lone consumer is evicted on first use.
+//
 // An entry is valid only for the Partition object, leader epoch and compaction count that its records were read under.
 // Retention and DeleteRecords need no invalidation: takeEncoded checks the log start offset before each lookup.
-//
-// A stretch that was encoded ahead of a reader (prefetch.ts) is for that one, and is gone when it has come.
 import type { AbortedTransaction, Clock, Partition, Timer, Visibility } from '../../port/index.ts';
 import { type LastingBytes, LastingPool } from '../wire/ref-counted-bytes.ts';
 
 /**
- * Of all partitions together; those that answers on their way still have are beside it. Readers of one partition drift
- * apart, and those who have lost the first one's stretches encode anew: ten of them on two processors need more than 16 MiB.
+ * Total cache size, excluding evicted ranges still held by responses. Consumers of one partition drift apart: ten of
+ * them on two cores need more than 16 MiB to avoid re-encoding.
  */
 const BYTES_MAX = 36 * 1024 * 1024;
-/** Below this encoding costs less than all the rest of an answer. */
+/** Below this size, encoding costs less than the rest of the response. */
 const STRETCH_BYTES_MIN = 4 * 1024;
 const STRETCH_BYTES_MAX = 4 * 1024 * 1024;
 const AGE_MAX_MS = 60_000;
-/** Places where fetches began that are remembered of a partition. */
-const BEGINNINGS_MAX = 16;
-/** Since the last one that was used twice, so many stretches are kept. */
-const KEPT_UNUSED_MAX = 64;
-/** Of stretches that are for one reader, those being encoded included. Who finds no room does without. */
-const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
-/** Of buffers that were stretches and will be again. */
+/** Recent fetch offsets tracked per partition. */
+const RECENT_OFFSETS_MAX = 16;
+/** Caching for a partition stops after this many insertions without a hit. */
+const UNUSED_ENTRIES_MAX = 64;
+/** Limit on prefetched bytes, including prefetches in progress. Prefetching is skipped at the limit. */
+const PREFETCH_BYTES_MAX = 8 * 1024 * 1024;
+/** Limit on free buffers pooled for reuse. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
-/** So many answers that go on from one another are one reader's. */
+/** Consecutive full responses after which a consumer counts as sequential. */
 const RUN_MIN = 2;
 
 /** Changes whenever the records at existing offsets may have changed. Captured before the records are read. */
@@ -35,214 +34,213 @@ type LogVersion = Pick<Partition, 'leaderEpoch' | 'compactionCount'>;
 
 export interface EncodedStretch extends LogVersion {
   readonly firstOffset: number;
-  /** Where the next one goes on. */
   readonly nextOffset: number;
-  /** The encoder's, or those that last. */
+  /** Borrowed from the encoder, unless this is a `CachedRange`. */
   readonly bytes: Buffer;
   readonly records: number;
-  /** Those that overlap it, by their first offset. */
+  /** Aborted transactions that overlap the range, ordered by first offset. */
   readonly aborted: readonly AbortedTransaction[];
 }
 
-/** One whose bytes stay as they are for as long as they are held. */
+/** An encoded range whose bytes remain valid until `ref` is released. */
 export interface LastingStretch extends EncodedStretch {
   readonly lasting: LastingBytes;
 }
 
-/** Of one partition, up to one bound. */
-interface Readers {
-  readonly kept: Map<number, Kept>;
-  /** Offsets; the oldest is replaced next. */
+/** Cache state for one partition and isolation level. */
+interface PartitionCache {
+  readonly kept: Map<number, Entry>;
+  /** Ring buffer of recent fetch offsets. */
   readonly beginnings: number[];
   oldest: number;
-  /** How many more are kept unless one is used again. */
+  /** Insertions still allowed before the next hit. */
   mayKeep: number;
-  /** Where answers ended that were full, and how many before each it went on from; the oldest is replaced next. */
+  /** Ring buffer of the end offsets of full responses. `runs` holds the number of consecutive responses before each. */
   readonly ends: number[];
   readonly runs: number[];
   oldestEnd: number;
-  /** Where a stretch is being encoded ahead. */
+  /** Start offsets of prefetches in progress. */
   readonly ahead: Set<number>;
 }
 
-interface Kept {
-  readonly readers: Readers;
+interface Entry {
+  readonly readers: PartitionCache;
   readonly stretch: LastingStretch;
   readonly keptAtMs: number;
-  /** For the reader that it was encoded for, who has not come yet. */
+  /** Prefetched for a single consumer and not yet used. */
   isAhead: boolean;
-  /** Kept before it, and after it. */
-  older: Kept | undefined;
-  newer: Kept | undefined;
+  older: Entry | undefined;
+  newer: Entry | undefined;
 }
 
 export class EncodedStretches {
   readonly #clock: Pick<Clock, 'monotonic' | 'setTimer'>;
   readonly bytesMax: number;
-  readonly #onKept: (bytes: number) => void;
-  readonly #readers = new WeakMap<Partition, Partial<Record<Visibility, Readers>>>();
+  readonly #onResize: (bytes: number) => void;
+  readonly #partitions = new WeakMap<Partition, Partial<Record<Visibility, PartitionCache>>>();
   /**
-   * Readers come by once, so that the oldest is done with before the others. Linked, and not in a Set, which takes the
-   * longer to find its first the more have been taken out before it.
+   * FIFO eviction list; each consumer reads a range only once. A Set is unsuitable, because finding its first element
+   * slows down as elements are deleted.
    */
-  #oldest: Kept | undefined;
-  #newest: Kept | undefined;
+  #oldest: Entry | undefined;
+  #newest: Entry | undefined;
   #bytes = 0;
-  #aheadBytes = 0;
+  #prefetchBytes = 0;
   readonly #pool = new LastingPool(SPARE_BYTES_MAX);
-  /** Set while something is kept. */
   #sweep: Timer | undefined;
 
-  /** @param onKept told of bytes that are kept more, or less */
+  /** @param onResize receives each change in the cache size, in bytes */
   constructor(
     clock: Pick<Clock, 'monotonic' | 'setTimer'>,
     bytesMax = BYTES_MAX,
-    onKept: (bytes: number) => void = () => {},
+    onResize: (bytes: number) => void = () => {},
   ) {
     this.#clock = clock;
     this.bytesMax = bytesMax;
-    this.#onKept = onKept;
+    this.#onResize = onResize;
   }
 
   close(): void {
     this.#sweep?.cancel();
   }
 
-  /** Of what is kept. */
   get byteLength(): number {
     return this.#bytes;
   }
 
-  /**
-   * The stretch that begins at `offset`, if it ends at or before `end` and takes no more than `bytesMax`. The caller holds
-   * it then.
-   */
+  /** Returns the range that starts at `offset`, if it fits within `end` and `bytesMax`. The caller must release it. */
   find(
     partition: Partition,
     upTo: Visibility,
     { offset, end, bytesMax }: { readonly offset: number; readonly end: number; readonly bytesMax: number },
   ): LastingStretch | undefined {
-    const readers = this.#readers.get(partition)?.[upTo];
-    const kept = readers?.kept.get(offset);
-    if (readers === undefined || kept === undefined || !this.#isOfUse(kept, partition)) return undefined;
-    const { stretch } = kept;
+    const cache = this.#partitions.get(partition)?.[upTo];
+    const entry = cache?.kept.get(offset);
+    if (cache === undefined || entry === undefined || !this.#isValid(entry, partition)) return undefined;
+    const { stretch } = entry;
     if (stretch.nextOffset > end || stretch.bytes.length > bytesMax) return undefined;
     stretch.lasting.hold();
-    if (!kept.isAhead) readers.mayKeep = KEPT_UNUSED_MAX;
+    if (!entry.isAhead) cache.mayKeep = UNUSED_ENTRIES_MAX;
     else {
-      kept.isAhead = false;
-      this.#aheadBytes -= stretch.bytes.length;
-      if (!isShared(readers, offset)) this.#forget(kept);
+      entry.isAhead = false;
+      this.#prefetchBytes -= stretch.bytes.length;
+      if (!isShared(cache, offset)) this.#evict(entry);
     }
     return stretch;
   }
 
   /**
-   * Keeps what a fetch has encoded, if others are likely to ask for it and nothing larger begins there.
-   * @returns it with bytes that stay as they are, held by the caller; undefined = it is not kept
+   * Caches a range if other consumers are likely to fetch it and no larger range starts at the same offset.
+   * @returns the cached copy, which the caller must release, or undefined if it was not cached
    */
   offer(partition: Partition, upTo: Visibility, stretch: EncodedStretch): LastingStretch | undefined {
     const { firstOffset, bytes } = stretch;
     const { length } = bytes;
     if (length < STRETCH_BYTES_MIN || length > Math.min(STRETCH_BYTES_MAX, this.bytesMax)) return undefined;
-    const readers = this.#readersOf(partition, upTo);
-    if (!isShared(readers, firstOffset) || !isSameVersion(stretch, partition)) return undefined;
-    const before = readers.kept.get(firstOffset);
-    if (before !== undefined) {
-      if (before.stretch.bytes.length >= length && this.#isOfUse(before, partition)) return undefined;
-      this.#forget(before);
+    const cache = this.#cacheOf(partition, upTo);
+    if (!isShared(cache, firstOffset) || !isSameVersion(stretch, partition)) return undefined;
+    const previous = cache.kept.get(firstOffset);
+    if (previous !== undefined) {
+      if (previous.stretch.bytes.length >= length && this.#isValid(previous, partition)) return undefined;
+      this.#evict(previous);
     }
-    readers.mayKeep--;
-    const lasting = this.#lastingOf(stretch);
-    lasting.lasting.hold();
-    this.#keep(readers, lasting, false);
-    return lasting;
+    cache.mayKeep--;
+    const cached = this.#copyOf(stretch);
+    cached.lasting.hold();
+    this.#insert(cache, cached, false);
+    return cached;
   }
 
-  /** Notes where a full answer ended. @returns whether whoever it is for reads on from answer to answer */
+  /** Records the end of a full response. Returns whether the consumer is reading sequentially. */
   noteFull(partition: Partition, upTo: Visibility, firstOffset: number, nextOffset: number): boolean {
-    const readers = this.#readersOf(partition, upTo);
-    const { ends, runs } = readers;
-    const another = ends.indexOf(nextOffset);
-    if (another >= 0) return runs[another]! >= RUN_MIN; // as long as `ends`, here and below
-    const before = ends.indexOf(firstOffset);
-    const place = before < 0 ? readers.oldestEnd : before;
-    if (before < 0) readers.oldestEnd = (readers.oldestEnd + 1) % BEGINNINGS_MAX;
-    ends[place] = nextOffset;
-    runs[place] = before < 0 ? 0 : runs[before]! + 1;
-    return runs[place]! >= RUN_MIN;
+    const cache = this.#cacheOf(partition, upTo);
+    const { ends, runs } = cache;
+    const existing = ends.indexOf(nextOffset);
+    if (existing >= 0) return runs[existing]! >= RUN_MIN; // `runs` is parallel to `ends`
+    const previous = ends.indexOf(firstOffset);
+    const slot = previous < 0 ? cache.oldestEnd : previous;
+    if (previous < 0) cache.oldestEnd = (cache.oldestEnd + 1) % RECENT_OFFSETS_MAX;
+    ends[slot] = nextOffset;
+    runs[slot] = previous < 0 ? 0 : runs[previous]! + 1;
+    return runs[slot]! >= RUN_MIN;
   }
 
   /**
-   * Makes room for a stretch that will be encoded ahead. @returns false when there is none, or the stretch is there or on
-   * its way; else {@link endAhead} must follow
+   * Reserves capacity for a prefetch. Returns false if there is none, or if the range is already cached or being
+   * prefetched. Otherwise the caller must call {@link endPrefetch}.
    */
   beginAhead(partition: Partition, upTo: Visibility, offset: number, bytesMax: number): boolean {
-    this.#forgetOldest();
-    const readers = this.#readersOf(partition, upTo);
-    const kept = readers.kept.get(offset);
-    const isThere = readers.ahead.has(offset) || (kept !== undefined && this.#isOfUse(kept, partition));
-    if (isThere || this.#aheadBytes + bytesMax > Math.min(AHEAD_BYTES_MAX, this.bytesMax)) return false;
-    if (kept !== undefined) this.#forget(kept);
-    readers.ahead.add(offset);
-    this.#aheadBytes += bytesMax;
+    this.#evictOldest();
+    const cache = this.#cacheOf(partition, upTo);
+    const entry = cache.kept.get(offset);
+    const exists = cache.ahead.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
+    if (exists || this.#prefetchBytes + bytesMax > Math.min(PREFETCH_BYTES_MAX, this.bytesMax)) return false;
+    if (entry !== undefined) this.#evict(entry);
+    cache.ahead.add(offset);
+    this.#prefetchBytes += bytesMax;
     return true;
   }
 
-  /** @param stretch what was encoded, if anything was */
   endAhead(
     partition: Partition,
     upTo: Visibility,
     { offset, bytesMax }: { readonly offset: number; readonly bytesMax: number },
     stretch: EncodedStretch | undefined,
   ): void {
-    this.#aheadBytes -= bytesMax;
-    const readers = this.#readersOf(partition, upTo);
-    readers.ahead.delete(offset);
+    this.#prefetchBytes -= bytesMax;
+    const cache = this.#cacheOf(partition, upTo);
+    cache.ahead.delete(offset);
     if (stretch === undefined || !isSameVersion(stretch, partition)) return;
     const { firstOffset, bytes } = stretch;
-    if (bytes.length < STRETCH_BYTES_MIN || bytes.length > bytesMax || readers.kept.has(firstOffset)) return;
-    // Where several read, all of them come for it.
-    const isAhead = readers.mayKeep === 0;
-    if (!isAhead) readers.mayKeep--;
-    this.#keep(readers, this.#lastingOf(stretch), isAhead);
+    if (bytes.length < STRETCH_BYTES_MIN || bytes.length > bytesMax || cache.kept.has(firstOffset)) return;
+    // With several consumers, the range is cached for all of them.
+    const isPrefetched = cache.mayKeep === 0;
+    if (!isPrefetched) cache.mayKeep--;
+    this.#insert(cache, this.#copyOf(stretch), isPrefetched);
   }
 
-  #lastingOf(stretch: EncodedStretch): LastingStretch {
-    const lasting = this.#pool.copy(stretch.bytes);
-    return { ...stretch, bytes: lasting.bytes, lasting };
+  #copyOf(stretch: EncodedStretch): LastingStretch {
+    const ref = this.#pool.copy(stretch.bytes);
+    return { ...stretch, bytes: ref.bytes, lasting: ref };
   }
 
-  #keep(readers: Readers, stretch: LastingStretch, isAhead: boolean): void {
+  #insert(cache: PartitionCache, stretch: LastingStretch, isPrefetched: boolean): void {
     const { length } = stretch.bytes;
-    const keptAtMs = this.#clock.monotonic();
-    const kept: Kept = { readers, stretch, keptAtMs, isAhead, older: this.#newest, newer: undefined };
-    readers.kept.set(stretch.firstOffset, kept);
-    if (this.#newest === undefined) this.#oldest = kept;
-    else this.#newest.newer = kept;
-    this.#newest = kept;
+    const cachedAtMs = this.#clock.monotonic();
+    const entry: Entry = {
+      readers: cache,
+      stretch,
+      keptAtMs: cachedAtMs,
+      isAhead: isPrefetched,
+      older: this.#newest,
+      newer: undefined,
+    };
+    cache.kept.set(stretch.firstOffset, entry);
+    if (this.#newest === undefined) this.#oldest = entry;
+    else this.#newest.newer = entry;
+    this.#newest = entry;
     this.#bytes += length;
-    this.#onKept(length);
-    if (isAhead) this.#aheadBytes += length;
-    this.#forgetOldest();
-    this.#sweepLater();
+    this.#onResize(length);
+    if (isPrefetched) this.#prefetchBytes += length;
+    this.#evictOldest();
+    this.#scheduleSweep();
   }
 
-  /** What is too old goes when nobody fetches any more, too: the newest records have made way for it. */
-  #sweepLater(): void {
+  /** Expires entries even when no fetches arrive, to return their memory to the tail cache. */
+  #scheduleSweep(): void {
     if (this.#oldest === undefined) return;
     this.#sweep ??= this.#clock.setTimer(AGE_MAX_MS, () => {
       this.#sweep = undefined;
-      this.#forgetOldest();
-      this.#sweepLater();
+      this.#evictOldest();
+      this.#scheduleSweep();
     });
   }
 
-  #readersOf(partition: Partition, upTo: Visibility): Readers {
-    let known = this.#readers.get(partition);
+  #cacheOf(partition: Partition, upTo: Visibility): PartitionCache {
+    let known = this.#partitions.get(partition);
     if (known === undefined) {
       known = {};
-      this.#readers.set(partition, known);
+      this.#partitions.set(partition, known);
     }
     known[upTo] ??= {
       kept: new Map(),
@@ -257,29 +255,28 @@ export class EncodedStretches {
     return known[upTo];
   }
 
-  /** Another log may be behind the partition by now. */
-  #isOfUse(kept: Kept, partition: Partition): boolean {
-    return isSameVersion(kept.stretch, partition) && !this.#isOld(kept);
+  #isValid(entry: Entry, partition: Partition): boolean {
+    return isSameVersion(entry.stretch, partition) && !this.#isExpired(entry);
   }
 
-  #isOld({ keptAtMs }: Kept): boolean {
-    return this.#clock.monotonic() - keptAtMs > AGE_MAX_MS;
+  #isExpired({ keptAtMs: cachedAtMs }: Entry): boolean {
+    return this.#clock.monotonic() - cachedAtMs > AGE_MAX_MS;
   }
 
-  #forgetOldest(): void {
-    while (this.#oldest !== undefined && (this.#bytes > this.bytesMax || this.#isOld(this.#oldest)))
-      this.#forget(this.#oldest);
+  #evictOldest(): void {
+    while (this.#oldest !== undefined && (this.#bytes > this.bytesMax || this.#isExpired(this.#oldest)))
+      this.#evict(this.#oldest);
   }
 
-  #forget({ readers, stretch, isAhead, older, newer }: Kept): void {
-    readers.kept.delete(stretch.firstOffset);
-    if (isAhead) this.#aheadBytes -= stretch.bytes.length;
+  #evict({ readers: cache, stretch, isAhead: isPrefetched, older, newer }: Entry): void {
+    cache.kept.delete(stretch.firstOffset);
+    if (isPrefetched) this.#prefetchBytes -= stretch.bytes.length;
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
     if (newer === undefined) this.#newest = older;
     else newer.older = older;
     this.#bytes -= stretch.bytes.length;
-    this.#onKept(-stretch.bytes.length);
+    this.#onResize(-stretch.bytes.length);
     stretch.lasting.letGo();
   }
 }
@@ -288,14 +285,14 @@ function isSameVersion(a: LogVersion, b: LogVersion): boolean {
   return a.leaderEpoch === b.leaderEpoch && a.compactionCount === b.compactionCount;
 }
 
-/** Whether somebody else began there, or stretches of the partition were used by more than one. Notes that it begins there. */
-function isShared(readers: Readers, offset: number): boolean {
-  const { beginnings } = readers;
-  if (beginnings.includes(offset)) readers.mayKeep = KEPT_UNUSED_MAX;
-  else if (beginnings.length < BEGINNINGS_MAX) beginnings.push(offset);
+/** Records a fetch at `offset`, and returns whether the partition appears to have several consumers. */
+function isShared(cache: PartitionCache, offset: number): boolean {
+  const { beginnings: recentOffsets } = cache;
+  if (recentOffsets.includes(offset)) cache.mayKeep = UNUSED_ENTRIES_MAX;
+  else if (recentOffsets.length < RECENT_OFFSETS_MAX) recentOffsets.push(offset);
   else {
-    beginnings[readers.oldest] = offset;
-    readers.oldest = (readers.oldest + 1) % BEGINNINGS_MAX;
+    recentOffsets[cache.oldest] = offset;
+    cache.oldest = (cache.oldest + 1) % RECENT_OFFSETS_MAX;
   }
-  return readers.mayKeep > 0;
+  return cache.mayKeep > 0;
 }

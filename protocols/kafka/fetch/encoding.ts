@@ -1,15 +1,23 @@
-// From what a Fetch has read of a partition to the batches of its answer.
+// Encodes stored ranges as the record batches of a Fetch response.
 
-import type { AbortedTransaction } from '../../port/index.ts';
-import type { KafkaContext } from '../api.ts';
+import type { AbortedTransaction, Hub, RecordCursor } from '../../port/index.ts';
+import type { BatchEncoder } from '../records/batch-encoder.ts';
 import { PRODUCER_ID_AT } from '../records/record-batch.ts';
 import { type EncodeOptions, encodeBatches } from '../records/record-mapping.ts';
-import type { EncodedStretch } from './encoded-range-cache.ts';
+import type { EncodedStretch, EncodedStretches } from './encoded-range-cache.ts';
 import type { FetchItem } from './reading.ts';
 
-/** What was read, behind what was encoded before. Its bytes are the encoder's until that is reset. */
+export interface FetchContext {
+  readonly hub: Hub;
+  /** Shared by all connections. Do not await between encoding and writing the response. */
+  readonly encoder: BatchEncoder;
+  readonly stretches: EncodedStretches;
+  readonly cursor: RecordCursor;
+}
+
+/** Encodes the records from `encodedUpTo` on. The returned bytes are valid until the encoder is reset. */
 export function encodeRanges(
-  { encoder, cursor }: Pick<KafkaContext, 'encoder' | 'cursor'>,
+  { encoder, cursor }: Pick<FetchContext, 'encoder' | 'cursor'>,
   { ranges, encodedUpTo, leaderEpoch, compactionCount }: FetchItem,
   limits: Pick<EncodeOptions, 'bytesMax' | 'atLeastOne'>,
 ): EncodedStretch {
@@ -38,7 +46,7 @@ export function encodeRanges(
   return { firstOffset: encodedUpTo, nextOffset, bytes, records, aborted, leaderEpoch, compactionCount };
 }
 
-/** In the order of their first offsets. One that an earlier range overlaps too is there already. */
+/** Merges `more` into `aborted`, without duplicates and ordered by first offset. */
 export function addAborted(
   aborted: AbortedTransaction[],
   more: readonly AbortedTransaction[] | undefined,
@@ -46,9 +54,9 @@ export function addAborted(
 ): void {
   if (more === undefined || more.length === 0) return;
   const known = new Set(aborted.map(({ producerId, firstOffset }) => `${producerId}/${firstOffset}`));
-  for (const each of more) {
-    if (each.firstOffset >= toOffset || known.has(`${each.producerId}/${each.firstOffset}`)) continue;
-    aborted.push(each);
+  for (const txn of more) {
+    if (txn.firstOffset >= toOffset || known.has(`${txn.producerId}/${txn.firstOffset}`)) continue;
+    aborted.push(txn);
   }
   aborted.sort((a, b) => a.firstOffset - b.firstOffset);
 }
@@ -64,8 +72,6 @@ export function listContinuedAbortFirst(
 ): void {
   if (aborted.length < 2 || batches.length === 0) return;
   const producerId = Number(batches.readBigInt64BE(PRODUCER_ID_AT));
-  const index = aborted.findIndex(
-    (each) => each.producerId === producerId && each.firstOffset <= fetchOffset,
-  );
+  const index = aborted.findIndex((txn) => txn.producerId === producerId && txn.firstOffset <= fetchOffset);
   if (index > 0) aborted.unshift(...aborted.splice(index, 1));
 }

@@ -1,37 +1,34 @@
-// Encodes what a reader will ask for next while it works on what it has got. Java's consumer asks for the next megabyte when
-// it is nearly through with the last, and has nothing to do for as long as that takes to encode. Only for who has read on
-// from answer to answer, and of what lies there already. It is kept for the one who comes for it; where many read, for all
-// (encoded-range-cache.ts).
+// Encodes a sequential consumer's next range while it processes the current response. The Java consumer fetches only
+// when it has nearly run out of records, and would otherwise be idle during encoding. Only records already in the log
+// are prefetched.
 
 import type { Partition, Visibility } from '../../port/index.ts';
-import type { KafkaContext } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { unexpected } from '../internal-errors.ts';
 import type { EncodedStretch } from './encoded-range-cache.ts';
-import { encodeRanges } from './encoding.ts';
+import { encodeRanges, type FetchContext } from './encoding.ts';
 import { mayHaveMore } from './readable-end.ts';
 import { type FetchItem, letGo, readItem } from './reading.ts';
 
-/** A smaller answer is encoded when it is asked for: that is soon done. */
+/** Smaller responses are cheap enough to encode on demand. */
 const BYTES_MIN = 64 * 1024;
 const BYTES_MAX = 1024 * 1024;
 
-/** What is to be encoded. */
 export interface NextStretch {
   readonly partition: Partition;
   readonly upTo: Visibility;
   readonly offset: number;
   readonly bytesMax: number;
-  /** That the answer before was for. */
+  /** The item of the preceding response. */
   readonly item: FetchItem;
 }
 
 /**
- * To be called with each answer. @returns what its reader will ask for next, or undefined when that cannot be told
- * @param byteLength of the answer, as far as it is of this partition
+ * Predicts the consumer's next fetch, if possible. Call it for every response.
+ * @param byteLength this partition's bytes in the response
  */
 export function nextStretch(
-  { stretches }: KafkaContext,
+  { stretches }: FetchContext,
   item: FetchItem,
   upTo: Visibility,
   {
@@ -41,15 +38,15 @@ export function nextStretch(
   }: { readonly offset: number; readonly byteLength: number; readonly bytesMax: number },
 ): NextStretch | undefined {
   const { partition, request } = item;
-  // Who may be given less than one record is given one that is larger, and what is kept has to be within the limit.
+  // A single oversized record may exceed the limit in a response, but not in the cache.
   if (byteLength < BYTES_MIN || byteLength > bytesMax) return undefined;
   if (partition === undefined || !mayHaveMore(partition, offset, upTo)) return undefined;
   if (!stretches.noteFull(partition, upTo, request.fetchOffset, offset)) return undefined;
   return { partition, upTo, offset, bytesMax: Math.min(bytesMax, BYTES_MAX), item };
 }
 
-/** To be called when the answer before is on its way, so that it is not kept waiting. Never rejects. */
-export async function encodeAhead(kafka: KafkaContext, next: NextStretch): Promise<void> {
+/** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
+export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promise<void> {
   const { stretches, encoder, cursor, hub } = kafka;
   const { partition, upTo, offset, bytesMax } = next;
   const isWanted = !partition.deleted && mayHaveMore(partition, offset, upTo);
@@ -64,7 +61,7 @@ export async function encodeAhead(kafka: KafkaContext, next: NextStretch): Promi
       encoded = encodeRanges(kafka, item, { bytesMax, atLeastOne: true });
     }
   } catch (error) {
-    unexpected(hub, `Encoding ahead of a Fetch of ${partition.topic}-${partition.partition}`, error);
+    unexpected(hub, `prefetching ${partition.topic}-${partition.partition}`, error);
   }
   letGo(item);
   stretches.endAhead(partition, upTo, { offset, bytesMax }, encoded);

@@ -1,4 +1,4 @@
-// Where what a reader may see of a partition ends.
+// The end offset visible to a consumer at each isolation level.
 
 import type { Partition, Visibility } from '../../port/index.ts';
 
@@ -6,7 +6,7 @@ export function readableUpTo(partition: Partition, upTo: Visibility): number {
   return upTo === 'lastStable' ? partition.lastStableOffset : partition.highWatermark;
 }
 
-/** At the end, where most fetches stand, there is nothing to read. Beyond the log and before it, the store says why not. */
+/** Whether a read is needed. True for an out-of-range offset too, so that the store reports the error. */
 export function mayHaveMore(partition: Partition, offset: number, upTo: Visibility): boolean {
   const isInLog = offset >= partition.logStartOffset && offset <= partition.logEndOffset;
   return !isInLog || offset < readableUpTo(partition, upTo);

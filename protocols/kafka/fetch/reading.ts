@@ -1,8 +1,6 @@
-// What a Fetch reads of its partitions: stored ranges up to the limits of the request and of the partition, the first batch
-// with records whole, however large (KIP-74). The encoder splits that batch if it exceeds the limits.
-//
-// A stretch of offsets without records, as compaction leaves it, is passed over: an answer that has no record at all does
-// not count towards the bytes that a Fetch waits for, and moves its reader on.
+// Reads the partitions of a Fetch, up to the request and partition limits. The first non-empty batch is read whatever
+// its size (KIP-74); the encoder splits it if necessary. Ranges emptied by compaction are skipped and do not count
+// towards `minBytes`.
 
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
@@ -12,25 +10,25 @@ import type { EncodedStretches, LastingStretch } from './encoded-range-cache.ts'
 import { mayHaveMore, readableUpTo } from './readable-end.ts';
 import type { FetchedPartition } from './session.ts';
 
-/** A partition that is fetched, and what was read of it. */
+/** A partition of a Fetch request and the data read from it. */
 export interface FetchItem extends FetchedPartition {
-  /** What asked for it: the session's own, if there is one, whose request may be another by now. */
+  /** The originating entry. In a fetch session, a later request may have replaced its `request`. */
   readonly asked: FetchedPartition;
-  /** Undefined with an error code. */
+  /** Undefined if the lookup failed with `errorCode`. */
   readonly partition: Partition | undefined;
   errorCode: ErrorCode;
-  /** Where the reader's last epoch ended here, when it has more of it: there is nothing to read for it. */
+  /** Set if the consumer has read past the end of its last leader epoch. No records are returned then. */
   diverging: { readonly epoch: number; readonly endOffset: number } | undefined;
-  /** One behind the other, from the offset asked for on; held. */
+  /** Consecutive cached ranges starting at the fetch offset. The item holds a reference to each. */
   encoded: LastingStretch[];
-  /** Where they end, and what has to be encoded begins. */
+  /** End of `encoded`, and the first offset that needs encoding. */
   encodedUpTo: number;
-  /** One behind the other; the store gives what lies together in memory. The first has a record to give. */
+  /** Consecutive stored ranges. The first contains at least one record to return. */
   ranges: RecordRange[];
-  /** Of the partition, before the ranges were read. */
+  /** Captured, with `compactionCount`, before `ranges` was read. */
   leaderEpoch: number;
   compactionCount: number;
-  /** From the offset asked for up to here there is no record. */
+  /** There are no records from the fetch offset up to this offset; -1 if nothing was skipped. */
   emptyUpTo: number;
 }
 
@@ -44,10 +42,10 @@ export interface FetchReading {
   readonly stretches: EncodedStretches;
 }
 
-/** More of them are read again: an answer goes out in as many parts. */
-const STRETCHES_MAX = 32;
+/** Limit on cached ranges per partition, since each is a separate chunk of the socket write. */
+const CACHED_RANGES_MAX = 32;
 
-/** Reads the items in order until the request's limit; returns the bytes read, as they are stored or encoded. */
+/** Reads the items in order, up to the request's limit. Returns the stored plus cached bytes read. */
 export async function readItems(fetch: FetchReading): Promise<number> {
   let bytes = 0;
   for (const item of fetch.items) {
@@ -58,7 +56,7 @@ export async function readItems(fetch: FetchReading): Promise<number> {
   return bytes;
 }
 
-/** One of them. @param hasBytes the answer has records already, so that the limits are strict (KIP-74). */
+/** @param hasBytes the response already has records, so the limits are strict (KIP-74) */
 export async function readItem(
   fetch: FetchReading,
   item: FetchItem,
@@ -76,7 +74,7 @@ export async function readItem(
   item.compactionCount = partition.compactionCount;
   let bytes = takeEncoded(fetch, item, partition, maxBytes);
   let offset = item.encodedUpTo;
-  // The end of a stretch is where others are likely to go on too.
+  // Stop at a cached range boundary to stay aligned with other consumers.
   if (2 * bytes > maxBytes) return bytes;
   while (mayHaveMore(partition, offset, fetch.upTo)) {
     const isFirst = !hasBytes && bytes === 0;
@@ -110,18 +108,18 @@ export async function readItem(
   return bytes;
 }
 
-/** What others were given, from where the item's stretches end. Returns its bytes. */
+/** Appends cached ranges to the item, starting at `encodedUpTo`. Returns the bytes added. */
 export function takeEncoded(
-  { stretches, upTo }: FetchReading,
+  { stretches: rangeCache, upTo }: FetchReading,
   item: FetchItem,
   partition: Partition,
   bytesMax: number,
 ): number {
   const end = readableUpTo(partition, upTo);
   let bytes = 0;
-  while (item.encodedUpTo >= partition.logStartOffset && item.encoded.length < STRETCHES_MAX) {
-    const place = { offset: item.encodedUpTo, end, bytesMax: bytesMax - bytes };
-    const stretch = stretches.find(partition, upTo, place);
+  while (item.encodedUpTo >= partition.logStartOffset && item.encoded.length < CACHED_RANGES_MAX) {
+    const query = { offset: item.encodedUpTo, end, bytesMax: bytesMax - bytes };
+    const stretch = rangeCache.find(partition, upTo, query);
     if (stretch === undefined) break;
     item.encoded.push(stretch);
     item.encodedUpTo = stretch.nextOffset;
@@ -131,16 +129,15 @@ export function takeEncoded(
 }
 
 /**
- * Leaves out what was encoded before that does not fit any more, and what was read behind it: the partitions before may
- * take more than when it was read.
- * @param atLeastOne the answer has no records yet
- * @returns the bytes of what stays
+ * Drops cached ranges that no longer fit, and all data after them. Earlier partitions may have grown when encoded.
+ * @param atLeastOne the response has no records yet
+ * @returns the remaining bytes
  */
 export function dropUnfit(item: FetchItem, bytesMax: number, atLeastOne: boolean): number {
   let bytes = 0;
   for (const [index, stretch] of item.encoded.entries()) {
     if (bytes + stretch.bytes.length > bytesMax && !(atLeastOne && index === 0)) {
-      for (const unfit of item.encoded.splice(index)) unfit.lasting.letGo();
+      for (const excess of item.encoded.splice(index)) excess.lasting.letGo();
       item.encodedUpTo = stretch.firstOffset;
       letRangesGo(item);
       break;
@@ -150,12 +147,12 @@ export function dropUnfit(item: FetchItem, bytesMax: number, atLeastOne: boolean
   return bytes;
 }
 
-/** Then nothing is to be awaited: of a session with very many partitions that is all but a few. */
+/** Avoids an await for caught-up partitions, which are the majority in a large session. */
 function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
   return partition !== undefined && !partition.deleted && !mayHaveMore(partition, request.fetchOffset, upTo);
 }
 
-/** Nothing looks at what was read any more: the encoder has copied what it took. */
+/** Releases the item's buffers. Call it once the encoder has copied what it needs. */
 export function letGo(item: FetchItem): void {
   for (const { lasting } of item.encoded) lasting.letGo();
   item.encoded = [];

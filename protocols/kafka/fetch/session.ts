@@ -1,7 +1,7 @@
-// One fetch session (KIP-227): which partitions a client fetches, what it was last told of them, and which of them an
-// answer may have something of. Those are the ones that are due: new, asked for anew, with records, with an error, or
-// advanced since they were looked at. A partition that stands at its end and of which the client knows all is none of them:
-// it says itself when it advances, so that a Fetch of a thousand partitions of which one has moved looks at that one.
+// A fetch session (KIP-227): a client's partitions and the offsets last reported for each.
+//
+// A request examines only the partitions that are due: those that were added or updated, have records or an error, or
+// have advanced. Caught-up partitions are watched instead, so idle partitions add nothing to the cost of a fetch.
 
 import type { Partition, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -11,45 +11,43 @@ import { mayHaveMore } from './readable-end.ts';
 type PartitionRequest = FetchRequest['topics'][number]['partitions'][number];
 type PartitionAnswer = FetchResponse['responses'][number]['partitions'][number];
 
-/** As a client names a topic: by name, or by id since version 13. The other is empty. */
+/** Identifies a topic by name or, from version 13, by id. The unused field is empty. */
 export interface FetchedTopic {
   readonly topic: string;
   readonly topicId: string;
-  /** The name that a session knows the topic by whose id it is. */
+  /** The name that the session resolved `topicId` to. */
   readonly knownAs?: string | undefined;
 }
 
-/** A partition that is asked for, and how. */
 export interface FetchedPartition {
   readonly topic: FetchedTopic;
   readonly request: PartitionRequest;
 }
 
-/** What one partition takes in memory with its places in the session and among its partition's listeners, rounded up. */
+/** Estimated memory per partition, including its map entries and listener. */
 const PARTITION_BYTES = 512;
 const TOPIC_BYTES = 512;
 
-/** A partition of a session. */
-interface Remembered extends FetchedPartition {
+interface CachedPartition extends FetchedPartition {
   request: PartitionRequest;
-  /** As the client was last told; −1 = not yet, or an error. */
+  /** As last sent to the client; -1 initially and after an error. */
   highWatermark: number;
   logStartOffset: number;
-  /** Says when it advances, while somebody listens to it. */
+  /** The partition on which an advance listener is registered. */
   watched: Partition | undefined;
   stopWatching: (() => void) | undefined;
 }
 
-interface RememberedTopic extends FetchedTopic {
+interface CachedTopic extends FetchedTopic {
   knownAs: string | undefined;
-  readonly partitions: Map<number, Remembered>;
+  readonly partitions: Map<number, CachedPartition>;
 }
 
-/** Who waits for a session's partitions. */
+/** A fetch that is waiting on the session. */
 export interface SessionListener {
-  /** Called in the tick in which a partition advanced that is watched; it is due then. */
+  /** Called synchronously when a watched partition advances and becomes due. */
   onAdvance(fetched: FetchedPartition, partition: Partition): void;
-  /** Another request goes on with the session, or it is over. */
+  /** Called when a newer request uses the session, or the session closes. */
   onEnd(): void;
 }
 
@@ -59,128 +57,123 @@ export class FetchSession {
   /** The address of the client that opened it. */
   readonly client: string;
   readonly createdMs: number;
-  /** Of the next request. */
+  /** The epoch expected in the next request. */
   epoch = 1;
   usedMs: number;
   byteLength = 0;
-  readonly #topics = new Map<string, RememberedTopic>();
+  readonly #topics = new Map<string, CachedTopic>();
   #size = 0;
-  /** In the order in which they are served: those that had records go to the end, so that none starves. */
-  readonly #due = new Set<Remembered>();
-  /** Its last reader's: partitions that are not due stand at that end. */
+  /** In serving order. Partitions that returned records move to the end, to prevent starvation. */
+  readonly #due = new Set<CachedPartition>();
+  /** Isolation level of the last request. Partitions that are not due are caught up at this level. */
   #upTo: Visibility;
   #listener: SessionListener | undefined;
   #isClosed = false;
 
-  constructor(id: number, namesById: boolean, client: string, upTo: Visibility, nowMs: number) {
+  constructor(id: number, usesTopicIds: boolean, client: string, upTo: Visibility, nowMs: number) {
     this.id = id;
-    this.namesById = namesById;
+    this.namesById = usesTopicIds;
     this.client = client;
     this.#upTo = upTo;
     this.createdMs = nowMs;
     this.usedMs = nowMs;
   }
 
-  /** Its partitions. */
   get size(): number {
     return this.#size;
   }
 
-  /** Those of which an answer may have something, in the order in which they are served. */
+  /** The partitions that may have something to report, in serving order. */
   due(upTo: Visibility): FetchedPartition[] {
     if (upTo !== this.#upTo) {
       this.#upTo = upTo;
       for (const { partitions } of this.#topics.values())
-        for (const remembered of partitions.values()) this.#due.add(remembered);
+        for (const cached of partitions.values()) this.#due.add(cached);
     }
     return [...this.#due];
   }
 
   fetch({ topic, request }: FetchedPartition): void {
     const key = this.#keyOf(topic);
-    let known = this.#topics.get(key);
-    if (known === undefined) {
-      known = { topic: topic.topic, topicId: topic.topicId, knownAs: undefined, partitions: new Map() };
-      this.#topics.set(key, known);
+    let cachedTopic = this.#topics.get(key);
+    if (cachedTopic === undefined) {
+      cachedTopic = { topic: topic.topic, topicId: topic.topicId, knownAs: undefined, partitions: new Map() };
+      this.#topics.set(key, cachedTopic);
       this.byteLength += topicBytes(topic);
     }
-    const remembered = known.partitions.get(request.partition);
-    if (remembered !== undefined) {
-      remembered.request = request;
-      this.#due.add(remembered);
+    const cached = cachedTopic.partitions.get(request.partition);
+    if (cached !== undefined) {
+      cached.request = request;
+      this.#due.add(cached);
       return;
     }
-    const added: Remembered = {
-      topic: known,
+    const added: CachedPartition = {
+      topic: cachedTopic,
       request,
       highWatermark: -1,
       logStartOffset: -1,
       watched: undefined,
       stopWatching: undefined,
     };
-    known.partitions.set(request.partition, added);
+    cachedTopic.partitions.set(request.partition, added);
     this.#due.add(added);
     this.#size++;
     this.byteLength += PARTITION_BYTES;
   }
 
   forget(topic: FetchedTopic, partition: number): void {
-    const known = this.#topics.get(this.#keyOf(topic));
-    const remembered = known?.partitions.get(partition);
-    if (known === undefined || remembered === undefined) return;
-    stopWatching(remembered);
-    known.partitions.delete(partition);
-    this.#due.delete(remembered);
+    const cachedTopic = this.#topics.get(this.#keyOf(topic));
+    const cached = cachedTopic?.partitions.get(partition);
+    if (cachedTopic === undefined || cached === undefined) return;
+    stopWatching(cached);
+    cachedTopic.partitions.delete(partition);
+    this.#due.delete(cached);
     this.#size--;
     this.byteLength -= PARTITION_BYTES;
-    if (known.partitions.size > 0) return;
+    if (cachedTopic.partitions.size > 0) return;
     this.#topics.delete(this.#keyOf(topic));
     this.byteLength -= topicBytes(topic);
   }
 
-  /** Another request goes on with it: whoever waits is told that it has ended. */
+  /** Wakes the waiting fetch, if any. */
   endWait(): void {
     this.#listen(undefined);
   }
 
-  /** It is over: nothing is heard of its partitions any more. */
   close(): void {
     this.#isClosed = true;
     this.endWait();
     for (const { partitions } of this.#topics.values())
-      for (const remembered of partitions.values()) stopWatching(remembered);
+      for (const cached of partitions.values()) stopWatching(cached);
   }
 
-  /**
-   * Whether the client has to be told; if so, it is remembered that it was. Is due until there is nothing more to tell.
-   * @param partition undefined = there is none
-   */
+  /** Records a partition's result, and returns whether an incremental response must include it. */
   tell(
     { topic, request }: FetchedPartition,
     partition: Partition | undefined,
     answer: PartitionAnswer,
   ): boolean {
-    const known = this.#topics.get(this.#keyOf(topic));
-    const remembered = known?.partitions.get(request.partition);
-    if (known === undefined || remembered === undefined) return true;
-    known.knownAs ??= partition?.topic;
+    const cachedTopic = this.#topics.get(this.#keyOf(topic));
+    const cached = cachedTopic?.partitions.get(request.partition);
+    if (cachedTopic === undefined || cached === undefined) return true;
+    cachedTopic.knownAs ??= partition?.topic;
     const hasRecords = (answer.records?.length ?? 0) > 0;
     const isError = answer.errorCode !== ERROR_CODES.NONE;
     const logStartOffset = answer.logStartOffset ?? -1;
-    const isNews =
-      remembered.highWatermark !== answer.highWatermark || remembered.logStartOffset !== logStartOffset;
-    // An invalid bound after an error: when the error goes away the client is told.
-    remembered.highWatermark = isError ? -1 : answer.highWatermark;
-    remembered.logStartOffset = logStartOffset;
+    const hasChanged =
+      cached.highWatermark !== answer.highWatermark || cached.logStartOffset !== logStartOffset;
+    // Invalidate the offset after an error, so that the recovery is reported.
+    cached.highWatermark = isError ? -1 : answer.highWatermark;
+    cached.logStartOffset = logStartOffset;
     const isDivergent = answer.divergingEpoch !== undefined;
     if (hasRecords) {
-      this.#due.delete(remembered);
-      this.#due.add(remembered);
-    } else if (!isError && !isDivergent && partition !== undefined) this.#rest(remembered, partition);
-    return hasRecords || isError || isNews || isDivergent;
+      this.#due.delete(cached);
+      this.#due.add(cached);
+    } else if (!isError && !isDivergent && partition !== undefined) this.#markIdle(cached, partition);
+    return hasRecords || isError || hasChanged || isDivergent;
   }
 
-  /** Hears of all partitions that are not due, and of those that it {@link watch}es. Returns its end. */
+  /** Listens to idle partitions and to those passed to {@link watch}. Returns a function that stops listening. */
   listen(listener: SessionListener): () => void {
     this.#listen(listener);
     return () => {
@@ -188,10 +181,10 @@ export class FetchSession {
     };
   }
 
-  /** To be called with what is due and is waited for. */
+  /** Watches a due partition that a fetch is waiting for. */
   watch({ topic, request }: FetchedPartition, partition: Partition): void {
-    const remembered = this.#topics.get(this.#keyOf(topic))?.partitions.get(request.partition);
-    if (remembered !== undefined) this.#watch(remembered, partition);
+    const cached = this.#topics.get(this.#keyOf(topic))?.partitions.get(request.partition);
+    if (cached !== undefined) this.#watch(cached, partition);
   }
 
   #listen(listener: SessionListener | undefined): void {
@@ -200,25 +193,25 @@ export class FetchSession {
     before?.onEnd();
   }
 
-  /** What was answered was its state of this very tick. */
-  #rest(remembered: Remembered, partition: Partition): void {
-    if (partition.deleted || mayHaveMore(partition, remembered.request.fetchOffset, this.#upTo)) return;
-    this.#due.delete(remembered);
-    this.#watch(remembered, partition);
+  /** Must run in the tick that built the response, or an advance could be missed. */
+  #markIdle(cached: CachedPartition, partition: Partition): void {
+    if (partition.deleted || mayHaveMore(partition, cached.request.fetchOffset, this.#upTo)) return;
+    this.#due.delete(cached);
+    this.#watch(cached, partition);
   }
 
-  #watch(remembered: Remembered, partition: Partition): void {
-    if (this.#isClosed || remembered.watched === partition) return;
-    stopWatching(remembered);
-    remembered.watched = partition;
-    remembered.stopWatching = partition.onAdvance(() => this.#advanced(remembered, partition));
+  #watch(cached: CachedPartition, partition: Partition): void {
+    if (this.#isClosed || cached.watched === partition) return;
+    stopWatching(cached);
+    cached.watched = partition;
+    cached.stopWatching = partition.onAdvance(() => this.#onAdvance(cached, partition));
   }
 
-  #advanced(remembered: Remembered, partition: Partition): void {
-    this.#due.add(remembered);
-    // Once is enough to know until somebody asks: a client may have gone and left its session behind.
-    if (this.#listener === undefined) stopWatching(remembered);
-    else this.#listener.onAdvance(remembered, partition);
+  #onAdvance(cached: CachedPartition, partition: Partition): void {
+    this.#due.add(cached);
+    // One notification is enough until the next request, and the client may have abandoned the session.
+    if (this.#listener === undefined) stopWatching(cached);
+    else this.#listener.onAdvance(cached, partition);
   }
 
   #keyOf({ topic, topicId }: FetchedTopic): string {
@@ -226,10 +219,10 @@ export class FetchSession {
   }
 }
 
-function stopWatching(remembered: Remembered): void {
-  remembered.stopWatching?.();
-  remembered.stopWatching = undefined;
-  remembered.watched = undefined;
+function stopWatching(cached: CachedPartition): void {
+  cached.stopWatching?.();
+  cached.stopWatching = undefined;
+  cached.watched = undefined;
 }
 
 function topicBytes({ topic }: FetchedTopic): number {

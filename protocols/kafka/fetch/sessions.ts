@@ -1,11 +1,9 @@
-// All fetch sessions (KIP-227): the hub remembers which partitions a client fetches and what it was last told of them, so
-// that a request names what changed and an answer has what is new; what that means for one is in session.ts. Sessions
-// belong to no connection; whoever has no place gets id 0 and goes on with full requests.
+// The fetch session cache (KIP-227). Sessions are independent of connections. When the cache is full, a client gets
+// session id 0 and continues with full requests.
 //
-// Memory is bounded twice: by the number of sessions, as in Kafka, and by the bytes of all of them together. A new session
-// takes the place of one unused for long, else of the smallest one that is smaller and not new. Of both bounds the clients
-// of one address have a share: with more than that, a new session of theirs takes the place of another of theirs or none,
-// so that nobody fills the cache, nor drives out by ever larger sessions what others have there.
+// The cache is bounded by session count, as in Kafka, and by total bytes. A new session evicts a stale one, or else the
+// smallest established session that is smaller than itself. An address that has used its share of either limit can
+// evict only its own sessions.
 
 import type { Clock, Random, Visibility } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -16,9 +14,9 @@ export interface FetchSessionLimits {
   /** Kafka's `max.incremental.fetch.session.cache.slots`. */
   readonly sessionsMax: number;
   readonly bytesMax: number;
-  /** Of both, what sessions that clients of one address opened may take; 0 to 1. */
+  /** The fraction of each limit that one client address may use, from 0 to 1. */
   readonly clientShare: number;
-  /** A session unused for so long gives way to any other; one so young to none. */
+  /** A session unused for this long can always be evicted. A session younger than this never is. */
   readonly protectedMs: number;
 }
 
@@ -27,23 +25,27 @@ const NO_SESSION_EPOCH = -1;
 const NO_SESSION_ID = 0;
 const EPOCH_MAX = 0x7fff_ffff;
 
-/** What a request turned out to ask for. */
-export type FetchContext =
+/** The result of resolving a request against the session cache. */
+export type FetchPlan =
   | { readonly kind: 'refused'; readonly errorCode: ErrorCode }
   | { readonly kind: 'full'; readonly fetched: readonly FetchedPartition[]; readonly opensSession: boolean }
   | { readonly kind: 'incremental'; readonly session: FetchSession };
 
-interface Taken {
+interface Usage {
   sessions: number;
   byteLength: number;
 }
 
-type Room = Pick<FetchSessionLimits, 'sessionsMax' | 'bytesMax'>;
+type Capacity = Pick<FetchSessionLimits, 'sessionsMax' | 'bytesMax'>;
 
-const NOTHING: Readonly<Taken> = { sessions: 0, byteLength: 0 };
+const NO_USAGE: Readonly<Usage> = { sessions: 0, byteLength: 0 };
 
-function hasRoom(taken: Readonly<Taken>, session: FetchSession, { sessionsMax, bytesMax }: Room): boolean {
-  return taken.sessions < sessionsMax && taken.byteLength + session.byteLength <= bytesMax;
+function hasRoom(
+  usage: Readonly<Usage>,
+  session: FetchSession,
+  { sessionsMax, bytesMax }: Capacity,
+): boolean {
+  return usage.sessions < sessionsMax && usage.byteLength + session.byteLength <= bytesMax;
 }
 
 export class FetchSessions {
@@ -52,9 +54,8 @@ export class FetchSessions {
   readonly #random: Random;
   /** The least recently used first. */
   readonly #sessions = new Map<number, FetchSession>();
-  readonly #taken: Taken = { sessions: 0, byteLength: 0 };
-  /** By address; those that have sessions. */
-  readonly #takenBy = new Map<string, Taken>();
+  readonly #usage: Usage = { sessions: 0, byteLength: 0 };
+  readonly #usageByAddress = new Map<string, Usage>();
   #evictedCount = 0;
 
   constructor(limits: FetchSessionLimits, clock: Clock, random: Random) {
@@ -63,8 +64,8 @@ export class FetchSessions {
     this.#random = random;
   }
 
-  /** Of one address; the limits may change. */
-  get #ownLimits(): Room {
+  /** Computed on each use, because the limits can be reloaded. */
+  get #addressLimits(): Capacity {
     const { sessionsMax, bytesMax, clientShare } = this.#limits;
     return {
       sessionsMax: Math.ceil(sessionsMax * clientShare),
@@ -72,27 +73,26 @@ export class FetchSessions {
     };
   }
 
-  /** How many there are, what they take, and how many had to give way so far. */
   get counts(): { readonly sessions: number; readonly byteLength: number; readonly evicted: number } {
-    return { ...this.#taken, evicted: this.#evictedCount };
+    return { ...this.#usage, evicted: this.#evictedCount };
   }
 
-  /** What the request asks for; closes the session that it says is over. */
-  begin(request: FetchRequest, namesById: boolean): FetchContext {
+  /** Resolves the request's session. A full request closes the session that it names. */
+  begin(request: FetchRequest, usesTopicIds: boolean): FetchPlan {
     const { sessionId, sessionEpoch } = request;
     if (sessionEpoch === FIRST_EPOCH || sessionEpoch === NO_SESSION_EPOCH) {
       this.#close(this.#sessions.get(sessionId));
       const opensSession = sessionEpoch === FIRST_EPOCH;
-      return { kind: 'full', fetched: fetchedOf(request, namesById), opensSession };
+      return { kind: 'full', fetched: fetchedOf(request, usesTopicIds), opensSession };
     }
     const session = this.#sessions.get(sessionId);
-    if (session === undefined) return refused(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
-    if (session.epoch !== sessionEpoch) return refused(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
-    if (session.namesById !== namesById) return refused(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
-    return this.#goOn(session, request);
+    if (session === undefined) return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
+    if (session.epoch !== sessionEpoch) return rejected(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
+    if (session.namesById !== usesTopicIds) return rejected(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
+    return this.#resume(session, request);
   }
 
-  #goOn(session: FetchSession, request: FetchRequest): FetchContext {
+  #resume(session: FetchSession, request: FetchRequest): FetchPlan {
     session.endWait();
     const bytesBefore = session.byteLength;
     for (const topic of request.topics) {
@@ -106,11 +106,14 @@ export class FetchSessions {
       this.#close(session);
       return { kind: 'full', fetched: fetchedOf(request, session.namesById), opensSession: false };
     }
-    const own = this.#takenBy.get(session.client) ?? NOTHING;
-    if (own.byteLength > this.#ownLimits.bytesMax || this.#taken.byteLength > this.#limits.bytesMax) {
-      // It has grown too large to be remembered: the client starts over with a full request.
+    const addressUsage = this.#usageByAddress.get(session.client) ?? NO_USAGE;
+    if (
+      addressUsage.byteLength > this.#addressLimits.bytesMax ||
+      this.#usage.byteLength > this.#limits.bytesMax
+    ) {
+      // The session has outgrown the limit. The client falls back to a full request.
       this.#close(session);
-      return refused(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
+      return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     }
     session.epoch = epochAfter(session.epoch);
     session.usedMs = this.#clock.monotonic();
@@ -119,25 +122,25 @@ export class FetchSessions {
     return { kind: 'incremental', session };
   }
 
-  /**
-   * A session for what a full request asked for, or undefined when there is no room for it.
-   * @param client its address
-   * @param upTo what the request may see
-   */
+  /** Creates a session for a full request from the address `client`. Returns undefined if the cache is full. */
   open(
     fetched: readonly FetchedPartition[],
-    namesById: boolean,
+    usesTopicIds: boolean,
     client: string,
     upTo: Visibility,
   ): FetchSession | undefined {
     if (fetched.length === 0) return undefined;
     const nowMs = this.#clock.monotonic();
-    const session = new FetchSession(this.#newId(), namesById, client, upTo, nowMs);
-    for (const each of fetched) session.fetch(each);
+    const session = new FetchSession(this.#newId(), usesTopicIds, client, upTo, nowMs);
+    for (const partition of fetched) session.fetch(partition);
     for (;;) {
-      const isOwnFull = !hasRoom(this.#takenBy.get(client) ?? NOTHING, session, this.#ownLimits);
-      if (!isOwnFull && hasRoom(this.#taken, session, this.#limits)) break;
-      const evicted = this.#evictable(session, nowMs, isOwnFull);
+      const isAddressFull = !hasRoom(
+        this.#usageByAddress.get(client) ?? NO_USAGE,
+        session,
+        this.#addressLimits,
+      );
+      if (!isAddressFull && hasRoom(this.#usage, session, this.#limits)) break;
+      const evicted = this.#evictable(session, nowMs, isAddressFull);
       if (evicted === undefined) return undefined;
       this.#close(evicted);
       this.#evictedCount++;
@@ -147,24 +150,22 @@ export class FetchSessions {
     return session;
   }
 
-  /** Nothing is heard of partitions any more. */
   close(): void {
     for (const session of this.#sessions.values()) this.#close(session);
   }
 
-  /** Whether nothing else used the session since the request that `epoch` began. */
+  /** Whether the request with `requestEpoch` is still the session's latest. */
   isCurrent(session: FetchSession, requestEpoch: number): boolean {
     return session.epoch === epochAfter(requestEpoch);
   }
 
-  /** @param isOwn whether it has to be one of the same address. */
-  #evictable(coming: FetchSession, nowMs: number, isOwn: boolean): FetchSession | undefined {
-    if (coming.byteLength > this.#ownLimits.bytesMax) return undefined;
+  #evictable(incoming: FetchSession, nowMs: number, sameAddressOnly: boolean): FetchSession | undefined {
+    if (incoming.byteLength > this.#addressLimits.bytesMax) return undefined;
     let smallest: FetchSession | undefined;
     for (const session of this.#sessions.values()) {
-      if (isOwn && session.client !== coming.client) continue;
+      if (sameAddressOnly && session.client !== incoming.client) continue;
       if (nowMs - session.usedMs > this.#limits.protectedMs) return session;
-      if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= coming.size) continue;
+      if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= incoming.size) continue;
       if (smallest === undefined || session.size < smallest.size) smallest = session;
     }
     return smallest;
@@ -177,13 +178,13 @@ export class FetchSessions {
   }
 
   #count({ client }: FetchSession, sessions: number, bytes: number): void {
-    const own = this.#takenBy.get(client) ?? { sessions: 0, byteLength: 0 };
-    for (const taken of [this.#taken, own]) {
-      taken.sessions += sessions;
-      taken.byteLength += bytes;
+    const addressUsage = this.#usageByAddress.get(client) ?? { sessions: 0, byteLength: 0 };
+    for (const usage of [this.#usage, addressUsage]) {
+      usage.sessions += sessions;
+      usage.byteLength += bytes;
     }
-    if (own.sessions > 0) this.#takenBy.set(client, own);
-    else this.#takenBy.delete(client);
+    if (addressUsage.sessions > 0) this.#usageByAddress.set(client, addressUsage);
+    else this.#usageByAddress.delete(client);
   }
 
   #newId(): number {
@@ -194,7 +195,7 @@ export class FetchSessions {
   }
 }
 
-function refused(errorCode: ErrorCode): FetchContext {
+function rejected(errorCode: ErrorCode): FetchPlan {
   return { kind: 'refused', errorCode };
 }
 
@@ -202,18 +203,18 @@ function epochAfter(epoch: number): number {
   return epoch >= EPOCH_MAX ? 1 : epoch + 1;
 }
 
-/** In the order of the request; the last word on a partition that is named twice counts. */
-function fetchedOf({ topics }: FetchRequest, namesById: boolean): FetchedPartition[] {
+/** Lists the partitions in request order. The last duplicate wins. */
+function fetchedOf({ topics }: FetchRequest, usesTopicIds: boolean): FetchedPartition[] {
   const fetched: FetchedPartition[] = [];
-  const places = new Map<string, Map<number, number>>();
+  const indexes = new Map<string, Map<number, number>>();
   for (const topic of topics) {
-    const key = namesById ? topic.topicId : topic.topic;
-    const placesOfTopic = places.get(key) ?? new Map<number, number>();
-    places.set(key, placesOfTopic);
+    const key = usesTopicIds ? topic.topicId : topic.topic;
+    const topicIndexes = indexes.get(key) ?? new Map<number, number>();
+    indexes.set(key, topicIndexes);
     for (const request of topic.partitions) {
-      const place = placesOfTopic.get(request.partition) ?? fetched.length;
-      placesOfTopic.set(request.partition, place);
-      fetched[place] = { topic, request };
+      const index = topicIndexes.get(request.partition) ?? fetched.length;
+      topicIndexes.set(request.partition, index);
+      fetched[index] = { topic, request };
     }
   }
   return fetched;

@@ -1,12 +1,10 @@
-// How a Fetch waits: until enough new bytes can be read, its time is up, a topic is deleted, or nobody needs the
-// answer any more. Nothing is polled: partitions say when their bound moves, and only what is new is counted.
+// Delays a Fetch until enough bytes arrive, it times out, a topic is deleted or it is cancelled. The wait is driven by
+// partition notifications and counts only new bytes.
 
 import type { Hub, Partition, Visibility } from '../../port/index.ts';
-import type { Call } from '../api.ts';
 import { readableUpTo } from './readable-end.ts';
 import type { FetchedPartition, FetchSession } from './session.ts';
 
-/** A partition that is waited for, and how far its bytes are counted already. */
 export interface Watched {
   readonly partition: Partition;
   readonly asked: FetchedPartition;
@@ -16,41 +14,43 @@ export interface Watched {
 
 export interface FetchWait {
   readonly watched: readonly Watched[];
-  /** Says as well when one of its partitions advances that is not among those: they are at their ends. */
+  /** Also reports advances of its idle partitions, which are not in `watched`. */
   readonly session: FetchSession | undefined;
-  /** Stored bytes that must come together, at least 1. */
+  /** Stored bytes still needed; at least 1. */
   readonly missingBytes: number;
   readonly maxWaitMs: number;
   readonly upTo: Visibility;
+  readonly histogram: { observe(seconds: number): void };
+  onCancel(listener: (reason: 'gone' | 'stopping') => void): () => void;
 }
 
-/** Resolves when the Fetch should read again and answer with whatever is there; 'gone' = nobody is left to answer. */
-export function waitForBytes(call: Call, wait: FetchWait): Promise<'read' | 'gone'> {
-  const { clock } = call.kafka.hub;
+/** Resolves to 'read' when the Fetch should read again and respond, or 'gone' if the client disconnected. */
+export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'gone'> {
+  const { clock } = hub;
   const sinceMs = clock.monotonic();
   return new Promise((resolve) => {
-    const watch = new ByteWatch(call.kafka.hub, wait, () => end('read'));
+    const watch = new ByteWatch(hub, wait, () => end('read'));
     const timer = clock.setTimer(wait.maxWaitMs, () => end('read'));
-    const stopHurry = call.onHurry((why) => end(why === 'gone' ? 'gone' : 'read'));
-    function end(how: 'read' | 'gone'): void {
+    const unsubscribe = wait.onCancel((why) => end(why === 'gone' ? 'gone' : 'read'));
+    function end(outcome: 'read' | 'gone'): void {
       watch.close();
       timer.cancel();
-      stopHurry();
-      call.kafka.timings.fetchWait.observe((clock.monotonic() - sinceMs) / 1000);
-      resolve(how);
+      unsubscribe();
+      wait.histogram.observe((clock.monotonic() - sinceMs) / 1000);
+      resolve(outcome);
     }
     watch.start();
   });
 }
 
-/** Calls `onEnough` once, when the missing bytes have come or waiting for them makes no sense. */
+/** Calls `onEnough` once, when the missing bytes have arrived or can no longer arrive. */
 class ByteWatch {
   readonly #hub: Hub;
   readonly #upTo: Visibility;
   readonly #onEnough: () => void;
   readonly #session: FetchSession | undefined;
   readonly #watched: Map<FetchedPartition, Watched>;
-  readonly #removals: (() => void)[] = [];
+  readonly #unsubscribes: (() => void)[] = [];
   readonly #advanced = new Set<Watched>();
   #missingBytes: number;
   #isCounting = false;
@@ -62,44 +62,44 @@ class ByteWatch {
     this.#onEnough = onEnough;
     this.#missingBytes = wait.missingBytes;
     this.#session = wait.session;
-    this.#watched = new Map(wait.watched.map((each) => [each.asked, each]));
+    this.#watched = new Map(wait.watched.map((entry) => [entry.asked, entry]));
   }
 
   start(): void {
     const session = this.#session;
     if (session !== undefined) {
-      const onAdvance = (asked: FetchedPartition, partition: Partition): void =>
-        this.#advancedBy(this.#watchedOf(asked, partition));
-      this.#removals.push(session.listen({ onAdvance, onEnd: this.#onEnough }));
+      const onAdvance = (source: FetchedPartition, partition: Partition): void =>
+        this.#onAdvance(this.#watchedOf(source, partition));
+      this.#unsubscribes.push(session.listen({ onAdvance, onEnd: this.#onEnough }));
     }
     for (const watched of this.#watched.values()) {
       if (this.#isClosed) return;
       if (session === undefined)
-        this.#removals.push(watched.partition.onAdvance(() => this.#advancedBy(watched)));
+        this.#unsubscribes.push(watched.partition.onAdvance(() => this.#onAdvance(watched)));
       else session.watch(watched.asked, watched.partition);
-      // It may have moved while other partitions were read.
-      this.#advancedBy(watched);
+      // The partition may have advanced while others were being read.
+      this.#onAdvance(watched);
     }
   }
 
-  #watchedOf(asked: FetchedPartition, partition: Partition): Watched {
-    const known = this.#watched.get(asked);
+  #watchedOf(source: FetchedPartition, partition: Partition): Watched {
+    const known = this.#watched.get(source);
     if (known !== undefined) return known;
-    const { fetchOffset } = asked.request;
-    const watched = { partition, asked, fetchOffset, countedUpTo: fetchOffset };
-    this.#watched.set(asked, watched);
+    const { fetchOffset } = source.request;
+    const watched = { partition, asked: source, fetchOffset, countedUpTo: fetchOffset };
+    this.#watched.set(source, watched);
     return watched;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const remove of this.#removals) remove();
+    for (const remove of this.#unsubscribes) remove();
   }
 
-  #advancedBy(watched: Watched): void {
+  #onAdvance(watched: Watched): void {
     if (this.#isClosed) return;
     const { partition, fetchOffset, countedUpTo } = watched;
-    // Deleted, or the log start has overtaken the fetch: it is told at once.
+    // Report a deleted topic or an out-of-range offset immediately.
     if (partition.deleted || partition.logStartOffset > fetchOffset) {
       this.#onEnough();
       return;
@@ -113,14 +113,13 @@ class ByteWatch {
     if (!this.#isCounting) void this.#count();
   }
 
-  /** Reads what is new, which the store has in memory, for its size. */
+  /** Measures the new data by reading it. The store still has it in memory. */
   async #count(): Promise<void> {
     this.#isCounting = true;
     for (const watched of this.#advanced) {
       this.#advanced.delete(watched);
       const { partition, countedUpTo: offset } = watched;
       const range = await partition.read({ offset, maxBytes: this.#missingBytes, upTo: this.#upTo });
-      // Its size is all that is looked at.
       if (range.refused === undefined) range.release?.();
       if (this.#isClosed) return;
       if (range.refused !== undefined) {

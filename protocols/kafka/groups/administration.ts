@@ -1,5 +1,5 @@
-// What administrators ask of groups: the list, one group described, groups and offsets deleted. A group is deleted
-// by tombstones of its offsets and of itself, in one batch; who joins while that is written has joined a new group.
+// Lists groups, and deletes groups and offsets. A deletion writes the offset and group tombstones in one batch. A
+// member that joins during that write starts a new group.
 
 import type { StateRecord } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -52,7 +52,6 @@ export class GroupAdministration {
     this.#coordinator = coordinator;
   }
 
-  /** 69 when there is no such group, 68 when it has members, else what the log says. */
   async deleteGroup(groupId: string): Promise<ErrorCode> {
     const availability = this.#coordinator.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
@@ -65,17 +64,14 @@ export class GroupAdministration {
       this.#coordinator.forgetIfUnused(entry);
       return code;
     }
-    // A record on its way comes before the tombstone.
+    // An in-flight group record needs a tombstone too.
     if (entry.group.isRecorded || entry.recordsInFlight > 0) records.push(encodeGroup(groupId, null));
-    // Nothing of it is written: what there is is somebody's pending id.
+    // Nothing is persisted; the group holds only a pending member id.
     if (records.length === 0) return ERROR_CODES.NONE;
     return this.#write(entry, records);
   }
 
-  /**
-   * Deletes offsets: a code for the request, or one per partition in order. What a member of the group is
-   * subscribed to stays (86, KIP-496).
-   */
+  /** Returns a top-level error, or one code per partition. Offsets of subscribed topics are not deleted (KIP-496). */
   async deleteOffsets(
     groupId: string,
     partitions: readonly PartitionToDelete[],
@@ -85,7 +81,7 @@ export class GroupAdministration {
     const entry = this.#coordinator.store.get(groupId);
     if (entry === undefined || entry.group.state === 'dead') return ERROR_CODES.GROUP_ID_NOT_FOUND;
     const { group, consumer, offsets } = entry;
-    // What members of another protocol type read is not for us to know.
+    // Subscriptions of other protocol types cannot be decoded.
     if (group.state !== 'empty' && group.protocolType !== CONSUMER_PROTOCOL_TYPE)
       return ERROR_CODES.NON_EMPTY_GROUP;
     const isSubscribed = consumer === undefined ? subscriptionOf(group) : consumerSubscriptionOf(consumer);
@@ -94,13 +90,13 @@ export class GroupAdministration {
     );
     const records = partitions
       .filter(({ topic }) => !isSubscribed(topic))
-      .flatMap((place) => [
-        ...(offsets.get(place.topic)?.has(place.partition)
-          ? [encodeOffset({ groupId, ...place }, null)]
+      .flatMap((target) => [
+        ...(offsets.get(target.topic)?.has(target.partition)
+          ? [encodeOffset({ groupId, ...target }, null)]
           : []),
         ...pendingTombstones(
           entry,
-          (topic, partition) => topic === place.topic && partition === place.partition,
+          (topic, partition) => topic === target.topic && partition === target.partition,
         ),
       ]);
     if (records.length === 0) return codes;
@@ -119,7 +115,7 @@ export function hasMembers({ group, consumer }: GroupEntry): boolean {
   return group.state !== 'empty' || (consumer !== undefined && consumer.members.size > 0);
 }
 
-/** Those of transactions that have not ended are deleted too. */
+/** Includes the pending offsets of open transactions. */
 function offsetTombstones(entry: GroupEntry): StateRecord[] {
   const { groupId, offsets } = entry;
   const committed = [...offsets].flatMap(([topic, partitions]) =>
@@ -130,12 +126,12 @@ function offsetTombstones(entry: GroupEntry): StateRecord[] {
 
 function pendingTombstones(
   { groupId, pending }: GroupEntry,
-  isMeant: (topic: string, partition: number) => boolean,
+  matches: (topic: string, partition: number) => boolean,
 ): StateRecord[] {
   return [...pending].flatMap(([producerId, topics]) =>
     [...topics].flatMap(([topic, partitions]) =>
       [...partitions.keys()]
-        .filter((partition) => isMeant(topic, partition))
+        .filter((partition) => matches(topic, partition))
         .map((partition) => encodePendingOffset({ groupId, producerId, topic, partition }, null)),
     ),
   );
@@ -146,15 +142,15 @@ function consumerSubscriptionOf(group: ConsumerGroup): (topic: string) => boolea
   return (topic) => topics.has(topic);
 }
 
-/** Members whose subscription cannot be read may be subscribed to anything. */
+/** A member whose subscription cannot be decoded counts as subscribed to every topic. */
 function subscriptionOf(group: Group): (topic: string) => boolean {
   const topics = new Set<string>();
   for (const member of group.members.values()) {
-    // Between two rounds there is no chosen protocol: any of a member's says what it wants.
+    // During a rebalance no protocol may be selected yet, so use all of the member's protocols.
     const metadata = member.protocols.map(({ name }) => metadataOf(member, group.protocolName ?? name));
-    const read = metadata.map(decodeSubscription);
-    if (read.length === 0 || read.includes(undefined)) return () => true;
-    for (const subscription of read) for (const topic of subscription?.topics ?? []) topics.add(topic);
+    const decoded = metadata.map(decodeSubscription);
+    if (decoded.length === 0 || decoded.includes(undefined)) return () => true;
+    for (const subscription of decoded) for (const topic of subscription?.topics ?? []) topics.add(topic);
   }
   return (topic) => topics.has(topic);
 }

@@ -1,6 +1,5 @@
-// Owns what groups of the consumer protocol (KIP-848) need besides their values: timers, the queue to the log, the
-// topics, the meaning of expressions. It hands each request to the functions of consumer/, and answers when what they
-// decided is on disk. Groups change their protocol here.
+// Runs the KIP-848 state machine in consumer/. Owns its timers, record queue, topic metadata and regex resolution, and
+// migrates groups between protocols. Responses are sent once the resulting records are durable.
 
 import type { Hub, StateRecord, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
@@ -40,20 +39,20 @@ import { RegexResolver } from './regex-resolver.ts';
 import { encodeGroup } from './state-records.ts';
 import { HubTopics } from './topic-image.ts';
 
-/** What the coordinator of classic groups does for one that changes its protocol. */
+/** Operations delegated to the classic group coordinator. */
 export interface ClassicSide {
   availability(groupId: string): ErrorCode;
-  /** Undefined when there are as many groups as there may be. */
+  /** Returns undefined if the group limit is reached. */
   create(groupId: string, client: string): GroupEntry | undefined;
-  /** Whether a member may take so much memory. */
+  /** Checks a member's size against the memory limits. */
   memberFault(memberBytes: number): ErrorCode;
-  /** Whoever waits in the group's round is told to join again; its timers end. */
+  /** Makes waiting members rejoin, and cancels the group's timers. */
   release(entry: GroupEntry): void;
-  /** The group goes on in the classic protocol, with a round at once. */
+  /** Takes over a downgraded group and starts a rebalance. */
   adopt(entry: GroupEntry, record: GroupRecord): void;
-  /** A decision was taken back: timers as after a restart. */
+  /** Restarts the group's timers after a rollback. */
   resume(entry: GroupEntry): void;
-  /** Members may have come, gone or changed. */
+  /** Updates memory accounting after a membership change. */
   count(entry: GroupEntry): void;
 }
 
@@ -74,23 +73,24 @@ export class ConsumerCoordinator {
     this.#settings = settings;
     this.#store = store;
     this.#classic = classic;
-    this.#queue = new RecordQueue(store, (entry) => this.#takenBack(entry));
+    this.#queue = new RecordQueue(store, (entry) => this.#onRollback(entry));
     this.#topics = new HubTopics(hub, ({ name }) => this.#topicChanged(name));
     this.#resolver = new RegexResolver(hub);
   }
 
-  /** ConsumerGroupHeartbeat of a member that is there or joins. */
+  /** Handles ConsumerGroupHeartbeat from an existing or joining member. */
   async heartbeat(groupId: string, request: HeartbeatRequest): Promise<HeartbeatAnswer | Fault> {
     const matchedTopics = await this.#matchedTopics(groupId, request.topicRegex);
-    if ('errorCode' in matchedTopics) return this.#strangerFault(groupId, request) ?? matchedTopics;
-    const refused = this.#heartbeatFault(groupId, request);
-    if (refused !== undefined) return refused;
+    if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
+    const rejection = this.#checkAdmission(groupId, request);
+    if (rejection !== undefined) return rejection;
     const known = this.#store.get(groupId);
     if (known === undefined && request.memberEpoch !== 0) return noSuchGroup(groupId);
     const entry = known ?? this.#classic.create(groupId, request.clientHost);
-    if (entry === undefined) return fault('POLICY_VIOLATION', 'There are as many groups as there may be.');
+    if (entry === undefined)
+      return fault('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
     const extra: Extra = { records: [], undo: [] };
-    const turn = this.#turn();
+    const turn = this.#newContext();
     const problem = entry.consumer === undefined ? this.#upgrade(entry, request, turn, extra) : undefined;
     if (problem !== undefined) return problem;
     const group = this.#groupOf(entry);
@@ -98,30 +98,29 @@ export class ConsumerCoordinator {
     return this.#finish(entry, group, turn, answer, extra);
   }
 
-  /** Who may not speak for the group is told so, whatever is wrong with what it says. */
-  #strangerFault(groupId: string, request: HeartbeatRequest): Fault | undefined {
+  /** Membership errors take precedence over an invalid regex. */
+  #checkMembership(groupId: string, request: HeartbeatRequest): Fault | undefined {
     const group = this.#store.get(groupId)?.consumer;
-    return group === undefined ? undefined : heartbeatFault(group, request, this.#turn());
+    return group === undefined ? undefined : heartbeatFault(group, request, this.#newContext());
   }
 
-  #heartbeatFault(groupId: string, request: HeartbeatRequest): Fault | undefined {
+  #checkAdmission(groupId: string, request: HeartbeatRequest): Fault | undefined {
     const errorCode = this.#classic.availability(groupId);
     if (errorCode !== ERROR_CODES.NONE) return { errorCode, errorMessage: '' };
-    // What says nothing new takes nothing more.
+    // An unchanged subscription needs no more memory.
     const memberBytes = bytesOf(request);
-    const refused = memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.memberFault(memberBytes);
-    if (refused === ERROR_CODES.NONE) return undefined;
-    return { errorCode: refused, errorMessage: 'The member would take more memory than it may.' };
+    const rejection = memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.memberFault(memberBytes);
+    if (rejection === ERROR_CODES.NONE) return undefined;
+    return { errorCode: rejection, errorMessage: 'The subscription exceeds the group memory limit.' };
   }
 
-  /** The topics that an expression means; a fault when it is none. */
   async #matchedTopics(groupId: string, regex: string | null): Promise<readonly string[] | Fault> {
     if (regex === null || regex === '' || this.#store.get(groupId)?.consumer?.regexes.has(regex)) return [];
     const versionBefore = this.#topics.version;
     const matched = await this.#resolver.match(regex);
     if (matched.problem !== undefined)
-      return fault('INVALID_REGULAR_EXPRESSION', `The expression ${matched.problem}.`);
-    // Topics that came meanwhile are not looked for in a group that has not had the expression yet.
+      return fault('INVALID_REGULAR_EXPRESSION', `The regular expression ${matched.problem}.`);
+    // Retry if topics changed meanwhile: the group does not have the regex yet, so it missed the notification.
     return versionBefore === this.#topics.version ? matched.topics : this.#matchedTopics(groupId, regex);
   }
 
@@ -131,18 +130,18 @@ export class ConsumerCoordinator {
     const entry = this.#store.get(groupId);
     if (entry?.consumer === undefined) return noSuchGroup(groupId);
     const group = entry.consumer;
-    const turn = this.#turn();
+    const turn = this.#newContext();
     return this.#finish(entry, group, turn, leave(group, request, turn));
   }
 
-  /** @param rejoin hands the request to the classic group that this may have become. */
+  /** @param rejoin forwards the request if the join downgraded the group to the classic protocol */
   async joinClassic(
     entry: GroupEntry,
     request: JoinRequest,
     rejoin: (memberId: string) => Promise<JoinAnswer>,
   ): Promise<JoinAnswer> {
     const group = this.#groupOf(entry);
-    const turn = this.#turn();
+    const turn = this.#newContext();
     const answer = joinClassic(group, request, turn);
     const errorCode = await this.#commit(entry, group, turn);
     if (errorCode !== ERROR_CODES.NONE) return { ...answer, errorCode, memberId: request.memberId };
@@ -152,16 +151,16 @@ export class ConsumerCoordinator {
 
   async syncClassic(entry: GroupEntry, request: SyncRequest): Promise<SyncAnswer> {
     const group = this.#groupOf(entry);
-    const turn = this.#turn();
+    const turn = this.#newContext();
     const answer = syncClassic(group, request, turn);
     const errorCode = await this.#commit(entry, group, turn);
     return errorCode === ERROR_CODES.NONE ? answer : { ...answer, errorCode, assignment: Buffer.alloc(0) };
   }
 
-  /** Answered at once: that topics have changed, which this may find, is nothing that the member is told here. */
+  /** Does not wait for the write, because the response exposes none of the state that may have changed. */
   heartbeatClassic(entry: GroupEntry, claim: MemberClaim): ErrorCode {
     const group = this.#groupOf(entry);
-    const turn = this.#turn();
+    const turn = this.#newContext();
     const code = heartbeatClassic(group, claim, turn);
     void this.#commit(entry, group, turn);
     return code;
@@ -169,25 +168,25 @@ export class ConsumerCoordinator {
 
   leaveClassic(entry: GroupEntry, leavers: readonly Leaver[]): readonly ErrorCode[] {
     const group = this.#groupOf(entry);
-    const turn = this.#turn();
+    const turn = this.#newContext();
     const codes = leaveClassic(group, leavers, turn);
     void this.#commit(entry, group, turn);
     return codes;
   }
 
-  /** A group without members is no group any more, of whichever protocol the next one is. */
+  /** Deletes an empty group, so that its id can be reused with either protocol. */
   erase(entry: GroupEntry, records: readonly StateRecord[] = []): Promise<ErrorCode> {
     const group = this.#groupOf(entry);
-    const turn = this.#turn();
+    const turn = this.#newContext();
     for (const record of tombstonesOf(group)) write(group, turn, record);
     entry.consumer = undefined;
     const undo = [() => this.#restore(entry, group)];
     return this.#commit(entry, group, turn, { records: [...records], undo });
   }
 
-  /** After a restart: sessions begin, and expressions are looked at again, for topics may have changed. */
+  /** Activates a loaded group: starts sessions, and resolves regexes again because topics may have changed. */
   serve(entry: GroupEntry, group: ConsumerGroup): void {
-    const turn = this.#turn();
+    const turn = this.#newContext();
     startSessions(group, turn);
     void this.#commit(entry, group, turn);
     for (const regex of group.regexes.keys()) void this.#refreshRegex(entry, group, regex, undefined);
@@ -203,7 +202,7 @@ export class ConsumerCoordinator {
     this.#topics.close();
   }
 
-  #turn(): ConsumerTurn {
+  #newContext(): ConsumerTurn {
     return {
       nowMs: this.#hub.clock.now(),
       settings: this.#settings,
@@ -215,18 +214,17 @@ export class ConsumerCoordinator {
   }
 
   #groupOf(entry: GroupEntry): ConsumerGroup {
-    // Whoever calls has looked; there is no await between.
-    if (entry.consumer === undefined) throw new Error(`${entry.groupId} is not of the consumer protocol`);
+    if (entry.consumer === undefined) throw new Error(`Group ${entry.groupId} is not a consumer group`);
     return entry.consumer;
   }
 
-  async #finish<Answer extends object>(
+  async #finish<Result extends object>(
     entry: GroupEntry,
     group: ConsumerGroup,
     turn: ConsumerTurn,
-    answer: Answer | Fault,
+    answer: Result | Fault,
     extra?: Extra,
-  ): Promise<Answer | Fault> {
+  ): Promise<Result | Fault> {
     const code = await this.#commit(entry, group, turn, extra);
     if (code === ERROR_CODES.NONE) return answer;
     return { errorCode: code, errorMessage: `The group's state could not be written: ${errorName(code)}.` };
@@ -240,7 +238,7 @@ export class ConsumerCoordinator {
     const records = turn.records.map((record) => encodeConsumerRecord(entry.groupId, record));
     const undo = turn.undo.map((record) => () => void applyRecord(group, record, turn.nowMs));
     if (records.length > 0) this.#classic.count(entry);
-    // What else is undone comes last of all, as it came first: the group is then the entry's again.
+    // Undo steps run in reverse order, so a migration is undone last.
     return this.#queue.write(entry, [...more.records, ...records], [...more.undo, ...undo]);
   }
 
@@ -255,7 +253,7 @@ export class ConsumerCoordinator {
     if (request.memberEpoch !== 0 || problem !== undefined)
       return {
         errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND,
-        errorMessage: `Group ${entry.groupId} is not of the consumer protocol${problem === undefined ? '' : `: ${problem}`}.`,
+        errorMessage: `Group ${entry.groupId} is not a consumer group${problem === undefined ? '' : `: ${problem}`}.`,
       };
     const group = createConsumerGroup(entry.groupId, turn.nowMs);
     if (from.members.size > 0) upgrade(from, group, turn);
@@ -267,7 +265,7 @@ export class ConsumerCoordinator {
     return undefined;
   }
 
-  /** The last member of the consumer protocol is gone: the others go on as they began. */
+  /** Converts the group to the classic protocol after its last consumer-protocol member has left. */
   #downgrade(entry: GroupEntry, group: ConsumerGroup, turn: ConsumerTurn, extra: Extra): void {
     const record = downgraded(group, this.#topics, turn.nowMs);
     for (const tombstone of tombstonesOf(group)) write(group, turn, tombstone);
@@ -290,11 +288,11 @@ export class ConsumerCoordinator {
     entry.group = group;
   }
 
-  #takenBack(entry: GroupEntry): void {
+  #onRollback(entry: GroupEntry): void {
     if (this.#store.get(entry.groupId) !== entry) return;
     if (entry.consumer === undefined) this.#classic.resume(entry);
     else {
-      const turn = this.#turn();
+      const turn = this.#newContext();
       startSessions(entry.consumer, turn);
       this.#setTimers(entry, turn.timers);
     }
@@ -321,7 +319,7 @@ export class ConsumerCoordinator {
   #timerFired(entry: GroupEntry, kind: ConsumerTimerKind, memberId: string): void {
     const group = entry.consumer;
     if (group === undefined || this.#store.get(entry.groupId) !== entry) return;
-    const turn = this.#turn();
+    const turn = this.#newContext();
     timerFired(group, kind, memberId, turn);
     if (turn.records.length > 0)
       this.#hub.log.info('group-member-removed', { group: entry.groupId, member: memberId, after: kind });
@@ -336,7 +334,7 @@ export class ConsumerCoordinator {
     }
   }
 
-  /** @param name the topic that came or went; undefined = all are looked at. */
+  /** @param name the topic that was created or deleted, or undefined to check all topics */
   async #refreshRegex(
     entry: GroupEntry,
     group: ConsumerGroup,
@@ -350,13 +348,13 @@ export class ConsumerCoordinator {
       name === undefined
         ? matched.topics
         : [...new Set([...before.filter((known) => known !== name), ...matched.topics])].sort();
-    const turn = this.#turn();
+    const turn = this.#newContext();
     regexesResolved(group, new Map([[regex, topics]]), turn);
     void this.#commit(entry, group, turn);
   }
 }
 
-/** What a request makes its member take: names are kept as they are and once more as a key. */
+/** Estimates the memory of a subscription. Names are stored twice: as they are and in a key. */
 function bytesOf({ topicNames, topicRegex }: HeartbeatRequest): number {
   let bytes = topicRegex?.length ?? 0;
   for (const name of topicNames ?? []) bytes += TOPIC_NAME_BYTES + 3 * name.length;
@@ -364,7 +362,7 @@ function bytesOf({ topicNames, topicRegex }: HeartbeatRequest): number {
 }
 
 function noSuchGroup(groupId: string): Fault {
-  return fault('GROUP_ID_NOT_FOUND', `Group ${groupId} is not a group of the consumer protocol.`);
+  return fault('GROUP_ID_NOT_FOUND', `Consumer group ${groupId} not found.`);
 }
 
 const TOPIC_NAME_BYTES = 32;

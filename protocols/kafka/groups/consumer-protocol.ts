@@ -1,6 +1,5 @@
-// The embedded consumer protocol: what members of protocol type `consumer` write into JoinGroup metadata and read
-// from SyncGroup assignments. Any client may have written them, so they are read defensively: what does not decode
-// is `undefined`. An int16 version comes first; versions beyond the known ones only add fields at the end.
+// Codecs for the subscription and assignment embedded in JoinGroup and SyncGroup. The bytes are untrusted, and
+// malformed input decodes to undefined. Each starts with an int16 version; newer versions only append fields.
 
 import { WireError } from '../wire/errors.ts';
 import { array, bytes, int32, string } from '../wire/fields.ts';

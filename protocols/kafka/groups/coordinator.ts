@@ -1,5 +1,5 @@
-// Owns the groups of this node: hands each request to the group functions, and carries out what they ask for:
-// answers, timers, records. Between a decision and its effects there is no await.
+// The group coordinator. Passes requests to the group state machines and runs their effects (responses, timers and
+// records) with no await between a transition and its effects.
 
 import type { Hub, Timer } from '../../port/index.ts';
 import { ClientShares } from '../address-quota.ts';
@@ -39,13 +39,13 @@ import { encodeGroup } from './state-records.ts';
 
 export interface CoordinatorSettings extends GroupSettings {
   readonly groupsMax: number;
-  /** Groups that clients of one address may have made since the start, so that none makes all there can be. */
+  /** Limit on the groups created by one client address since startup. */
   readonly groupsPerClientMax: number;
   readonly consumer: ConsumerSettings;
-  /** What one member may take with its protocols, and one leader with the assignments of all. */
+  /** Limit on one member's protocols or subscription. */
   readonly memberBytesMax: number;
   readonly assignmentBytesMax: number;
-  /** What all members of all groups may take together. */
+  /** Limit on the memory of all members of all groups. */
   readonly heldBytesMax: number;
 }
 
@@ -56,36 +56,35 @@ export class GroupCoordinator {
   readonly #settings: CoordinatorSettings;
   readonly #store: GroupStore;
   readonly #consumers: ConsumerCoordinator;
-  readonly #shares: ClientShares;
+  readonly #quota: ClientShares;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
   readonly #joins = new Map<number, (answer: JoinAnswer) => void>();
   readonly #syncs = new Map<number, (answer: SyncAnswer) => void>();
   #lastTicket = 0;
-  /** Of all groups together, as far as clients decide it. */
   #heldBytes = 0;
   #isDraining = false;
 
   private constructor(hub: Hub, settings: CoordinatorSettings) {
     this.#hub = hub;
     this.#settings = settings;
-    this.#shares = new ClientShares(() => settings.groupsPerClientMax);
+    this.#quota = new ClientShares(() => settings.groupsPerClientMax);
     this.#store = new GroupStore(hub, {
-      serving: (entry) => this.#serve(entry),
+      serving: (entry) => this.#activate(entry),
       dropped: (entry) => this.#drop(entry),
     });
     this.#consumers = new ConsumerCoordinator(hub, settings.consumer, this.#store, {
       availability: (groupId) => this.availability(groupId),
       create: (groupId, client) => this.create(groupId, client),
-      memberFault: (memberBytes) => this.#memberFault(memberBytes),
+      memberFault: (memberBytes) => this.#checkMemberSize(memberBytes),
       release: (entry) => this.#release(entry, ERROR_CODES.REBALANCE_IN_PROGRESS),
       adopt: (entry, record) => {
         entry.group = createGroup(entry.groupId, hub.clock.now());
         applyGroupRecord(entry.group, record, hub.clock.now());
-        this.#serve(entry);
-        this.#act(entry, (turn) => rebalance(entry.group, turn));
+        this.#activate(entry);
+        this.#transition(entry, (turn) => rebalance(entry.group, turn));
       },
-      resume: (entry) => this.#serve(entry),
-      count: (entry) => this.#count(entry),
+      resume: (entry) => this.#activate(entry),
+      count: (entry) => this.#updateHeldBytes(entry),
     });
   }
 
@@ -99,7 +98,6 @@ export class GroupCoordinator {
     return this.#store;
   }
 
-  /** A new id for a member: the client's name for people, a uuid for uniqueness. */
   newMemberId(prefix: string): string {
     return `${prefix.slice(0, 200)}-${this.#hub.random.uuid()}`;
   }
@@ -107,13 +105,13 @@ export class GroupCoordinator {
   join(groupId: string, request: JoinRequest): Promise<JoinAnswer> {
     return new Promise((resolve) => {
       const refuse = (code: ErrorCode): void => {
-        const turn = this.#turn();
+        const turn = this.#newContext();
         refuseJoin(turn, this.#ticket(this.#joins, resolve), code, request.memberId);
-        this.#carryOut(undefined, turn.effects);
+        this.#runEffects(undefined, turn.effects);
       };
       const fault = this.#joinFault(groupId, request);
       if (fault !== ERROR_CODES.NONE) return refuse(fault);
-      // Only a member without an id makes a group; one that has an id was in a group that is gone.
+      // Only a new member can create a group. A member with an id belonged to a deleted group.
       const isFirst = request.memberId === '';
       const entry =
         this.#store.get(groupId) ?? (isFirst ? this.create(groupId, request.clientHost) : undefined);
@@ -123,10 +121,12 @@ export class GroupCoordinator {
         const rejoin = (memberId: string) => this.join(groupId, { ...request, memberId });
         return resolve(this.#consumers.joinClassic(entry, request, rejoin));
       }
-      // A group that the consumer protocol has left empty is anybody's.
+      // An empty consumer group can be reused with the classic protocol.
       if (entry.consumer !== undefined) void this.#consumers.erase(entry);
-      this.#act(entry, (turn) => joinGroup(entry.group, request, this.#ticket(this.#joins, resolve), turn));
-      this.#count(entry);
+      this.#transition(entry, (turn) =>
+        joinGroup(entry.group, request, this.#ticket(this.#joins, resolve), turn),
+      );
+      this.#updateHeldBytes(entry);
     });
   }
 
@@ -136,10 +136,10 @@ export class GroupCoordinator {
     const { minSessionTimeoutMs, maxSessionTimeoutMs } = this.#settings;
     if (request.sessionTimeoutMs < minSessionTimeoutMs || request.sessionTimeoutMs > maxSessionTimeoutMs)
       return ERROR_CODES.INVALID_SESSION_TIMEOUT;
-    return this.#memberFault(protocolBytesOf(request.protocols));
+    return this.#checkMemberSize(protocolBytesOf(request.protocols));
   }
 
-  #memberFault(memberBytes: number): ErrorCode {
+  #checkMemberSize(memberBytes: number): ErrorCode {
     if (memberBytes > this.#settings.memberBytesMax) return ERROR_CODES.MESSAGE_TOO_LARGE;
     return this.#heldBytes + memberBytes > this.#settings.heldBytesMax
       ? ERROR_CODES.GROUP_MAX_SIZE_REACHED
@@ -153,13 +153,15 @@ export class GroupCoordinator {
       if (fault === ERROR_CODES.NONE && entry?.consumer !== undefined)
         return resolve(this.#consumers.syncClassic(entry, request));
       if (fault === ERROR_CODES.NONE && entry !== undefined) {
-        this.#act(entry, (turn) => syncGroup(entry.group, request, this.#ticket(this.#syncs, resolve), turn));
+        this.#transition(entry, (turn) =>
+          syncGroup(entry.group, request, this.#ticket(this.#syncs, resolve), turn),
+        );
         return;
       }
-      const turn = this.#turn();
+      const turn = this.#newContext();
       const code = fault === ERROR_CODES.NONE ? ERROR_CODES.UNKNOWN_MEMBER_ID : fault;
       refuseSync(turn, this.#ticket(this.#syncs, resolve), code);
-      this.#carryOut(undefined, turn.effects);
+      this.#runEffects(undefined, turn.effects);
     });
   }
 
@@ -179,22 +181,21 @@ export class GroupCoordinator {
     const entry = this.#store.get(groupId);
     if (entry === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
     if (entry.consumer !== undefined) return this.#consumers.heartbeatClassic(entry, claim);
-    return this.#act(entry, (turn) => heartbeat(entry.group, claim, turn));
+    return this.#transition(entry, (turn) => heartbeat(entry.group, claim, turn));
   }
 
-  /** A code for the whole request, or one per leaver. */
+  /** Returns a top-level error, or one code per member. */
   leave(groupId: string, leavers: readonly Leaver[]): ErrorCode | readonly ErrorCode[] {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const entry = this.#store.get(groupId);
     if (entry === undefined) return leavers.map(() => ERROR_CODES.UNKNOWN_MEMBER_ID);
     if (entry.consumer !== undefined) return this.#consumers.leaveClassic(entry, leavers);
-    const codes = this.#act(entry, (turn) => leaveGroup(entry.group, leavers, turn));
-    this.#count(entry);
+    const codes = this.#transition(entry, (turn) => leaveGroup(entry.group, leavers, turn));
+    this.#updateHeldBytes(entry);
     return codes;
   }
 
-  /** What groups of the consumer protocol do. */
   get consumers(): ConsumerCoordinator {
     return this.#consumers;
   }
@@ -203,30 +204,30 @@ export class GroupCoordinator {
     return this.#isDraining ? ERROR_CODES.NOT_COORDINATOR : this.#store.availability(groupId);
   }
 
-  /** Undefined when there are as many groups as there may be. */
+  /** Returns undefined if the broker-wide or per-address group limit is reached. */
   create(groupId: string, client: string): GroupEntry | undefined {
     const { groupsMax } = this.#settings;
-    if (this.#store.size < groupsMax && this.#shares.hasRoom(client)) {
+    if (this.#store.size < groupsMax && this.#quota.hasRoom(client)) {
       const entry = this.#store.create(groupId);
-      this.#shares.add(entry, client);
+      this.#quota.add(entry, client);
       return entry;
     }
     this.#hub.log.warn('group-not-created', { group: groupId, client, max: groupsMax });
     return undefined;
   }
 
-  /** Decides something about a group and carries out what follows from it. */
+  /** Runs a state transition and its effects. */
   act<Result>(entry: GroupEntry, decide: (group: Group, turn: Turn) => Result): Result {
-    return this.#act(entry, (turn) => decide(entry.group, turn));
+    return this.#transition(entry, (turn) => decide(entry.group, turn));
   }
 
-  /** Members that wait are told to look for the coordinator again; from now on nobody is served. */
+  /** Fails pending and future requests with NOT_COORDINATOR. */
   drain(): void {
     this.#isDraining = true;
-    const turn = this.#turn();
+    const turn = this.#newContext();
     for (const ticket of this.#joins.keys()) refuseJoin(turn, ticket, ERROR_CODES.NOT_COORDINATOR, '');
     for (const ticket of this.#syncs.keys()) refuseSync(turn, ticket, ERROR_CODES.NOT_COORDINATOR);
-    this.#carryOut(undefined, turn.effects);
+    this.#runEffects(undefined, turn.effects);
     this.close();
   }
 
@@ -236,26 +237,25 @@ export class GroupCoordinator {
     this.#consumers.close();
   }
 
-  #turn(): Turn {
+  #newContext(): Turn {
     return { nowMs: this.#hub.clock.now(), settings: this.#settings, effects: [] };
   }
 
-  #ticket<Answer>(waiting: Map<number, (answer: Answer) => void>, resolve: (answer: Answer) => void): number {
+  #ticket<Result>(waiting: Map<number, (answer: Result) => void>, resolve: (answer: Result) => void): number {
     const ticket = ++this.#lastTicket;
     waiting.set(ticket, resolve);
     return ticket;
   }
 
-  #act<Result>(entry: GroupEntry, decide: (turn: Turn) => Result): Result {
-    const turn = this.#turn();
+  #transition<Result>(entry: GroupEntry, decide: (turn: Turn) => Result): Result {
+    const turn = this.#newContext();
     const result = decide(turn);
-    this.#carryOut(entry, turn.effects);
+    this.#runEffects(entry, turn.effects);
     this.forgetIfUnused(entry);
     return result;
   }
 
-  /** After members may have come, gone or changed. */
-  #count(entry: GroupEntry): void {
+  #updateHeldBytes(entry: GroupEntry): void {
     let heldBytes = 0;
     if (this.#store.get(entry.groupId) === entry) heldBytes += heldBytesOf(entry.group);
     if (entry.consumer !== undefined) heldBytes += entry.consumer.heldBytes;
@@ -263,12 +263,12 @@ export class GroupCoordinator {
     entry.heldBytes = heldBytes;
   }
 
-  /** A group of which nothing is written and in which nobody is leaves nothing behind. */
+  /** Removes a group that has no members and no persisted state. */
   forgetIfUnused(entry: GroupEntry): void {
     if (!isUsed(entry) && this.#store.get(entry.groupId) === entry) this.#store.forget(entry);
   }
 
-  #carryOut(entry: GroupEntry | undefined, effects: readonly Effect[]): void {
+  #runEffects(entry: GroupEntry | undefined, effects: readonly Effect[]): void {
     for (const effect of effects) {
       switch (effect.kind) {
         case 'join-answer':
@@ -303,13 +303,13 @@ export class GroupCoordinator {
     entry.recordsInFlight++;
     const code = await this.#store.write(entry, [encodeGroup(group.groupId, record)]);
     entry.recordsInFlight--;
-    // The group may have gone on in the other protocol meanwhile.
+    // The group may have migrated to the other protocol during the write.
     if (this.#store.get(group.groupId) !== entry || entry.group !== group || this.#isDraining) return;
-    this.#act(entry, (turn) => {
+    this.#transition(entry, (turn) => {
       if (code === ERROR_CODES.NONE) groupRecorded(group, record, purpose, turn);
       else groupNotRecorded(group, record, purpose, code, turn);
     });
-    this.#count(entry);
+    this.#updateHeldBytes(entry);
   }
 
   #setTimer(entry: GroupEntry, key: TimerKey, delayMs: number): void {
@@ -318,8 +318,8 @@ export class GroupCoordinator {
     this.#timers.set(entry, timers);
     const timer = this.#hub.clock.setTimer(delayMs, () => {
       timers.delete(key);
-      this.#act(entry, (turn) => timerFired(entry.group, key, turn));
-      this.#count(entry);
+      this.#transition(entry, (turn) => timerFired(entry.group, key, turn));
+      this.#updateHeldBytes(entry);
     });
     timers.set(key, timer);
   }
@@ -330,29 +330,29 @@ export class GroupCoordinator {
     timers?.delete(key);
   }
 
-  /** After a restart members are given their whole session to say that they are still there. */
-  #serve(entry: GroupEntry): void {
+  /** Gives every member a full session timeout after a restart. */
+  #activate(entry: GroupEntry): void {
     if (entry.consumer !== undefined) this.#consumers.serve(entry, entry.consumer);
-    this.#act(entry, (turn) => {
+    this.#transition(entry, (turn) => {
       for (const member of entry.group.members.values()) startSession(member, turn);
     });
-    this.#count(entry);
+    this.#updateHeldBytes(entry);
   }
 
   #drop(entry: GroupEntry): void {
     this.#heldBytes -= entry.heldBytes;
     entry.heldBytes = 0;
-    this.#shares.remove(entry);
+    this.#quota.remove(entry);
     this.#consumers.disown(entry);
     this.#release(entry, ERROR_CODES.NOT_COORDINATOR);
     entry.group.state = 'dead';
   }
 
-  /** Nobody waits in the group any more, and none of its timers fires. */
+  /** Fails the group's pending requests and cancels its timers. */
   #release(entry: GroupEntry, code: ErrorCode): void {
     for (const timer of this.#timers.get(entry)?.values() ?? []) timer.cancel();
     this.#timers.delete(entry);
-    const turn = this.#turn();
+    const turn = this.#newContext();
     const { group } = entry;
     for (const { ticket } of group.replacements.values()) refuseJoin(turn, ticket, code, '');
     group.replacements.clear();
@@ -363,7 +363,7 @@ export class GroupCoordinator {
       member.joinTicket = undefined;
       member.syncTicket = undefined;
     }
-    this.#carryOut(undefined, turn.effects);
+    this.#runEffects(undefined, turn.effects);
   }
 }
 

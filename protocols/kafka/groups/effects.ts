@@ -1,4 +1,4 @@
-// What the group functions ask for: answers, timers, records. They decide; the coordinator carries it out, in order.
+// The effects that the classic group state machine emits. The coordinator runs them in order.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { Group } from './classic/group.ts';
@@ -8,11 +8,11 @@ export interface GroupSettings {
   readonly minSessionTimeoutMs: number;
   readonly maxSessionTimeoutMs: number;
   readonly initialRebalanceDelayMs: number;
-  /** Members of one group at most, those given an id and not joined yet included. */
+  /** Maximum group size, including pending members. */
   readonly membersMax: number;
 }
 
-/** A new member may wait this long in a round before it counts as gone: clients give up earlier (KIP-394). */
+/** How long a new member may wait for its first join. Clients time out sooner (KIP-394). */
 export const NEW_MEMBER_JOIN_TIMEOUT_MS = 300_000;
 
 export interface JoinAnswer {
@@ -23,7 +23,7 @@ export interface JoinAnswer {
   readonly protocolName: string | null;
   readonly leaderId: string;
   readonly skipAssignment: boolean;
-  /** For the leader: everyone with the metadata of the chosen protocol. */
+  /** For the leader only: all members, with their metadata for the selected protocol. */
   readonly members: readonly JoinedMember[];
 }
 
@@ -40,7 +40,7 @@ export interface SyncAnswer {
   readonly assignment: Buffer;
 }
 
-/** What is written of a group: enough for its members to go on after a restart. */
+/** The persisted state that lets a group continue after a restart. */
 export interface GroupRecord {
   readonly protocolType: string | null;
   readonly generation: number;
@@ -61,7 +61,7 @@ export interface RecordedMember {
   readonly assignment: Buffer;
 }
 
-/** 'join' ends the joining of a round, 'sync' its assignment; a member's own ends its session or its claim to an id. */
+/** Deadlines for the join phase, the sync phase, and a member's session or pending id. */
 export type TimerKey = 'join' | 'sync' | `member ${string}`;
 
 export type Effect =
@@ -70,7 +70,7 @@ export type Effect =
   /** Replaces a timer of the same key. */
   | { readonly kind: 'set-timer'; readonly key: TimerKey; readonly delayMs: number }
   | { readonly kind: 'clear-timer'; readonly key: TimerKey }
-  /** To be written, then applied (applyGroupRecord), then told of (groupRecorded, groupNotRecorded). */
+  /** The coordinator writes and applies the record, then calls onGroupWritten or onGroupWriteFailed. */
   | { readonly kind: 'record'; readonly record: GroupRecord; readonly purpose: RecordPurpose };
 
 export type RecordPurpose =
@@ -78,7 +78,7 @@ export type RecordPurpose =
   | { readonly kind: 'assignment' }
   | { readonly kind: 'static-member'; readonly groupInstanceId: string; readonly memberId: string };
 
-/** One decision: the time it is taken at, and what it asks for. */
+/** The inputs and collected effects of one state transition. */
 export interface Turn {
   readonly nowMs: number;
   readonly settings: GroupSettings;
@@ -103,7 +103,7 @@ export function refuseJoin(turn: Turn, ticket: number, errorCode: ErrorCode, mem
   turn.effects.push({ kind: 'join-answer', ticket, answer });
 }
 
-/** What a member of the current round is told; the list of members goes to its leader alone. */
+/** The JoinGroup result for the current generation. Only the leader receives the member list. */
 export function currentRound(group: Group, memberId: string, withMembers: boolean): JoinAnswer {
   return {
     errorCode: ERROR_CODES.NONE,
@@ -135,7 +135,7 @@ export function refuseSync(turn: Turn, ticket: number, errorCode: ErrorCode): vo
   turn.effects.push({ kind: 'sync-answer', ticket, answer });
 }
 
-/** The group as it is now, with the assignments given; members left out keep theirs. */
+/** Builds the group's record. Members missing from `assignments` keep their current assignment. */
 export function recordOf(
   group: Group,
   nowMs: number,

@@ -1,4 +1,4 @@
-// What the admin API sees of groups, and does to them. An assignment that does not decode is shown as nothing.
+// Group operations for the admin API. An assignment that cannot be decoded is shown as empty.
 
 import type {
   GroupDirectory,
@@ -26,8 +26,8 @@ export interface GroupDirectoryParts {
   readonly topics: Topics;
 }
 
-export function groupDirectory(parts: GroupDirectoryParts): GroupDirectory {
-  const { store, offsets, administration, topics } = parts;
+export function groupDirectory(context: GroupDirectoryParts): GroupDirectory {
+  const { store, offsets, administration, topics } = context;
   return {
     list: () => [...store.entries()].map((entry) => viewOf(entry, topics)),
     get: (groupId) => {
@@ -36,16 +36,16 @@ export function groupDirectory(parts: GroupDirectoryParts): GroupDirectory {
     },
     offsets: (groupId) => (store.get(groupId) === undefined ? undefined : offsetsOf(offsets, groupId)),
     delete: async (groupId) => groupError(await administration.deleteGroup(groupId), groupId),
-    deleteOffsets: async (groupId, places) => {
-      const codes = await administration.deleteOffsets(groupId, places);
-      const code = typeof codes === 'number' ? codes : codes.find((each) => each !== ERROR_CODES.NONE);
+    deleteOffsets: async (groupId, partitions) => {
+      const codes = await administration.deleteOffsets(groupId, partitions);
+      const code = typeof codes === 'number' ? codes : codes.find((result) => result !== ERROR_CODES.NONE);
       return groupError(code ?? ERROR_CODES.NONE, groupId);
     },
-    commitOffsets: (groupId, items) => commitOffsets(parts, groupId, items),
+    commitOffsets: (groupId, items) => commitOffsets(context, groupId, items),
   };
 }
 
-/** As somebody who manages its partitions itself commits: members would be told nothing of it, so there may be none. */
+/** Commits as a standalone consumer. The group must be empty, because members would not notice the change. */
 async function commitOffsets(
   { store, offsets }: GroupDirectoryParts,
   groupId: string,
@@ -59,29 +59,28 @@ async function commitOffsets(
   return groupError(codes.find((code) => code !== ERROR_CODES.NONE) ?? ERROR_CODES.NONE, groupId);
 }
 
-/** Undefined when it is none. */
 function groupError(code: ErrorCode, groupId: string): GroupError | undefined {
   switch (code) {
     case ERROR_CODES.NONE:
       return undefined;
     case ERROR_CODES.GROUP_ID_NOT_FOUND:
-      return { error: 'unknown-group', message: `there is no group ${groupId}` };
+      return { error: 'unknown-group', message: `group ${groupId} does not exist` };
     case ERROR_CODES.NON_EMPTY_GROUP:
-    // Somebody joined while it was decided.
+    // A member joined during the commit.
     case ERROR_CODES.UNKNOWN_MEMBER_ID:
-      return { error: 'not-empty', message: `group ${groupId} has members` };
+      return { error: 'not-empty', message: `group ${groupId} has members; stop its consumers first` };
     case ERROR_CODES.GROUP_SUBSCRIBED_TO_TOPIC:
       return { error: 'subscribed', message: `a member of group ${groupId} is subscribed to the topic` };
     case ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE:
-      return { error: 'limit', message: 'there is no room for more offsets' };
+      return { error: 'limit', message: 'the memory limit for committed offsets has been reached' };
     case ERROR_CODES.POLICY_VIOLATION:
-      return { error: 'limit', message: 'there are as many groups as there may be' };
+      return { error: 'limit', message: 'the maximum number of groups has been reached' };
     case ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION:
-      return { error: 'unavailable', message: 'a topic was deleted meanwhile' };
+      return { error: 'unavailable', message: 'a topic was deleted during the request' };
     case ERROR_CODES.NOT_COORDINATOR:
     case ERROR_CODES.COORDINATOR_NOT_AVAILABLE:
     case ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS:
-      return { error: 'unavailable', message: `group ${groupId} is not served now` };
+      return { error: 'unavailable', message: `the coordinator of group ${groupId} is not available` };
     default:
       return { error: 'storage', message: `group ${groupId} was not changed: ${errorName(code)}` };
   }

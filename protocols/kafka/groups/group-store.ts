@@ -1,8 +1,8 @@
-// The groups of this node in memory, as the log tells them: every change that is to survive comes in through
-// `apply`, at start-up and live alike. The coordinator decides and writes; it changes no offset itself.
+// The in-memory state of this node's groups. Offsets and classic group records change only through `#apply`, both live
+// and on replay.
 
 import type { Hub, StatePartitionState, StateRecord, StateTable } from '../../port/index.ts';
-import { availabilityOf, coordinatorCode } from '../coordinator-state.ts';
+import { availabilityOf, coordinatorCode, OFFSETS_TOPIC } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { createGroup, type Group } from './classic/group.ts';
 import { applyGroupRecord, applyGroupTombstone } from './classic/sync.ts';
@@ -19,61 +19,56 @@ import {
   type PendingOffsetKeyFields,
 } from './state-records.ts';
 
-export const OFFSETS_TOPIC = '__consumer_offsets';
-
-/** Of a record in the state's log. */
-interface LogPlace {
+interface RecordPosition {
   readonly offset: number;
   readonly timestampMs: number;
 }
 
-/** A group and what it committed: topic → partition → offset. */
+/** A group and its offsets. */
 export interface GroupEntry {
   readonly groupId: string;
-  /** The group of the classic protocol; without members while it is one of the consumer protocol. */
+  /** The classic group. Empty while `consumer` is set. */
   group: Group;
-  /** Undefined = the group is a classic one. */
+  /** Set if the group uses the consumer protocol. */
   consumer: ConsumerGroup | undefined;
-  /** Records of the group that are being written: until they are applied the entry must stay. */
+  /** The entry must not be removed while this is above zero. */
   recordsInFlight: number;
-  /** The address of the client that made it; undefined = it is from before the start, and nobody's. */
+  /** Address of the client that created the group; undefined if it was loaded at startup. */
   madeBy: string | undefined;
-  /** What the coordinator counts for its members. */
+  /** Member memory currently charged to the group. */
   heldBytes: number;
   readonly statePartition: number;
   readonly offsets: Map<string, Map<number, CommittedOffset>>;
-  /** Offsets of transactions that have not ended: producer id → topic → partition → offset. */
+  /** Offsets of open transactions: producer id → topic → partition → offset. */
   readonly pending: Map<number, Map<string, Map<number, PendingOffset>>>;
-  /** How many those are. */
   pendingCount: number;
-  /** Commits that are on their way to the log: what is appended now comes behind them. */
+  /** Commits appended but not yet applied. They precede any record appended now. */
   readonly committing: Set<readonly CommitUnderWay[]>;
 }
 
 export interface CommitUnderWay {
   readonly topic: string;
   readonly partition: number;
-  /** Where it was committed, if that was before: it counts from now on, with the end of its transaction. */
+  /** For a transactional offset, the log offset of the original TxnOffsetCommit record. */
   readonly recordOffset?: number;
 }
 
-/** What is pending of a producer's transaction. */
 interface PendingOfProducer {
   readonly entries: Set<GroupEntry>;
   count: number;
 }
 
-/** Whether anything would be lost with the entry. */
+/** Whether removing the entry would lose state. */
 export function isUsed({ group, consumer, offsets, pending, recordsInFlight }: GroupEntry): boolean {
   if (consumer !== undefined || pending.size > 0) return true;
-  const isQuiet = group.state === 'empty' && group.pendingMembers.size === 0;
-  return !isQuiet || group.isRecorded || offsets.size > 0 || recordsInFlight > 0;
+  const isEmpty = group.state === 'empty' && group.pendingMembers.size === 0;
+  return !isEmpty || group.isRecorded || offsets.size > 0 || recordsInFlight > 0;
 }
 
 export interface GroupStoreListener {
-  /** The group of an entry is served from now on: its members' sessions begin. */
+  /** The group has been loaded, and its members' sessions can start. */
   serving(entry: GroupEntry): void;
-  /** The entry is no longer this node's, or no longer a group; nobody is to be told anything in its name. */
+  /** The group was deleted or moved to another node. */
   dropped(entry: GroupEntry): void;
 }
 
@@ -81,7 +76,7 @@ export class GroupStore {
   readonly #hub: Hub;
   readonly #listener: GroupStoreListener;
   readonly #entries = new Map<string, GroupEntry>();
-  /** Which groups have offsets of a producer's transaction. */
+  /** Groups with pending offsets, by producer id. */
   readonly #pendingOf = new Map<number, PendingOfProducer>();
   #pendingCount = 0;
   #table: StateTable | undefined;
@@ -92,18 +87,18 @@ export class GroupStore {
     this.#listener = listener;
   }
 
-  /** Resolves once the state topic is replayed and every group is served; to be called once, before all else. */
+  /** Replays the offsets topic and activates every group. Call it once, before any other method. */
   async load(): Promise<void> {
     this.#table = await this.#hub.stateTable({
       topic: OFFSETS_TOPIC,
       apply: (partition, key, value, offset, timestampMs) =>
         this.#apply(partition, key, value, { offset, timestampMs }),
-      onState: (partition, state) => this.#partitionIs(partition, state),
+      onState: (partition, state) => this.#onPartitionState(partition, state),
     });
     for (const entry of this.#entries.values()) this.#listener.serving(entry);
   }
 
-  /** About the memory that committed offsets take. */
+  /** Estimated memory of committed and pending offsets. */
   get offsetBytes(): number {
     return this.#offsetBytes;
   }
@@ -112,23 +107,20 @@ export class GroupStore {
     return this.#entries.size;
   }
 
-  /** The groups of a state partition that have offsets of the producer's transaction. */
+  /** The groups in a state partition that have pending offsets from the producer. */
   pendingOf(producerId: number, statePartition: number): GroupEntry[] {
     const entries = [...(this.#pendingOf.get(producerId)?.entries ?? [])];
     return entries.filter((entry) => entry.statePartition === statePartition);
   }
 
-  /** Offsets of the producer's transaction, in all groups of this node. */
   pendingCountOf(producerId: number): number {
     return this.#pendingOf.get(producerId)?.count ?? 0;
   }
 
-  /** Of all transactions. */
   get pendingCount(): number {
     return this.#pendingCount;
   }
 
-  /** Where the group's state is. */
   partitionOf(groupId: string): number {
     return this.#opened().partitionOf(groupId);
   }
@@ -145,7 +137,6 @@ export class GroupStore {
     return this.#entries.get(groupId);
   }
 
-  /** 14 while the group's state is read, 16 when it is another node's, else 0. */
   availability(groupId: string): ErrorCode {
     return availabilityOf(this.#opened(), groupId);
   }
@@ -154,7 +145,7 @@ export class GroupStore {
     return this.#createAt(groupId, this.#opened().partitionOf(groupId));
   }
 
-  /** Forgets an entry that nothing was written of. */
+  /** Removes an entry from memory without writing tombstones. */
   forget(entry: GroupEntry): void {
     this.#entries.delete(entry.groupId);
     for (const partitions of entry.offsets.values())
@@ -166,25 +157,28 @@ export class GroupStore {
     this.#listener.dropped(entry);
   }
 
-  /** On disk and applied when it resolves with 0; all records or none. Never rejects. */
+  /** Writes records atomically. Resolves to NONE once they are durable and applied. Never rejects. */
   async write(entry: GroupEntry, records: readonly StateRecord[]): Promise<ErrorCode> {
     return this.writeTo(entry.statePartition, records, { group: entry.groupId });
   }
 
-  /** The same of several groups of one state partition. */
-  async writeTo(statePartition: number, records: readonly StateRecord[], about: object): Promise<ErrorCode> {
-    const refused = await this.#opened().write(statePartition, records);
-    if (refused === undefined) return ERROR_CODES.NONE;
+  /** Like `write`, for records of several groups in one state partition. */
+  async writeTo(
+    statePartition: number,
+    records: readonly StateRecord[],
+    logFields: object,
+  ): Promise<ErrorCode> {
+    const rejection = await this.#opened().write(statePartition, records);
+    if (rejection === undefined) return ERROR_CODES.NONE;
     this.#hub.log.warn('group-state-not-written', {
-      ...about,
-      refused: refused.refused,
-      reason: refused.message,
+      ...logFields,
+      refused: rejection.refused,
+      reason: rejection.message,
     });
-    return coordinatorCode(refused.refused, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
+    return coordinatorCode(rejection.refused, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
   }
 
   #opened(): StateTable {
-    // `open` alone gives out a store, and only after the table is there.
     if (this.#table === undefined) throw new Error('the group store is not open');
     return this.#table;
   }
@@ -207,9 +201,9 @@ export class GroupStore {
     return entry;
   }
 
-  #apply(partition: number, keyBytes: Buffer, value: Buffer | null, place: LogPlace): void {
+  #apply(partition: number, keyBytes: Buffer, value: Buffer | null, position: RecordPosition): void {
     if (isConsumerKey(keyBytes)) {
-      this.#applyConsumer(partition, keyBytes, value, place.timestampMs);
+      this.#applyConsumer(partition, keyBytes, value, position.timestampMs);
       return;
     }
     const key = decodeKey(keyBytes);
@@ -218,8 +212,8 @@ export class GroupStore {
       return;
     }
     if (key.kind === 'group') this.#applyGroup(partition, key.groupId, value);
-    else if (key.kind === 'pending-offset') this.#applyPending(partition, key, value, place);
-    else this.#applyOffset(partition, key, value, place);
+    else if (key.kind === 'pending-offset') this.#applyPending(partition, key, value, position);
+    else this.#applyOffset(partition, key, value, position);
   }
 
   #applyGroup(statePartition: number, groupId: string, value: Buffer | null): void {
@@ -239,7 +233,7 @@ export class GroupStore {
     applyGroupRecord(group, record, this.#hub.clock.now());
   }
 
-  /** While a partition is served, its records are in memory from the moment of decision. */
+  /** Replay only. Live consumer group records are applied before they are written. */
   #applyConsumer(statePartition: number, key: Buffer, value: Buffer | null, nowMs: number): void {
     if (this.#table?.stateOf(statePartition) === 'serving') return;
     const decoded = decodeConsumerRecord(key, value);
@@ -255,16 +249,21 @@ export class GroupStore {
       if (!isUsed(known)) this.forget(known);
       return;
     }
-    // What is taken away from a group that is not there, or not any more, was compacted.
+    // Ignore a tombstone whose group was compacted away.
     if (record.value === null && known?.consumer === undefined) return;
     const entry = known ?? this.#createAt(groupId, statePartition);
     entry.consumer ??= createConsumerGroup(groupId, nowMs);
     applyRecord(entry.consumer, record, nowMs);
   }
 
-  #applyOffset(statePartition: number, key: OffsetKeyFields, value: Buffer | null, place: LogPlace): void {
+  #applyOffset(
+    statePartition: number,
+    key: OffsetKeyFields,
+    value: Buffer | null,
+    position: RecordPosition,
+  ): void {
     const { groupId, topic, partition } = key;
-    const committed = value === null ? undefined : decodeOffset(value, place.offset);
+    const committed = value === null ? undefined : decodeOffset(value, position.offset);
     const entry = this.#entries.get(groupId);
     const before = entry?.offsets.get(topic)?.get(partition);
     this.#offsetBytes += bytesOf(committed) - bytesOf(before);
@@ -284,14 +283,14 @@ export class GroupStore {
     statePartition: number,
     key: PendingOffsetKeyFields,
     value: Buffer | null,
-    place: LogPlace,
+    position: RecordPosition,
   ): void {
     const known = this.#entries.get(key.groupId);
-    const pending = value === null ? undefined : decodePendingOffset(value, place.offset);
+    const pending = value === null ? undefined : decodePendingOffset(value, position.offset);
     if (known === undefined && pending === undefined) return;
     const entry = known ?? this.#createAt(key.groupId, statePartition);
     this.#setPending(entry, key, pending);
-    // At the start nobody else looks whether something is left of it.
+    // During replay, no caller removes the unused entry.
     if (pending === undefined && this.#table === undefined && !isUsed(entry)) this.forget(entry);
   }
 
@@ -304,28 +303,28 @@ export class GroupStore {
     const partitions = topics.get(topic) ?? new Map<number, PendingOffset>();
     const before = partitions.get(partition);
     this.#offsetBytes += bytesOf(pending) - bytesOf(before);
-    const more = Number(pending !== undefined) - Number(before !== undefined);
-    this.#pendingCount += more;
-    entry.pendingCount += more;
+    const delta = Number(pending !== undefined) - Number(before !== undefined);
+    this.#pendingCount += delta;
+    entry.pendingCount += delta;
     if (pending === undefined) partitions.delete(partition);
     else partitions.set(partition, pending);
     if (partitions.size > 0) topics.set(topic, partitions);
     else topics.delete(topic);
     if (topics.size > 0) entry.pending.set(producerId, topics);
     else entry.pending.delete(producerId);
-    this.#countPending(producerId, entry, more);
+    this.#countPending(producerId, entry, delta);
   }
 
-  #countPending(producerId: number, entry: GroupEntry, more: number): void {
+  #countPending(producerId: number, entry: GroupEntry, delta: number): void {
     const known = this.#pendingOf.get(producerId) ?? { entries: new Set<GroupEntry>(), count: 0 };
-    known.count += more;
+    known.count += delta;
     if (entry.pending.has(producerId)) known.entries.add(entry);
     else known.entries.delete(entry);
     if (known.entries.size > 0) this.#pendingOf.set(producerId, known);
     else this.#pendingOf.delete(producerId);
   }
 
-  #partitionIs(partition: number, state: StatePartitionState): void {
+  #onPartitionState(partition: number, state: StatePartitionState): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
       if (state === 'gone') this.forget(entry);
@@ -334,7 +333,7 @@ export class GroupStore {
   }
 }
 
-/** An offset with its place in the maps, roughly. */
+/** Estimated memory per offset, including its map entries. */
 const OFFSET_BYTES = 200;
 
 function bytesOf(committed: CommittedOffset | undefined): number {

@@ -1,5 +1,4 @@
-// What groups are called on the wire: Kafka's names of their types and states, and how a filter of ListGroups
-// (KIP-518, KIP-848) reads them: without regard to case.
+// Kafka's names for group types and states.
 
 import type { GroupState } from './classic/group.ts';
 import type { ConsumerGroupState } from './consumer/consumer-group.ts';
@@ -21,10 +20,10 @@ export const CONSUMER_STATE_NAMES: Readonly<Record<ConsumerGroupState, string>> 
   stable: 'Stable',
 };
 
-/** The protocol type of consumers, whichever of the two protocols they speak. */
+/** The protocol type of consumers, in both the classic and the consumer protocol. */
 export const CONSUMER_PROTOCOL_TYPE = 'consumer';
 
-/** An empty filter lets everything through. */
+/** A case-insensitive ListGroups filter (KIP-518, KIP-848). An empty filter matches everything. */
 export function filterOf(names: readonly string[]): (name: string) => boolean {
   if (names.length === 0) return () => true;
   const wanted = new Set(names.map((name) => name.toLowerCase()));

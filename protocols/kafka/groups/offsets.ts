@@ -1,5 +1,5 @@
-// Committed offsets: checked, written, and applied from the log before the answer. A commit that is not on disk
-// is a failed commit. Offsets belong to a topic's id: a topic made again under the same name starts without any.
+// Commits, reads and expires offsets. A commit is durable and applied before it is acknowledged. Offsets are tied to
+// the topic id, so a recreated topic starts with none.
 
 import type { Hub, Timer, TopicView } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -11,23 +11,23 @@ import type { GroupEntry } from './group-store.ts';
 import { type CommittedOffset, encodeGroup, encodeOffset, type OffsetToRecord } from './state-records.ts';
 
 export interface OffsetSettings {
-  /** Longest text that may be kept with an offset, in bytes. */
+  /** offset.metadata.max.bytes */
   readonly metadataBytesMax: number;
-  /** What the offsets of all groups may take together. */
+  /** Memory limit for the offsets of all groups. */
   readonly heldBytesMax: number;
-  /** How long offsets outlive the last member of their group. */
+  /** How long offsets are retained after their group becomes empty. */
   readonly retentionMs: number;
   readonly retentionCheckMs: number;
 }
 
 export interface CommitClaim extends MemberClaim {
-  /** Of OffsetCommit. */
+  /** The request's API version. */
   readonly version: number;
-  /** Who commits: a group that is made for it counts as this client's. */
+  /** A group created by the commit counts towards this address's quota. */
   readonly clientHost: string;
 }
 
-/** Written as one batch, and applied in one go: some milliseconds. */
+/** Offsets per batch. Applying one chunk blocks the event loop for a few milliseconds. */
 export const PORTION_ITEMS = 1_000;
 
 export interface CommitItem {
@@ -60,10 +60,7 @@ export class GroupOffsets {
     this.#stopWatchingTopics();
   }
 
-  /**
-   * One code per item, in order; what is refused does not keep the rest from being committed. As in Kafka the group is
-   * asked about partitions that exist alone.
-   */
+  /** Returns one code per item; items fail independently. As in Kafka, unknown partitions are rejected first. */
   async commit(groupId: string, claim: CommitClaim, items: readonly CommitItem[]): Promise<ErrorCode[]> {
     const existing = items.filter((item) => this.exists(item));
     const codes = existing.length === 0 ? [] : await this.#commitExisting(groupId, claim, existing);
@@ -85,14 +82,14 @@ export class GroupOffsets {
     const availability = this.#coordinator.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return all(availability);
     const known = this.#coordinator.store.get(groupId);
-    // A group that does not exist has no generation; without one, whoever commits manages its own partitions.
+    // Only a standalone consumer, which has no generation, can create a group by committing.
     if (known === undefined && claim.generation >= 0)
       return all(
         claim.version >= EPOCH_VERSION_MIN ? ERROR_CODES.GROUP_ID_NOT_FOUND : ERROR_CODES.ILLEGAL_GENERATION,
       );
     const entry = known ?? this.#coordinator.create(groupId, claim.clientHost);
     if (entry === undefined) return all(ERROR_CODES.POLICY_VIOLATION);
-    // The entry stays while this is decided and written, also if it is new and nothing else of it is known.
+    // Pin the entry, which may be new and otherwise unused.
     entry.recordsInFlight++;
     try {
       return await this.#commitTo(entry, claim, items);
@@ -102,7 +99,7 @@ export class GroupOffsets {
     }
   }
 
-  /** In portions, so that one who commits very much lets others in between; who may commit is asked for each. */
+  /** Commits in chunks, yielding to the event loop and revalidating the member for each one. */
   async #commitTo(entry: GroupEntry, claim: CommitClaim, items: readonly CommitItem[]): Promise<ErrorCode[]> {
     const written: Promise<ErrorCode[]>[] = [];
     for (let start = 0; start === 0 || start < items.length; start += PORTION_ITEMS) {
@@ -120,14 +117,14 @@ export class GroupOffsets {
     const fault = this.#claimFault(entry, claim, items);
     if (fault !== ERROR_CODES.NONE) return items.map(() => fault);
     const codes = items.map((item) => this.itemFault(entry, item));
-    const taken = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
-    const records = taken.map((item) =>
+    const accepted = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
+    const records = accepted.map((item) =>
       encodeOffset({ ...item, groupId: entry.groupId }, this.offsetOf(item)),
     );
     if (records.length === 0) return codes;
-    entry.committing.add(taken);
+    entry.committing.add(accepted);
     const written = await this.#coordinator.store.write(entry, records);
-    entry.committing.delete(taken);
+    entry.committing.delete(accepted);
     return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
   }
 
@@ -144,31 +141,30 @@ export class GroupOffsets {
 
   itemFault({ offsets }: GroupEntry, item: CommitItem): ErrorCode {
     const { topic, partition, metadata } = item;
-    // Its topic may have gone while others were committed.
+    // The topic may have been deleted during an earlier chunk.
     if (!this.exists(item)) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
     if (Buffer.byteLength(metadata) > this.#settings.metadataBytesMax)
       return ERROR_CODES.OFFSET_METADATA_TOO_LARGE;
-    // Whoever has committed there may go on; nothing is added when there is no room.
+    // At the memory limit, existing offsets can still be updated.
     const isNew = offsets.get(topic)?.has(partition) !== true || metadata !== '';
     return isNew && this.#coordinator.store.offsetBytes > this.#settings.heldBytesMax
       ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE
       : ERROR_CODES.NONE;
   }
 
-  /** What a member asks for must be asked with its epoch (OffsetFetch v9+); others say neither. */
+  /** Validates the member id and epoch of OffsetFetch v9+. Non-members send neither. */
   fetchFault(groupId: string, memberId: string | null, epoch: number): ErrorCode {
     const group = this.#coordinator.store.get(groupId)?.consumer;
     if (group === undefined || (memberId === null && epoch < 0)) return ERROR_CODES.NONE;
     return fetchFault(group, { memberId: memberId ?? '', epoch });
   }
 
-  /** As it is committed now. */
   offsetOf({ topic, offset, leaderEpoch, metadata }: CommitItem): OffsetToRecord {
     const topicId = this.#hub.topics.get(topic)?.topicId ?? ZERO_UUID;
     return { offset, leaderEpoch, metadata, committedAtMs: this.#hub.clock.now(), topicId };
   }
 
-  /** Undefined when nothing is committed there, or only for an earlier topic of that name. */
+  /** Ignores an offset that belongs to a deleted topic of the same name. */
   committed(groupId: string, topic: string, partition: number): CommittedOffset | undefined {
     const committed = this.#coordinator.store.get(groupId)?.offsets.get(topic)?.get(partition);
     return committed !== undefined && this.isOfTopicNow(topic, committed) ? committed : undefined;
@@ -202,7 +198,7 @@ export class GroupOffsets {
     if (partitions.length === 0) return;
     const { groupId } = entry;
     const records = partitions.map((partition) => encodeOffset({ groupId, topic, partition }, null));
-    // When it is refused, the offsets stay unseen (their topic is gone) and expire with the rest.
+    // If the write fails, the offsets of a deleted topic stay hidden and expire later.
     await this.#coordinator.store.write(entry, records);
     this.#coordinator.forgetIfUnused(entry);
   }
@@ -213,12 +209,12 @@ export class GroupOffsets {
     });
   }
 
-  /** Offsets expire only while their group is empty, counted from its last member or the commit (KIP-211). */
+  /** Offsets expire only in an empty group, counted from the later of the commit and the last leave (KIP-211). */
   async #expire(): Promise<void> {
     const oldestMs = this.#hub.clock.now() - this.#settings.retentionMs;
     for (const entry of [...this.#coordinator.store.entries()]) {
       for (const [topic, partitions] of [...entry.offsets]) {
-        // Looked at anew for each topic: somebody may join while the offsets of another are erased.
+        // Check for each topic, because a member may join during the previous write.
         if (hasMembers(entry)) break;
         const emptySinceMs = emptySinceOf(entry);
         const expired = [...partitions]
@@ -230,7 +226,7 @@ export class GroupOffsets {
     }
   }
 
-  /** An empty group without offsets is nothing any more; its id may be used again at any time. */
+  /** Deletes a group that has no members and no offsets. */
   async #dropGroup(entry: GroupEntry): Promise<void> {
     const { groupId, group, consumer, offsets } = entry;
     if (this.#coordinator.store.get(groupId) !== entry || hasMembers(entry) || offsets.size > 0) return;
@@ -240,7 +236,7 @@ export class GroupOffsets {
   }
 }
 
-/** Or somebody who was given an id and is about to join. */
+/** Includes pending members. */
 function hasMembers({ group, consumer }: GroupEntry): boolean {
   if (consumer !== undefined && consumer.members.size > 0) return true;
   return group.state !== 'empty' || group.pendingMembers.size > 0;

@@ -1,6 +1,6 @@
-// Writes what was decided about groups of the consumer protocol. Of one group one write is on its way at a time; what
-// is decided meanwhile goes out with the next, so that a thousand members that join share a few flushes. Memory is
-// ahead of the log by what is on its way: if a write is refused, all of that is taken back, the latest first.
+// Writes consumer group records, with one write in flight per group. Records produced meanwhile join the next write, so
+// that many joins share few flushes. Memory is ahead of the log: a failed write rolls back all unwritten changes in
+// reverse order.
 
 import type { StateRecord } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -35,15 +35,15 @@ interface Queue {
 export class RecordQueue {
   readonly #store: GroupStore;
   readonly #queues = new Map<GroupEntry, Queue>();
-  readonly #onTakenBack: (entry: GroupEntry) => void;
+  readonly #onRollback: (entry: GroupEntry) => void;
 
-  /** @param onTakenBack called when memory is as the log has it again. */
-  constructor(store: GroupStore, onTakenBack: (entry: GroupEntry) => void) {
+  /** @param onRollback called once memory matches the log again */
+  constructor(store: GroupStore, onRollback: (entry: GroupEntry) => void) {
     this.#store = store;
-    this.#onTakenBack = onTakenBack;
+    this.#onRollback = onRollback;
   }
 
-  /** Resolves when this and all that was decided before is on disk, with 0, or was taken back, with why. */
+  /** Resolves to NONE once these and all earlier records are durable, or to an error after a rollback. */
   write(
     entry: GroupEntry,
     records: readonly StateRecord[],
@@ -77,7 +77,7 @@ export class RecordQueue {
         writing.takeBack();
         this.#queues.delete(entry);
         entry.recordsInFlight--;
-        this.#onTakenBack(entry);
+        this.#onRollback(entry);
         writing.settle(code);
         next?.settle(code);
         return;

@@ -1,13 +1,11 @@
-// Finds the topics that expressions mean: all topics when an expression is new, the changed ones when topics come and
-// go. The work is cut into slices, so that an expensive expression holds up nobody but who asked for it. Internal
-// topics are never meant.
+// Resolves subscription regexes to topic names, excluding internal topics. Matching is time-sliced so that an expensive
+// regex does not block the event loop.
 
 import type { Hub } from '../../port/index.ts';
 import { compileTopicRegex, type TopicPattern } from './consumer/topic-regex.ts';
 
-/** How long names are matched before others get their turn. */
 const SLICE_MS = 4;
-/** An expression that has taken so long matches nothing more. */
+/** After this long, the remaining topics are treated as not matching. */
 const TOTAL_MS = 2_000;
 
 export interface Matched {
@@ -22,18 +20,18 @@ export interface Invalid {
 
 export class RegexResolver {
   readonly #hub: Hub;
-  /** One at a time, and one slice of it at a time. */
+  /** Serializes the calls to `match`. */
   #tail: Promise<unknown> = Promise.resolve();
 
   constructor(hub: Hub) {
     this.#hub = hub;
   }
 
-  /** Those of the names that are topics and match; all topics when no names are given. Never rejects. */
+  /** Matches `names`, or all topics if omitted. Never rejects. */
   match(regex: string, names?: readonly string[]): Promise<Matched | Invalid> {
-    const turn = this.#tail.then(() => this.#match(regex, names));
-    this.#tail = turn;
-    return turn;
+    const result = this.#tail.then(() => this.#match(regex, names));
+    this.#tail = result;
+    return result;
   }
 
   async #match(regex: string, names: readonly string[] | undefined): Promise<Matched | Invalid> {
@@ -41,12 +39,12 @@ export class RegexResolver {
     if (typeof pattern !== 'function') return pattern;
     const { topics } = this.#hub;
     const candidates = names ?? topics.list().map(({ name }) => name);
-    const matching = await this.#sift(regex, pattern, candidates);
-    // Looked at when all are known: topics may have come and gone meanwhile.
+    const matching = await this.#filter(regex, pattern, candidates);
+    // Filter last, because topics may have been deleted during matching.
     return { topics: matching.filter((name) => topics.get(name)?.internal === false).sort() };
   }
 
-  async #sift(regex: string, pattern: TopicPattern, names: readonly string[]): Promise<string[]> {
+  async #filter(regex: string, pattern: TopicPattern, names: readonly string[]): Promise<string[]> {
     const { clock, log } = this.#hub;
     const matching: string[] = [];
     const startMs = clock.monotonic();

@@ -1,17 +1,15 @@
-// What is written to `__consumer_offsets`, in Kafka's own formats, so that its tools read our topic: a key is an
-// int16 that names its kind, then its fields; a value is an int16 version, then its fields; null = gone.
+// Records of `__consumer_offsets`, in Kafka's formats so that its tools can read them. A key starts with an int16 type
+// and a value with an int16 version. A null value is a tombstone.
 //
-//   key 1  group, topic, partition   value 4  offset, leader epoch, metadata, commit time; topic id (tag 0)
-//   key 2  group                     value 3  protocol type, generation, protocol, leader, time, members
+//   key 1     group, topic, partition  value 4  offset, leader epoch, metadata, commit time; topic id (tag 0)
+//   key 2     group                    value 3  protocol type, generation, protocol, leader, time, members
+//   key 1000  key 1 plus producer id   value 4  as key 1; producer epoch (tag 10000), coordinator epoch (10001)
 //
-// Offsets of a transaction that has not ended have a key of our own: Kafka keeps them under key 1 in transactional batches.
+// Key 1000 is a Polylog extension for the offsets of open transactions, which Kafka stores under key 1 in transactional
+// batches. When the transaction commits, tag 10002 of the key 1 value holds the log offset of the pending record, to
+// order it against other commits. Kafka's readers skip these tags.
 //
-//   key 1000  group, producer id, topic, partition   value as of key 1; producer epoch (tag 10000), coordinator epoch (10001)
-//
-// A value of key 1 that came by a transaction says under tag 10002 where it was committed, which is before it counted: of two
-// commits the later one counts. Kafka's readers pass over the tags.
-//
-// Values of versions 0–4 are read. A record of another kind or that does not decode is nobody's: `undefined`.
+// Value versions 0–4 are readable. Unknown and malformed records decode to undefined.
 
 import type { StateRecord } from '../../port/index.ts';
 import { array, bytes, int16, int32, int64, string, uuid } from '../wire/fields.ts';
@@ -84,15 +82,15 @@ export interface CommittedOffset {
   readonly leaderEpoch: number;
   readonly metadata: string;
   readonly committedAtMs: number;
-  /** Zero when the record does not say. */
+  /** The zero UUID if the record has no topic id. */
   readonly topicId: string;
-  /** Where it was committed: of two commits the later one counts. */
+  /** Log offset of the commit. The commit with the higher one wins. */
   readonly recordOffset: number;
 }
 
 export type OffsetToRecord = Omit<CommittedOffset, 'recordOffset'>;
 
-/** Of a transaction, and what its end is held against; −1 = not known. */
+/** An offset in an open transaction. The marker is validated against these epochs; -1 means unknown. */
 export interface PendingOffset extends CommittedOffset {
   readonly producerEpoch: number;
   readonly coordinatorEpoch: number;
@@ -100,7 +98,6 @@ export interface PendingOffset extends CommittedOffset {
 
 export type PendingOffsetToRecord = Omit<PendingOffset, 'recordOffset'>;
 
-/** Under tags of our own. */
 interface OffsetTags {
   readonly producerEpoch?: number;
   readonly coordinatorEpoch?: number;
@@ -130,7 +127,7 @@ export function encodeOffset(key: OffsetKeyFields, committed: OffsetToRecord | n
   };
 }
 
-/** An offset that counts from now on, as it was committed in a transaction. */
+/** Encodes a pending offset as committed, preserving its original log offset. */
 export function encodeOffsetOfTransaction(key: OffsetKeyFields, pending: CommittedOffset): StateRecord {
   const { key: encoded } = encodeOffset(key, null);
   return { key: encoded, value: encodeOffsetValue(pending, { commitOffset: pending.recordOffset }) };
@@ -188,8 +185,8 @@ export function encodeGroup(groupId: string, record: GroupRecord | null): StateR
   };
 }
 
-export function decodeKey(bytesOfKey: Buffer): DecodedKey | undefined {
-  return decodeStored(bytesOfKey, (reader, kind) => {
+export function decodeKey(keyBytes: Buffer): DecodedKey | undefined {
+  return decodeStored(keyBytes, (reader, kind) => {
     if (kind === OFFSET_KEY || kind === OFFSET_KEY_OLD) {
       const { group, topic, partition } = OffsetKey.read(reader, kind);
       return { kind: 'offset', groupId: group, topic, partition };
@@ -203,9 +200,8 @@ export function decodeKey(bytesOfKey: Buffer): DecodedKey | undefined {
   });
 }
 
-/** @param recordOffset of the record in the state's log */
-export function decodeOffset(bytesOfValue: Buffer, recordOffset: number): CommittedOffset | undefined {
-  return decodeStored(bytesOfValue, (reader, version) => {
+export function decodeOffset(valueBytes: Buffer, recordOffset: number): CommittedOffset | undefined {
+  return decodeStored(valueBytes, (reader, version) => {
     const { offset, leaderEpoch, metadata, commitTimestamp, topicId, commitOffset } = OffsetValue.read(
       reader,
       version,
@@ -221,9 +217,8 @@ export function decodeOffset(bytesOfValue: Buffer, recordOffset: number): Commit
   });
 }
 
-/** As of {@link decodeOffset}. */
-export function decodePendingOffset(bytesOfValue: Buffer, recordOffset: number): PendingOffset | undefined {
-  return decodeStored(bytesOfValue, (reader, version) => {
+export function decodePendingOffset(valueBytes: Buffer, recordOffset: number): PendingOffset | undefined {
+  return decodeStored(valueBytes, (reader, version) => {
     const { offset, leaderEpoch, metadata, commitTimestamp, topicId, producerEpoch, coordinatorEpoch } =
       OffsetValue.read(reader, version);
     return {
@@ -239,9 +234,9 @@ export function decodePendingOffset(bytesOfValue: Buffer, recordOffset: number):
   });
 }
 
-/** The slices of the record are copies: they outlive the log's buffer. */
-export function decodeGroup(bytesOfValue: Buffer): GroupRecord | undefined {
-  return decodeStored(bytesOfValue, (reader, version) => {
+/** Copies subscriptions and assignments, because they outlive the log's buffer. */
+export function decodeGroup(valueBytes: Buffer): GroupRecord | undefined {
+  return decodeStored(valueBytes, (reader, version) => {
     const value = GroupValue.read(reader, version);
     return {
       protocolType: value.protocolType === '' ? null : value.protocolType,

@@ -1,5 +1,4 @@
-// The hub's topics as groups of the consumer protocol look at them: by name and by id, with a version that tells
-// whether anything has changed.
+// A versioned view of the hub's topics, for consumer group assignment.
 
 import type { Hub, TopicView } from '../../port/index.ts';
 import type { TopicImage, TopicInfo } from './consumer/transition.ts';

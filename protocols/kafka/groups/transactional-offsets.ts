@@ -1,7 +1,8 @@
-// Offsets that are committed in a transaction: on disk at once, and pending until the transaction ends. Then batches have
-// the offsets, if it is committed, and take the pending ones away, so that a crash leaves of each both or none.
+// Transactional offset commits. Offsets are written immediately as pending records. When the transaction commits, each
+// final offset and the tombstone of its pending record share a batch, so a crash leaves both or neither.
 
 import type { StateRecord, TransactionEnd } from '../../port/index.ts';
+import { OFFSETS_TOPIC } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { OffsetsOfTransactions } from '../transactions/markers.ts';
 import type { ProducerClaim, TopicPartition } from '../transactions/transaction.ts';
@@ -13,7 +14,7 @@ import {
 import { transactionalCommitFault } from './classic/membership.ts';
 import { commitFault, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
-import { type CommitUnderWay, type GroupEntry, OFFSETS_TOPIC } from './group-store.ts';
+import type { CommitUnderWay, GroupEntry } from './group-store.ts';
 import { type CommitClaim, type CommitItem, type GroupOffsets, PORTION_ITEMS } from './offsets.ts';
 import { encodeOffsetOfTransaction, encodePendingOffset, type PendingOffset } from './state-records.ts';
 
@@ -23,11 +24,10 @@ export interface PendingOffsetLimits {
 }
 
 export interface PendingOffsetCounters {
-  /** Offsets that a transaction was not given, because it, or its group, had as many as it may. */
+  /** Offsets rejected by the per-transaction or per-group limit. */
   offsetsRefused: number;
 }
 
-/** What a pending offset remembers of who commits it. */
 interface ProducerOfOffsets extends ProducerClaim {
   readonly coordinatorEpoch: number;
 }
@@ -37,9 +37,9 @@ interface Writing {
   recordCount: number;
 }
 
-/** A group's name is in every key, and may be long: a portion ends here, too. */
+/** Chunks are also limited in bytes, because every key repeats the group id. */
 const PORTION_BYTES = 1024 * 1024;
-const NOTHING: readonly Promise<unknown>[] = [];
+const NO_WRITES: readonly Promise<unknown>[] = [];
 
 export class TransactionalOffsets implements OffsetsOfTransactions {
   readonly topic = OFFSETS_TOPIC;
@@ -47,7 +47,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
   readonly #coordinator: GroupCoordinator;
   readonly #offsets: GroupOffsets;
   readonly #limits: PendingOffsetLimits;
-  /** Pending offsets of a producer that are being written: what ends its transaction waits for them. */
+  /** In-flight writes by producer id. Ending a transaction waits for them. */
   readonly #writing = new Map<number, Writing>();
 
   constructor(coordinator: GroupCoordinator, offsets: GroupOffsets, limits: PendingOffsetLimits) {
@@ -56,11 +56,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     this.#limits = limits;
   }
 
-  /**
-   * One code per item, in order. Older clients have added the group to the transaction before; a newer one has it added
-   * here.
-   * @param claim its `version` is that of TxnOffsetCommit
-   */
+  /** Returns one code per item. Adds the group to the transaction if the request version implies it (KIP-890). */
   async commit(
     producer: ProducerClaim,
     groupId: string,
@@ -79,12 +75,11 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     return items.map((item) => codeOf.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
 
-  /** Offsets of transactions that have not ended. */
   get pendingCount(): number {
     return this.#coordinator.store.pendingCount;
   }
 
-  /** Where offsets of the group are: part of a transaction like a partition with records. */
+  /** The offsets partition that joins a transaction on behalf of the group. */
   placeOf(groupId: string): TopicPartition {
     return { topic: OFFSETS_TOPIC, partition: this.#coordinator.store.partitionOf(groupId) };
   }
@@ -95,15 +90,15 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     version: number,
     verification: TransactionVerification,
   ): Promise<ErrorCode> {
-    const place = this.placeOf(groupId);
+    const partition = this.placeOf(groupId);
     const code =
       version >= OFFSET_COMMIT_VERSIONS.adds
-        ? await verification.add(producer, [place], 2, [groupId])
-        : ((await verification.verify(producer, [place]))[0] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
+        ? await verification.add(producer, [partition], 2, [groupId])
+        : ((await verification.verify(producer, [partition]))[0] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
     return writerCode(code, version, OFFSET_COMMIT_VERSIONS, ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
   }
 
-  /** In portions, as `GroupOffsets` does; between them the transaction may end, so it is asked for again. */
+  /** Writes in chunks. The transaction may end between chunks, so each one is verified. */
   async #writePortions(
     producer: ProducerClaim,
     groupId: string,
@@ -115,16 +110,16 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     for (let start = 0; start < items.length; start += PORTION_ITEMS) {
       const portion = items.slice(start, start + PORTION_ITEMS);
       const availability = this.#coordinator.availability(groupId);
-      const refused =
+      const errorCode =
         availability === ERROR_CODES.NONE
           ? await this.#verify(producer, groupId, claim.version, verification)
           : availability;
-      // From here to the write there is no await: the answer is of now.
+      // Do not await between verification and the write.
       const coordinatorEpoch = verification.coordinatorEpochOf(producer.transactionalId);
       codes.push(
-        ...(refused === ERROR_CODES.NONE
+        ...(errorCode === ERROR_CODES.NONE
           ? await this.#write({ ...producer, coordinatorEpoch }, groupId, claim, portion)
-          : portion.map(() => refused)),
+          : portion.map(() => errorCode)),
       );
     }
     return codes;
@@ -158,7 +153,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
   }
 
-  /** Whoever is pending there may go on; nothing is added to a transaction, or a group, that has as many as it may. */
+  /** Returns a test for items that exceed the transaction or group limit. Updating a pending offset is allowed. */
   #isFull(
     entry: GroupEntry,
     producerId: number,
@@ -168,11 +163,12 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     const { store } = this.#coordinator;
     const own = entry.pending.get(producerId);
     const isNew = ({ topic, partition }: CommitItem): boolean => own?.get(topic)?.has(partition) !== true;
-    const more = items.filter(isNew).length + (this.#writing.get(producerId)?.recordCount ?? 0);
+    const added = items.filter(isNew).length + (this.#writing.get(producerId)?.recordCount ?? 0);
     const isWithin =
-      store.pendingCountOf(producerId) + more <= ofTransactionMax && entry.pendingCount + more <= ofGroupMax;
+      store.pendingCountOf(producerId) + added <= ofTransactionMax &&
+      entry.pendingCount + added <= ofGroupMax;
     if (isWithin) return () => false;
-    this.counters.offsetsRefused += more;
+    this.counters.offsetsRefused += added;
     return isNew;
   }
 
@@ -180,7 +176,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     if (entry.consumer === undefined) return transactionalCommitFault(entry.group, claim);
     const { memberId, groupInstanceId, generation } = claim;
     if (generation < 0 && memberId === '' && groupInstanceId === null) return ERROR_CODES.NONE;
-    // Producers speak of generations, whatever the group has.
+    // Producers understand only generation errors.
     const code = commitFault(entry.consumer, { memberId, epoch: generation }, EPOCH_VERSION_MIN, []);
     return code === ERROR_CODES.STALE_MEMBER_EPOCH ? ERROR_CODES.ILLEGAL_GENERATION : code;
   }
@@ -190,22 +186,19 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     const { store } = this.#coordinator;
     for (let isFirst = true; ; isFirst = false) {
       while (this.#writing.has(producerId))
-        await Promise.all(this.#writing.get(producerId)?.promises ?? NOTHING);
-      // Where the groups are another node's now, that one is asked when the marker is tried again.
+        await Promise.all(this.#writing.get(producerId)?.promises ?? NO_WRITES);
+      // If the partition has moved, the marker is retried at its new coordinator.
       if (store.stateOf(statePartition) !== 'serving') return ERROR_CODES.NOT_COORDINATOR;
       const entries = store.pendingOf(producerId, statePartition);
       if (entries.length === 0) return ERROR_CODES.NONE;
-      const fault = isFirst ? endFault(entries, end) : ERROR_CODES.NONE;
+      const fault = isFirst ? checkMarker(entries, end) : ERROR_CODES.NONE;
       if (fault !== ERROR_CODES.NONE) return fault;
       const code = await this.#writeEnd(entries, end);
       if (code !== ERROR_CODES.NONE) return code;
     }
   }
 
-  /**
-   * One portion: of each offset both that it counts, and that it is pending no more. What is left when a crash comes
-   * between two portions is pending still, and the marker is written again.
-   */
+  /** Finalizes one chunk. After a crash between chunks the rest is still pending, and the marker is retried. */
   async #writeEnd(
     entries: readonly GroupEntry[],
     { producerId, outcome }: TransactionEnd,
@@ -217,33 +210,36 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     >();
     let recordBytes = 0;
     for (const { entry, topic, partition, pending } of pendingOf(entries, producerId)) {
-      const { counted, before } = touched.get(entry) ?? { counted: [], before: commitOrderOf(entry) };
-      touched.set(entry, { counted, before });
-      const place = { groupId: entry.groupId, topic, partition };
-      const isNewest = before(topic, partition) < pending.recordOffset;
+      const { counted: commits, before: latestCommit } = touched.get(entry) ?? {
+        counted: [],
+        before: commitOrderOf(entry),
+      };
+      touched.set(entry, { counted: commits, before: latestCommit });
+      const key = { groupId: entry.groupId, topic, partition };
+      const isNewest = latestCommit(topic, partition) < pending.recordOffset;
       if (outcome === 'commit' && isNewest && this.#offsets.isOfTopicNow(topic, pending)) {
-        records.push(encodeOffsetOfTransaction(place, pending));
-        counted.push({ topic, partition, recordOffset: pending.recordOffset });
-        recordBytes += bytesOf(records);
+        records.push(encodeOffsetOfTransaction(key, pending));
+        commits.push({ topic, partition, recordOffset: pending.recordOffset });
+        recordBytes += lastRecordBytes(records);
       }
-      records.push(encodePendingOffset({ ...place, producerId }, null));
-      recordBytes += bytesOf(records);
+      records.push(encodePendingOffset({ ...key, producerId }, null));
+      recordBytes += lastRecordBytes(records);
       if (records.length >= 2 * PORTION_ITEMS || recordBytes >= PORTION_BYTES) break;
     }
-    for (const [entry, { counted }] of touched) entry.committing.add(counted);
+    for (const [entry, { counted: commits }] of touched) entry.committing.add(commits);
     const code = await this.#writeAll(producerId, [...touched.keys()], records);
-    for (const [entry, { counted }] of touched) entry.committing.delete(counted);
+    for (const [entry, { counted: commits }] of touched) entry.committing.delete(commits);
     return code;
   }
 
-  /** Whether a transaction that has not ended may change what is committed there. */
+  /** Whether an open transaction has a pending offset for the partition. */
   isPending(groupId: string, topic: string, partition: number): boolean {
     for (const topics of this.#coordinator.store.get(groupId)?.pending.values() ?? [])
       if (topics.get(topic)?.has(partition) === true) return true;
     return false;
   }
 
-  /** The entries, all of one state partition, stay until it is written. */
+  /** Pins the entries during the write. They must share a state partition. */
   async #writeAll(
     producerId: number,
     entries: readonly GroupEntry[],
@@ -270,41 +266,41 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
   }
 }
 
-interface PendingPlace {
+interface PendingEntry {
   readonly entry: GroupEntry;
   readonly topic: string;
   readonly partition: number;
   readonly pending: PendingOffset;
 }
 
-function* pendingOf(entries: readonly GroupEntry[], producerId: number): Generator<PendingPlace> {
+function* pendingOf(entries: readonly GroupEntry[], producerId: number): Generator<PendingEntry> {
   for (const entry of entries)
     for (const [topic, partitions] of entry.pending.get(producerId) ?? [])
       for (const [partition, pending] of partitions) yield { entry, topic, partition, pending };
 }
 
-/** Where the last commit of a partition lies in the log, as far as it is applied or on its way; −1 = there is none. */
+/** Returns the log offset of a partition's latest commit, applied or in flight, or -1. */
 type CommitOrder = (topic: string, partition: number) => number;
 
 /**
- * What is pending is applied, so a commit that is on its way lies behind it in the log, or is of a transaction and says
- * where. If it does not get to the disk, neither does the end, which comes behind it.
+ * Pending offsets are already applied, so a plain in-flight commit is later in the log; a transactional one carries its
+ * own position. If an in-flight commit is lost, so are the records that end the transaction, which follow it.
  */
 function commitOrderOf({ offsets, committing }: GroupEntry): CommitOrder {
-  const underWay = new Map<string, Map<number, number>>();
+  const inFlight = new Map<string, Map<number, number>>();
   for (const { topic, partition, recordOffset = Number.POSITIVE_INFINITY } of [...committing].flat()) {
-    const ofTopic = underWay.get(topic) ?? new Map<number, number>();
-    underWay.set(topic, ofTopic.set(partition, Math.max(recordOffset, ofTopic.get(partition) ?? -1)));
+    const ofTopic = inFlight.get(topic) ?? new Map<number, number>();
+    inFlight.set(topic, ofTopic.set(partition, Math.max(recordOffset, ofTopic.get(partition) ?? -1)));
   }
   return (topic, partition) =>
     Math.max(
       offsets.get(topic)?.get(partition)?.recordOffset ?? -1,
-      underWay.get(topic)?.get(partition) ?? -1,
+      inFlight.get(topic)?.get(partition) ?? -1,
     );
 }
 
-/** As a log holds a marker against what it knows of the producer. */
-function endFault(entries: readonly GroupEntry[], end: TransactionEnd): ErrorCode {
+/** Fences a marker with a stale producer or coordinator epoch, as a partition log does. */
+function checkMarker(entries: readonly GroupEntry[], end: TransactionEnd): ErrorCode {
   for (const { pending } of pendingOf(entries, end.producerId)) {
     if (end.producerEpoch < pending.producerEpoch) return ERROR_CODES.INVALID_PRODUCER_EPOCH;
     if (end.coordinatorEpoch < pending.coordinatorEpoch) return ERROR_CODES.TRANSACTION_COORDINATOR_FENCED;
@@ -312,8 +308,7 @@ function endFault(entries: readonly GroupEntry[], end: TransactionEnd): ErrorCod
   return ERROR_CODES.NONE;
 }
 
-/** Of the last one. */
-function bytesOf(records: readonly StateRecord[]): number {
+function lastRecordBytes(records: readonly StateRecord[]): number {
   const last = records.at(-1);
   return last === undefined ? 0 : last.key.length + (last.value?.length ?? 0);
 }

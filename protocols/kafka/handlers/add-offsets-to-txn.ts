@@ -1,5 +1,5 @@
-// AddOffsetsToTxn (key 25), versions 0–4: a producer says that it is going to commit offsets of a group in its transaction,
-// so that the partition that holds them gets a marker too. Clients of KIP-890 leave it out: TxnOffsetCommit adds the group.
+// AddOffsetsToTxn adds a group's offsets partition to a transaction, so that it receives a marker. KIP-890 clients rely
+// on TxnOffsetCommit instead.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

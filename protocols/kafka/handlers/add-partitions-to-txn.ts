@@ -1,7 +1,5 @@
-// AddPartitionsToTxn (key 24), versions 0–5. Up to 3 a producer says where it is going to write in its transaction: all
-// partitions or none, and where one is at fault the others are told that nothing was tried (55). From 4 on (KIP-890) it is
-// for brokers: several transactions at once, each with `verifyOnly` to ask and add nothing; whoever asks so needs the right
-// to alter the cluster.
+// AddPartitionsToTxn adds all of the partitions or none. Versions 4+ are for brokers (KIP-890): they batch
+// transactions, support `verifyOnly` and require permission to alter the cluster.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -36,7 +34,7 @@ async function handleAddPartitionsToTxn(
       producerId: request.v3AndBelowProducerId,
       producerEpoch: request.v3AndBelowProducerEpoch,
     };
-    return { resultsByTopicV3AndBelow: await addOf(call, claim, request.v3AndBelowTopics) };
+    return { resultsByTopicV3AndBelow: await addPartitions(call, claim, request.v3AndBelowTopics) };
   }
   if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId))
     return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, resultsByTransaction: [] };
@@ -51,28 +49,32 @@ async function handleAddPartitionsToTxn(
 
 async function resultsOf(call: Call, transaction: Transaction): Promise<TopicResult[]> {
   const { topics, verifyOnly } = transaction;
-  if (!verifyOnly) return addOf(call, transaction, topics);
-  const places = placesOf(topics);
-  const codes = await call.kafka.transactions.verify(transaction, places);
+  if (!verifyOnly) return addPartitions(call, transaction, topics);
+  const partitions = flatten(topics);
+  const codes = await call.kafka.transactions.verify(transaction, partitions);
   return resultsFrom(topics, (index) => codes[index] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
-async function addOf(call: Call, claim: ProducerClaim, topics: Topics): Promise<TopicResult[]> {
+async function addPartitions(call: Call, claim: ProducerClaim, topics: Topics): Promise<TopicResult[]> {
   if (!allows(call, 'write', 'transactional-id', claim.transactionalId))
     return resultsFrom(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-  const places = placesOf(topics);
-  const faults = places.map((place) => placeFault(call, place));
+  const partitions = flatten(topics);
+  const faults = partitions.map((partition) => checkPartition(call, partition));
   if (faults.some((fault) => fault !== ERROR_CODES.NONE))
     return resultsFrom(topics, (index) => {
       const fault = faults[index] ?? ERROR_CODES.NONE;
       return fault === ERROR_CODES.NONE ? ERROR_CODES.OPERATION_NOT_ATTEMPTED : fault;
     });
   const { transactionalId, producerId, producerEpoch } = claim;
-  const code = await call.kafka.transactions.add({ transactionalId, producerId, producerEpoch }, places, 0);
+  const code = await call.kafka.transactions.add(
+    { transactionalId, producerId, producerEpoch },
+    partitions,
+    0,
+  );
   return resultsFrom(topics, () => clientFenceCode(code, call.version, FENCED_VERSION_MIN));
 }
 
-function placeFault(call: Call, { topic, partition }: TopicPartition): ErrorCode {
+function checkPartition(call: Call, { topic, partition }: TopicPartition): ErrorCode {
   const view = call.kafka.hub.topics.get(topic);
   if (view?.internal === true || !allows(call, 'write', 'topic', topic))
     return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
@@ -81,13 +83,13 @@ function placeFault(call: Call, { topic, partition }: TopicPartition): ErrorCode
     : ERROR_CODES.NONE;
 }
 
-function placesOf(topics: Topics): TopicPartition[] {
+function flatten(topics: Topics): TopicPartition[] {
   return topics.flatMap(({ name, partitions }) =>
     partitions.map((partition) => ({ topic: name, partition })),
   );
 }
 
-/** @param codeOf of a place, by its index among all of them */
+/** @param codeOf takes an index into the flattened partition list */
 function resultsFrom(topics: Topics, codeOf: (index: number) => ErrorCode): TopicResult[] {
   let next = 0;
   return topics.map(({ name, partitions }) => ({

@@ -1,5 +1,4 @@
-// AlterConfigs (key 33), versions 0–2: what is not named goes back to its default (KIP-133). Topics only; what is wrong
-// with one resource changes nothing of it, and nothing about the others. See changes.ts.
+// AlterConfigs (KIP-133) replaces a topic's configs; omitted ones revert to their defaults. Atomic per resource.
 
 import { type Call, defineApi } from '../api.ts';
 import { alterResources, invalid } from '../configs/changes.ts';
@@ -26,6 +25,6 @@ async function handleAlterConfigs(request: AlterConfigsRequest, call: Call): Pro
 
 function changesOf({ configs }: ResourceRequest) {
   const unset = configs.find(({ value }) => value === null);
-  if (unset !== undefined) return invalid(`${unset.name} has no value`);
+  if (unset !== undefined) return invalid(`Null value not supported for ${unset.name}.`);
   return configs.map(({ name, value }) => ({ name, value: value ?? '', operation: 'set' as const }));
 }

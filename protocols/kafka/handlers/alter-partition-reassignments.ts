@@ -1,5 +1,4 @@
-// AlterPartitionReassignments (key 45), version 0 (KIP-455). Every partition has its one copy on this node: being told so
-// again is done at once, any other node is none that there is, and there is never a move to cancel.
+// AlterPartitionReassignments (KIP-455). This node is the only replica, so the only valid reassignment is a no-op.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -27,7 +26,7 @@ function handleAlterPartitionReassignments(
   call: Call,
 ): AlterPartitionReassignmentsResponse {
   if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) {
-    const errorMessage = 'not allowed to alter the cluster';
+    const errorMessage = 'Cluster authorization failed.';
     return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, responses: [] };
   }
   if (asksTooMuch(request.topics.map(({ partitions }) => partitions.length)))
@@ -51,12 +50,12 @@ function reassign(
     errorMessage,
   });
   if (topics.partition(topic, partitionIndex) === undefined) {
-    const message = `there is no partition ${topic}-${partitionIndex}`;
+    const message = `Partition ${topic}-${partitionIndex} does not exist.`;
     return refused(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, message);
   }
   if (replicas === null) return refused(ERROR_CODES.NO_REASSIGNMENT_IN_PROGRESS, null);
   if (replicas.length === 1 && replicas[0] === cluster.nodeId)
     return { partitionIndex, errorCode: ERROR_CODES.NONE };
-  const message = `a partition has one copy, on node ${cluster.nodeId}`;
+  const message = `The assignment must contain exactly one replica, on broker ${cluster.nodeId}.`;
   return refused(ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message);
 }

@@ -1,15 +1,11 @@
-// ApiVersions (key 18), versions 0–4: what every client asks first. A version that is too new is answered in
-// version 0 with UNSUPPORTED_VERSION and the list, so that the client can ask again (KIP-511); the response
-// header is version 0 in all versions.
-// Features: `group.version` 1, without which no client uses the consumer protocol of KIP-848, and `transaction.version` 2,
-// without which none leaves it to Produce to add partitions to its transactions (KIP-890).
+// ApiVersions. An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the API list, so that the
+// client can retry (KIP-511). The response header is always version 0.
 
 import { type Api, type Call, defineApi, type KafkaContext, type WrittenOutcome } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ApiVersionsRequest, ApiVersionsResponse } from '../messages/api-versions.ts';
 import { writeResponseFrame } from '../wire/headers.ts';
 
-/** First version in which a client says what it is. */
 const CLIENT_NAME_VERSION_MIN = 3;
 /** KIP-511: letters and digits, with dots and dashes inside. */
 const CLIENT_NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
@@ -22,7 +18,7 @@ export const apiVersions = defineApi({
   request: ApiVersionsRequest,
   response: ApiVersionsResponse,
   handle: handleApiVersions,
-  answerUnserved,
+  answerUnserved: handleUnsupportedVersion,
 });
 
 function handleApiVersions(request: ApiVersionsRequest, call: Call): ApiVersionsResponse {
@@ -33,7 +29,7 @@ function handleApiVersions(request: ApiVersionsRequest, call: Call): ApiVersions
   return respond(call.kafka, call.version, ERROR_CODES.NONE);
 }
 
-function answerUnserved({ kafka }: Call): WrittenOutcome {
+function handleUnsupportedVersion({ kafka }: Call): WrittenOutcome {
   const response = respond(kafka, 0, ERROR_CODES.UNSUPPORTED_VERSION);
   return {
     later: undefined,
@@ -44,13 +40,13 @@ function answerUnserved({ kafka }: Call): WrittenOutcome {
   };
 }
 
-/** What the cluster has agreed on, once and for all: there is one node, and it has always spoken all of this. */
+/** Clients need these finalized features to use the consumer protocol (KIP-848) and transactions v2 (KIP-890). */
 const FEATURES: readonly { readonly name: string; readonly level: number }[] = [
   { name: 'group.version', level: 1 },
   { name: 'transaction.version', level: 2 },
 ];
 const FEATURES_EPOCH = 1;
-/** Clients of earlier versions do not know that a feature may be at level 0, which is not at all. */
+/** Older clients cannot parse a minimum feature level of 0. */
 const ZERO_LEVEL_VERSION_MIN = 4;
 
 function respond({ apis }: KafkaContext, version: number, errorCode: ErrorCode): ApiVersionsResponse {
@@ -68,7 +64,7 @@ function respond({ apis }: KafkaContext, version: number, errorCode: ErrorCode):
   };
 }
 
-/** One range per key: what is refused (Produce 0–2) is advertised too. */
+/** One version range per key, including the advertised-only Produce 0–2. */
 function advertised(apis: readonly Api[]): ApiVersionsResponse['apiKeys'] {
   const ranges = new Map<number, { apiKey: number; minVersion: number; maxVersion: number }>();
   for (const { key, min, max } of apis) {

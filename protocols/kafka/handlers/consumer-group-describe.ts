@@ -1,6 +1,4 @@
-// ConsumerGroupDescribe (key 69), versions 0–1 (KIP-848): groups of the consumer protocol, with what each member has
-// and is to have. A group that does not exist, or is a classic one, is GROUP_ID_NOT_FOUND. Version 1 tells which
-// protocol a member speaks (KIP-1099).
+// ConsumerGroupDescribe (KIP-848). Classic groups are reported as not found. Version 1 adds the member type (KIP-1099).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -61,10 +59,10 @@ function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: st
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)
     : OPERATIONS_UNKNOWN;
-  return { ...described(call, entry.consumer), authorizedOperations };
+  return { ...describeGroup(call, entry.consumer), authorizedOperations };
 }
 
-function described(call: Call, group: ConsumerGroup): GroupAnswer {
+function describeGroup(call: Call, group: ConsumerGroup): GroupAnswer {
   return {
     errorCode: ERROR_CODES.NONE,
     groupId: group.groupId,
@@ -87,17 +85,17 @@ function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): Mem
     clientHost,
     memberEpoch: epoch,
     subscribedTopicNames: member.topicNames,
-    // Kafka never says null here, whatever the schema allows.
+    // Kafka never returns null here, although the schema allows it.
     subscribedTopicRegex: member.topicRegex ?? '',
-    // What it was told to give up it has until it says otherwise.
-    assignment: { topicPartitions: named(call, union(assigned, pendingRevocation)) },
-    targetAssignment: { topicPartitions: named(call, group.targets.get(memberId) ?? NO_PARTITIONS) },
+    // A member owns a partition until it confirms the revocation.
+    assignment: { topicPartitions: withTopicNames(call, union(assigned, pendingRevocation)) },
+    targetAssignment: { topicPartitions: withTopicNames(call, group.targets.get(memberId) ?? NO_PARTITIONS) },
     memberType: member.classic === null ? CONSUMER_MEMBER : CLASSIC_MEMBER,
   };
 }
 
-/** Partitions of topics that exist. */
-function named(call: Call, assignment: Assignment): MemberAnswer['assignment']['topicPartitions'] {
+/** Omits deleted topics. */
+function withTopicNames(call: Call, assignment: Assignment): MemberAnswer['assignment']['topicPartitions'] {
   return [...assignment].flatMap(([topicId, partitions]) => {
     const topicName = call.kafka.hub.topics.getById(topicId)?.name;
     return topicName === undefined ? [] : [{ topicId, topicName, partitions }];

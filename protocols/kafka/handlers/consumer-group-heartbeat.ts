@@ -1,7 +1,5 @@
-// ConsumerGroupHeartbeat (key 68), versions 0–1 (KIP-848): a member joins (epoch 0), says what it wants and owns, is
-// told its epoch and partitions, leaves (−1, or −2 to return as the same static member). Answered when what it
-// changed is on disk. Version 1 brings expressions and requires that clients make the member's id.
-// Left out: racks are kept and shown, and no assignor looks at them.
+// ConsumerGroupHeartbeat (KIP-848). Responds once the resulting changes are durable. Version 1 adds regex subscriptions
+// and client-generated member ids. Rack ids are stored, but assignment is not rack-aware.
 
 import { allows, type Call, clientHostOf, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -34,9 +32,9 @@ async function handleConsumerGroupHeartbeat(
 ): Promise<ConsumerGroupHeartbeatResponse> {
   const { groupId, memberId, memberEpoch, instanceId } = request;
   if (!allows(call, 'read', 'group', groupId))
-    return refused(fault('GROUP_AUTHORIZATION_FAILED', 'not allowed to read the group'));
+    return refused(fault('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
   const hidden = request.subscribedTopicNames?.some((name) => !allows(call, 'describe', 'topic', name));
-  if (hidden === true) return refused(fault('TOPIC_AUTHORIZATION_FAILED', 'not allowed to describe a topic'));
+  if (hidden === true) return refused(fault('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
   const problem = requestFault(request, call.version);
   if (problem !== undefined) return refused(problem);
   const { consumers } = call.kafka.groups;
@@ -69,7 +67,10 @@ function requestFault(request: ConsumerGroupHeartbeatRequest, version: number): 
   if (problem !== undefined) return problem;
   if (serverAssignor !== null && memberEpoch > LEAVE_EPOCH && !ASSIGNORS.has(serverAssignor)) {
     const names = [...ASSIGNORS.keys()].join(', ');
-    return fault('UNSUPPORTED_ASSIGNOR', `ServerAssignor ${serverAssignor} is not supported, but ${names}.`);
+    return fault(
+      'UNSUPPORTED_ASSIGNOR',
+      `ServerAssignor ${serverAssignor} is not supported. Supported assignors: ${names}.`,
+    );
   }
   return undefined;
 }

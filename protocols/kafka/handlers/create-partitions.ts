@@ -1,6 +1,4 @@
-// CreatePartitions (key 37), versions 0–3 (KIP-195). Each topic has its own result; a name given twice is refused. An
-// assignment by hand must name this node for every partition that is added. The hub's own topics keep the partitions
-// that they have.
+// CreatePartitions (KIP-195). Topics succeed or fail independently. Internal topics cannot be extended.
 
 import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError } from '../../port/index.ts';
@@ -26,13 +24,13 @@ async function handleCreatePartitions(
   request: CreatePartitionsRequest,
   call: Call,
 ): Promise<CreatePartitionsResponse> {
-  const mentions = new Map<string, number>();
-  for (const { name } of request.topics) mentions.set(name, (mentions.get(name) ?? 0) + 1);
+  const counts = new Map<string, number>();
+  for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
   const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
   const results = await Promise.all(
     [...distinct].map((topic) =>
-      (mentions.get(topic.name) ?? 0) > 1
-        ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'the topic is named more than once')
+      (counts.get(topic.name) ?? 0) > 1
+        ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
         : extendTopic(request, call, topic),
     ),
   );
@@ -47,10 +45,10 @@ async function extendTopic(
   const { hub } = call.kafka;
   const { name, count } = topic;
   if (!allows(call, 'alter', 'topic', name))
-    return refused(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'not allowed to alter the topic');
+    return refused(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   const view = hub.topics.get(name);
   if (view === undefined)
-    return refused(topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, `there is no topic ${name}`);
+    return refused(topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, `Topic '${name}' does not exist.`);
   const added = count - view.partitions.length;
   if (added > 0) {
     const fault = assignmentFault(call, topic, added);
@@ -72,16 +70,16 @@ async function extendTopic(
 function assignmentFault(call: Call, { assignments }: TopicRequest, added: number): string | undefined {
   if (assignments === null) return undefined;
   if (assignments.length !== added)
-    return `${added} partitions are added, and ${assignments.length} are assigned`;
+    return `Attempted to add ${added} partition(s), but ${assignments.length} assignment(s) were specified.`;
   const { nodeId } = call.kafka.hub.cluster;
-  const isHere = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
-  return isHere ? undefined : `every partition must be assigned to node ${nodeId} and to no other`;
+  const isLocal = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
+  return isLocal ? undefined : `Each partition must be assigned to broker ${nodeId} only.`;
 }
 
 function answerOf(topic: TopicRequest, error: undefined | TopicError | Deadline): TopicAnswer {
   if (error === undefined) return { name: topic.name, errorCode: ERROR_CODES.NONE };
   if (error === 'deadline')
-    return refused(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'the partitions may still be made');
+    return refused(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
   return refused(topic, TOPIC_ERROR_CODES[error.error], error.message);
 }
 

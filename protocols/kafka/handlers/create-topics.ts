@@ -1,7 +1,5 @@
-// CreateTopics (key 19), versions 2–7. Each topic has its own result; a name given twice is refused for all of its
-// mentions. −1 partitions or replicas = the hub's default (KIP-464). From version 5 the answer shows what was made
-// (KIP-525), from version 7 its topic id.
-// Left out: replicas on other nodes; an assignment by hand must name this node for every partition.
+// CreateTopics. Topics succeed or fail independently. A partition count or replication factor of -1 selects the default
+// (KIP-464). Version 5 returns the configs (KIP-525) and version 7 the topic id.
 
 import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError, TopicView } from '../../port/index.ts';
@@ -25,13 +23,13 @@ export const createTopics = defineApi({
 });
 
 async function handleCreateTopics(request: CreateTopicsRequest, call: Call): Promise<CreateTopicsResponse> {
-  const mentions = new Map<string, number>();
-  for (const { name } of request.topics) mentions.set(name, (mentions.get(name) ?? 0) + 1);
+  const counts = new Map<string, number>();
+  for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
   const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
   const topics = await Promise.all(
     [...distinct].map((topic) =>
-      (mentions.get(topic.name) ?? 0) > 1
-        ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'the topic is named more than once')
+      (counts.get(topic.name) ?? 0) > 1
+        ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
         : createTopic(request, call, topic),
     ),
   );
@@ -39,7 +37,7 @@ async function handleCreateTopics(request: CreateTopicsRequest, call: Call): Pro
   return { topics };
 }
 
-/** Many clients keep the message to themselves. One that creates what it needs at each start does nothing wrong. */
+/** Logs failures, because many clients hide the error message. Creating an existing topic is routine. */
 function logRefused(call: Call, topics: readonly TopicAnswer[]): void {
   for (const { name, errorCode, errorMessage } of topics) {
     if (errorMessage === null || errorCode === ERROR_CODES.TOPIC_ALREADY_EXISTS) continue;
@@ -57,13 +55,14 @@ async function createTopic(
   const isAllowed =
     allows(call, 'create', 'cluster', hub.cluster.clusterId) || allows(call, 'create', 'topic', topic.name);
   if (!isAllowed)
-    return refused(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'not allowed to create the topic');
+    return refused(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (hub.topics.get(topic.name) !== undefined)
-    return refused(topic, TOPIC_ERROR_CODES.exists, `topic ${topic.name} exists`);
-  const assigned = assignmentFault(call, topic);
-  if (assigned !== undefined) return refused(topic, assigned.code, assigned.message);
+    return refused(topic, TOPIC_ERROR_CODES.exists, `Topic '${topic.name}' already exists.`);
+  const invalid = assignmentFault(call, topic);
+  if (invalid !== undefined) return refused(topic, invalid.code, invalid.message);
   const unset = topic.configs.find(({ value }) => value === null);
-  if (unset !== undefined) return refused(topic, ERROR_CODES.INVALID_CONFIG, `${unset.name} has no value`);
+  if (unset !== undefined)
+    return refused(topic, ERROR_CODES.INVALID_CONFIG, `Null value not supported for ${unset.name}.`);
   try {
     const made = await withDeadline(
       hub.clock,
@@ -72,7 +71,7 @@ async function createTopic(
         name: topic.name,
         partitions: topic.assignments.length > 0 ? topic.assignments.length : topic.numPartitions,
         replicationFactor: topic.replicationFactor,
-        config: ownConfigOf(topic),
+        config: overridesOf(topic),
         validateOnly: request.validateOnly,
       }),
     );
@@ -89,24 +88,24 @@ function assignmentFault(
   const { assignments } = topic;
   if (assignments.length === 0) return undefined;
   if (topic.numPartitions !== -1 || topic.replicationFactor !== -1) {
-    const message = 'an assignment says how many partitions and replicas there are; their numbers must be −1';
+    const message = 'With a manual partition assignment, numPartitions and replicationFactor must be -1.';
     return { code: ERROR_CODES.INVALID_REQUEST, message };
   }
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
   const isDense =
     indexes.size === assignments.length && assignments.every((_item, index) => indexes.has(index));
   const { nodeId } = call.kafka.hub.cluster;
-  const isHere = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
-  if (isDense && isHere) return undefined;
+  const isLocal = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
+  if (isDense && isLocal) return undefined;
   const message = isDense
-    ? `every partition must be assigned to node ${nodeId} and to no other`
-    : 'partitions must be assigned once each, from 0 without a gap';
+    ? `Each partition must be assigned to broker ${nodeId} only.`
+    : 'Partitions should be a consecutive 0-based integer sequence.';
   return { code: ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message };
 }
 
 function answerOf(call: Call, topic: TopicRequest, made: TopicView | TopicError | Deadline): TopicAnswer {
   if (made === 'deadline')
-    return refused(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'the topic may still be made');
+    return refused(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
   if ('error' in made) return refused(topic, TOPIC_ERROR_CODES[made.error], made.message);
   return {
     name: topic.name,
@@ -115,7 +114,7 @@ function answerOf(call: Call, topic: TopicRequest, made: TopicView | TopicError 
     errorMessage: null,
     numPartitions: made.partitions.length,
     replicationFactor: Math.max(1, topic.replicationFactor),
-    configs: call.kafka.hub.topics.describeNewConfig(ownConfigOf(topic)).map(({ name, value, source }) => ({
+    configs: call.kafka.hub.topics.describeNewConfig(overridesOf(topic)).map(({ name, value, source }) => ({
       name,
       value,
       readOnly: false,
@@ -125,8 +124,8 @@ function answerOf(call: Call, topic: TopicRequest, made: TopicView | TopicError 
   };
 }
 
-/** Names are whatever the client sends: `fromEntries` makes an own property of each. */
-function ownConfigOf({ configs }: TopicRequest): Record<string, string> {
+/** Names are untrusted. `fromEntries` defines own properties, so `__proto__` is safe. */
+function overridesOf({ configs }: TopicRequest): Record<string, string> {
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? '']));
 }
 

@@ -1,5 +1,4 @@
-// DeleteGroups (key 42), versions 0–2: each group has its own result. Only a group without members is deleted, its
-// offsets with it; the answer comes when that is on disk.
+// DeleteGroups deletes empty groups and their offsets, and responds once that is durable.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -16,7 +15,6 @@ export const deleteGroups = defineApi({
 });
 
 async function handleDeleteGroups(request: DeleteGroupsRequest, call: Call): Promise<DeleteGroupsResponse> {
-  // A group named twice is deleted, and told of, once.
   const groupIds = [...new Set(request.groupsNames)];
   const results = await Promise.all(
     groupIds.map(async (groupId) => ({ groupId, errorCode: await deleteGroup(call, groupId) })),

@@ -1,7 +1,5 @@
-// DeleteRecords (key 21), versions 0–2 (KIP-107): the log of a partition starts at the offset asked for from now on;
-// −1 asks for the high watermark. At or below the start nothing changes. Answers with the start, durable; −1 with an
-// error. A topic that is only compacted keeps what it has (POLICY_VIOLATION), and so does the hub's own
-// (INVALID_TOPIC_EXCEPTION).
+// DeleteRecords (KIP-107) advances the log start offset and responds once it is durable. Internal and compact-only
+// topics are rejected.
 
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition } from '../../port/index.ts';
@@ -13,8 +11,8 @@ import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-
 const HIGH_WATERMARK = -1;
 const NO_START = -1;
 
-/** Partitions at once: each waits for the disk, and a request may name many. */
-const PARTITIONS_AT_ONCE = 8;
+/** Bounds concurrent disk operations per request. */
+const CONCURRENCY = 8;
 
 type PartitionRequest = DeleteRecordsRequest['topics'][number]['partitions'][number];
 type PartitionAnswer = DeleteRecordsResponse['topics'][number]['partitions'][number];
@@ -38,12 +36,12 @@ async function handleDeleteRecords(
   const topics: DeleteRecordsResponse['topics'][number][] = [];
   for (const { name, partitions } of request.topics) {
     const answers: PartitionAnswer[] = [];
-    for (let from = 0; from < partitions.length; from += PARTITIONS_AT_ONCE) {
-      // Once there was a time limit it stays one: what is left of it is 1 ms at least.
+    for (let from = 0; from < partitions.length; from += CONCURRENCY) {
+      // Keep at least 1 ms, because 0 disables the timeout.
       const timeoutMs = request.timeoutMs <= 0 ? 0 : Math.max(1, deadlineMs - clock.monotonic());
-      const some = partitions.slice(from, from + PARTITIONS_AT_ONCE);
+      const chunk = partitions.slice(from, from + CONCURRENCY);
       answers.push(
-        ...(await Promise.all(some.map((each) => deleteInPartition(call, name, each, timeoutMs)))),
+        ...(await Promise.all(chunk.map((item) => deleteInPartition(call, name, item, timeoutMs)))),
       );
     }
     topics.push({ name, partitions: answers });

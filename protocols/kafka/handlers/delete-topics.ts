@@ -1,5 +1,4 @@
-// DeleteTopics (key 20), versions 1–6; by name, and from version 6 by topic id too (KIP-516). Each topic has its
-// own result; a topic named twice, in whatever way, is refused at each further mention and deleted by none.
+// DeleteTopics, by name or, from version 6, by topic id (KIP-516). A topic listed more than once is not deleted.
 
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicView } from '../../port/index.ts';
@@ -13,7 +12,7 @@ const BY_ID_VERSION_MIN = 6;
 
 type TopicAnswer = DeleteTopicsResponse['responses'][number];
 
-interface Mention {
+interface TopicRef {
   readonly name: string | null;
   readonly topicId: string;
 }
@@ -29,75 +28,79 @@ export const deleteTopics = defineApi({
 });
 
 async function handleDeleteTopics(request: DeleteTopicsRequest, call: Call): Promise<DeleteTopicsResponse> {
-  const mentions: readonly Mention[] =
+  const refs: readonly TopicRef[] =
     call.version >= BY_ID_VERSION_MIN
       ? request.topics
       : request.topicNames.map((name) => ({ name, topicId: ZERO_UUID }));
-  const byTopic = new Map<string, Mention[]>();
-  for (const mention of mentions) {
-    const key = viewOf(call, mention)?.topicId ?? `${mention.topicId}/${mention.name}`;
-    const same = byTopic.get(key);
-    if (same === undefined) byTopic.set(key, [mention]);
-    else same.push(mention);
+  const byTopic = new Map<string, TopicRef[]>();
+  for (const ref of refs) {
+    const key = viewOf(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
+    const duplicates = byTopic.get(key);
+    if (duplicates === undefined) byTopic.set(key, [ref]);
+    else duplicates.push(ref);
   }
-  const responses = await Promise.all([...byTopic.values()].map((same) => answerOf(request, call, same)));
+  const responses = await Promise.all(
+    [...byTopic.values()].map((duplicates) => answerOf(request, call, duplicates)),
+  );
   return { responses };
 }
 
-/** @param same all mentions of one topic, at least one. */
+/** @param duplicates all references to one topic; at least one */
 async function answerOf(
   request: DeleteTopicsRequest,
   call: Call,
-  same: readonly Mention[],
+  duplicates: readonly TopicRef[],
 ): Promise<TopicAnswer> {
-  const mention = merged(same);
-  return same.length > 1
-    ? refused(mention, ERROR_CODES.INVALID_REQUEST, 'the topic is named more than once')
-    : deleteTopic(request, call, mention);
+  const ref = merged(duplicates);
+  return duplicates.length > 1
+    ? refused(ref, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name or id.')
+    : deleteTopic(request, call, ref);
 }
 
-/** All mentions of one topic: its name if one has it, its id if one has it. */
-function merged(mentions: readonly Mention[]): Mention {
+function merged(refs: readonly TopicRef[]): TopicRef {
   return {
-    name: mentions.find(({ name }) => name !== null)?.name ?? null,
-    topicId: mentions.find(({ topicId }) => topicId !== ZERO_UUID)?.topicId ?? ZERO_UUID,
+    name: refs.find(({ name }) => name !== null)?.name ?? null,
+    topicId: refs.find(({ topicId }) => topicId !== ZERO_UUID)?.topicId ?? ZERO_UUID,
   };
 }
 
-function viewOf(call: Call, { name, topicId }: Mention): TopicView | undefined {
+function viewOf(call: Call, { name, topicId }: TopicRef): TopicView | undefined {
   const { topics } = call.kafka.hub;
   return name === null ? topics.getById(topicId) : topics.get(name);
 }
 
-async function deleteTopic(request: DeleteTopicsRequest, call: Call, mention: Mention): Promise<TopicAnswer> {
+async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicRef): Promise<TopicAnswer> {
   const { hub } = call.kafka;
-  const view = viewOf(call, mention);
-  const fault = mentionFault(mention);
-  if (fault !== undefined) return refused(mention, ERROR_CODES.INVALID_REQUEST, fault);
-  const name = view?.name ?? mention.name;
+  const view = viewOf(call, ref);
+  const fault = checkRef(ref);
+  if (fault !== undefined) return refused(ref, ERROR_CODES.INVALID_REQUEST, fault);
+  const name = view?.name ?? ref.name;
   if (name !== null && !allows(call, 'delete', 'topic', name))
-    return refused(mention, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'not allowed to delete the topic');
+    return refused(ref, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (view === undefined) {
-    const code =
-      mention.name === null ? ERROR_CODES.UNKNOWN_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-    return refused(mention, code, 'there is no such topic');
+    const code = ref.name === null ? ERROR_CODES.UNKNOWN_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
+    return refused(ref, code, 'This server does not host this topic.');
   }
   try {
     const failed = await withDeadline(hub.clock, request.timeoutMs, hub.topics.delete(view.name));
     if (failed === 'deadline')
-      return refused(mention, ERROR_CODES.REQUEST_TIMED_OUT, 'the topic may still be deleted');
-    if (failed !== undefined) return refused(mention, TOPIC_ERROR_CODES[failed.error], failed.message);
+      return refused(ref, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
+    if (failed !== undefined) return refused(ref, TOPIC_ERROR_CODES[failed.error], failed.message);
     return { name: view.name, topicId: view.topicId, errorCode: ERROR_CODES.NONE };
   } catch (error) {
-    return refused(mention, unexpected(hub, `DeleteTopics of ${view.name}`, error), null);
+    return refused(ref, unexpected(hub, `DeleteTopics of ${view.name}`, error), null);
   }
 }
 
-function mentionFault({ name, topicId }: Mention): string | undefined {
-  if (name !== null && topicId !== ZERO_UUID) return 'a topic is named by its name or by its id, not by both';
-  return name === null && topicId === ZERO_UUID ? 'a topic needs a name or an id' : undefined;
+function checkRef({ name, topicId }: TopicRef): string | undefined {
+  if (name !== null && topicId !== ZERO_UUID) return 'You may not specify both topic name and topic id.';
+  return name === null && topicId === ZERO_UUID ? 'Neither topic name nor id were specified.' : undefined;
 }
 
-function refused({ name, topicId }: Mention, errorCode: ErrorCode, errorMessage: string | null): TopicAnswer {
+function refused(
+  { name, topicId }: TopicRef,
+  errorCode: ErrorCode,
+  errorMessage: string | null,
+): TopicAnswer {
   return { name, topicId, errorCode, errorMessage };
 }

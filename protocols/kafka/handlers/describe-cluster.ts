@@ -1,5 +1,4 @@
-// DescribeCluster (key 60), versions 0–2. Brokers only: an endpoint type that asks for controllers is refused
-// (KIP-919). No broker is ever fenced (KIP-1073).
+// DescribeCluster. Controller endpoints are not supported (KIP-919), and brokers are never fenced (KIP-1073).
 
 import { type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -28,7 +27,7 @@ function handleDescribeCluster(request: DescribeClusterRequest, call: Call): Des
       endpointType === CONTROLLERS
         ? ERROR_CODES.MISMATCHED_ENDPOINT_TYPE
         : ERROR_CODES.UNSUPPORTED_ENDPOINT_TYPE;
-    const errorMessage = `this listener serves brokers, not endpoint type ${endpointType}`;
+    const errorMessage = `Unsupported endpoint type ${endpointType}. This is a broker endpoint.`;
     return { errorCode, errorMessage, clusterId: '', brokers: [] };
   }
   return {

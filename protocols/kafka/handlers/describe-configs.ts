@@ -1,8 +1,5 @@
-// DescribeConfigs (key 32), versions 1–4. Topics: every config that Kafka knows, with what is in effect, from where, and
-// which values stand behind it. The node (by its id): broker-configs.ts, nothing of which can be changed while it
-// runs; the dynamic defaults of all brokers (no name) are therefore none. Groups: what their members are told. Of
-// loggers and client metrics nothing is configured, and nothing shown. Keys null = all (empty = all as well, as in Kafka);
-// types and documentation from version 3.
+// DescribeConfigs for topics, this broker and groups. Cluster defaults, loggers and client metrics have no configs. As
+// in Kafka, a null or empty key list selects all configs.
 
 import type { TopicConfigEntry } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
@@ -24,7 +21,7 @@ import {
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeConfigsRequest, DescribeConfigsResponse } from '../messages/describe-configs.ts';
 
-/** What is described is a thousand times what names it: a request names so many, each once. */
+/** Bounds the response, which can be a thousand times larger than the request. */
 const RESOURCES_MAX = 10_000;
 
 type ResourceRequest = DescribeConfigsRequest['resources'][number];
@@ -53,7 +50,7 @@ function handleDescribeConfigs(request: DescribeConfigsRequest, call: Call): Des
         ? describeResource(request, call, resource)
         : refused(resource, {
             code: ERROR_CODES.INVALID_REQUEST,
-            message: `at most ${RESOURCES_MAX} at once`,
+            message: `A request can describe at most ${RESOURCES_MAX} resources.`,
           }),
     );
   }
@@ -106,13 +103,13 @@ function configsOf(call: Call, resourceType: number, name: string): readonly Con
       return nodeFault(call, name) ?? [];
     case RESOURCE_TYPES.clientMetrics:
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
-      return name === '' ? unnamed('a subscription of client metrics') : [];
+      return name === '' ? unnamed('Client metrics subscription') : [];
     case RESOURCE_TYPES.group:
       if (!allows(call, 'describe', 'group', name)) return notAllowed(`group ${name}`, 'group');
-      if (name === '') return unnamed('a group');
+      if (name === '') return unnamed('Group');
       return groupConfigs(call).map((config) => brokerConfigAnswer(config, false));
     default:
-      return { code: ERROR_CODES.INVALID_REQUEST, message: `there are no resources of type ${resourceType}` };
+      return { code: ERROR_CODES.INVALID_REQUEST, message: `Unknown resource type ${resourceType}.` };
   }
 }
 
@@ -120,17 +117,17 @@ function mayDescribeCluster(call: Call): boolean {
   return allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId);
 }
 
-function notAllowed(what: string, kind: 'group' | 'cluster' = 'cluster'): ResourceFault {
+function notAllowed(resource: string, kind: 'group' | 'cluster' = 'cluster'): ResourceFault {
   const code =
     kind === 'group' ? ERROR_CODES.GROUP_AUTHORIZATION_FAILED : ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED;
-  return { code, message: `not allowed to describe ${what}` };
+  return { code, message: `Not authorized to describe ${resource}.` };
 }
 
-function unnamed(what: string): ResourceFault {
-  return { code: ERROR_CODES.INVALID_REQUEST, message: `${what} has a name` };
+function unnamed(resource: string): ResourceFault {
+  return { code: ERROR_CODES.INVALID_REQUEST, message: `${resource} name must not be empty.` };
 }
 
-/** The values that would count one after the other, if the one before were taken away: that is what synonyms are. */
+/** Synonyms are listed in order of precedence. */
 function topicConfigAnswer(entry: TopicConfigEntry): ConfigAnswer {
   const { name, value, source, hubValue, defaultValue } = entry;
   const synonyms: Synonym[] = [];
@@ -155,11 +152,11 @@ function topicConfigAnswer(entry: TopicConfigEntry): ConfigAnswer {
 }
 
 function brokerConfigAnswer(config: BrokerConfig, readOnly: boolean): ConfigAnswer {
-  const { name, value, byDefault } = config;
-  const isConfigured = value !== byDefault;
+  const { name, value, byDefault: defaultValue } = config;
+  const isConfigured = value !== defaultValue;
   const synonyms: Synonym[] = [];
   if (isConfigured && value !== null) synonyms.push({ name, value, source: CONFIG_SOURCES.hub });
-  if (byDefault !== null) synonyms.push({ name, value: byDefault, source: CONFIG_SOURCES.default });
+  if (defaultValue !== null) synonyms.push({ name, value: defaultValue, source: CONFIG_SOURCES.default });
   return {
     name,
     value,

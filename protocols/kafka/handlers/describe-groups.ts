@@ -1,6 +1,5 @@
-// DescribeGroups (key 15), versions 0–6: classic groups with their members; what a member subscribed to and was
-// assigned is told while the group is stable. A group that does not exist is Dead, and from version 6 an error too
-// (GROUP_ID_NOT_FOUND, KIP-1043). Groups of the consumer protocol are none to this API, see ConsumerGroupDescribe.
+// DescribeGroups, for classic groups only. An unknown group is reported as Dead, and from version 6 also as
+// GROUP_ID_NOT_FOUND (KIP-1043).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -43,10 +42,10 @@ function describe(request: DescribeGroupsRequest, call: Call, groupId: string): 
       ? refused(groupId, ERROR_CODES.GROUP_ID_NOT_FOUND, 'Dead', message)
       : { ...refused(groupId, ERROR_CODES.NONE, 'Dead'), authorizedOperations };
   }
-  return { ...described(entry.group), authorizedOperations };
+  return { ...describeGroup(entry.group), authorizedOperations };
 }
 
-function described(group: Group): GroupAnswer {
+function describeGroup(group: Group): GroupAnswer {
   const isStable = group.state === 'stable';
   return {
     errorCode: ERROR_CODES.NONE,
@@ -66,12 +65,11 @@ function memberOf(group: Group, member: Member, isStable: boolean): GroupAnswer[
     clientId,
     clientHost,
     memberMetadata: isStable ? metadataOf(member, group.protocolName) : NO_ASSIGNMENT,
-    // Between two rounds, what it had in the last one.
+    // During a rebalance, this is the previous generation's assignment.
     memberAssignment: member.assignment,
   };
 }
 
-/** @param errorMessage goes to those versions that have the field, which are those in which it is said. */
 function refused(
   groupId: string,
   errorCode: ErrorCode,

@@ -1,6 +1,5 @@
-// DescribeLogDirs (key 35), versions 1–4 (KIP-113, KIP-827): the one directory of this node, what partitions take in it,
-// and, from version 4, what the file system has. Partitions that are not there, or whose logs did not open, are left
-// out. A leader lags behind nothing, and nothing is moved between directories.
+// DescribeLogDirs (KIP-113) reports the single data directory, with disk space from version 4 (KIP-827). Unknown and
+// offline partitions are omitted.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

@@ -1,5 +1,4 @@
-// DescribeProducers (key 61), version 0 (KIP-664): the producers that a partition remembers. Each partition has its own
-// result; to name one again is refused, for a few bytes would ask for as many producers as there are.
+// DescribeProducers (KIP-664). Duplicate partitions are rejected, so that a small request cannot cause a huge response.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';

@@ -1,6 +1,5 @@
-// DescribeTopicPartitions (key 75), version 0 (KIP-966): topics by name, a page at a time. No topics asks for all of
-// them. A page has as many partitions as the client asks for, and 2,000 at most; the cursor says where the next one
-// begins. Replicas that may become leaders without being in sync there are none.
+// DescribeTopicPartitions (KIP-966), paginated by a cursor. An empty topic list selects all topics. There are no
+// eligible leader replicas.
 
 import type { TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
@@ -37,21 +36,22 @@ function handleDescribeTopicPartitions(
   if (cursor !== null && !isLegalCursor(request)) {
     return { topics: request.topics.map(({ name }) => refused(name, ERROR_CODES.INVALID_REQUEST)) };
   }
-  let room = Math.max(1, Math.min(request.responsePartitionLimit, PAGE_PARTITIONS_MAX));
+  let remaining = Math.max(1, Math.min(request.responsePartitionLimit, PAGE_PARTITIONS_MAX));
   const topics: TopicAnswer[] = [];
   for (const name of names) {
     const from = name === cursor?.topicName ? cursor.partitionIndex : 0;
     const topic = call.kafka.hub.topics.get(name);
-    if (room === 0) return { topics, nextCursor: { topicName: name, partitionIndex: from } };
-    topics.push(describeTopic(call, name, topic, from, from + room));
+    if (remaining === 0) return { topics, nextCursor: { topicName: name, partitionIndex: from } };
+    topics.push(describeTopic(call, name, topic, from, from + remaining));
     const partitions = Math.max(0, (topic?.partitions.length ?? 0) - from);
-    if (partitions > room) return { topics, nextCursor: { topicName: name, partitionIndex: from + room } };
-    room -= partitions;
+    if (partitions > remaining)
+      return { topics, nextCursor: { topicName: name, partitionIndex: from + remaining } };
+    remaining -= partitions;
   }
   return { topics };
 }
 
-/** From the cursor on, by name. */
+/** Sorted topic names, starting at the cursor. */
 function namesOf({ topics, cursor }: DescribeTopicPartitionsRequest, call: Call): readonly string[] {
   const first = cursor?.topicName ?? '';
   const names =
@@ -64,7 +64,7 @@ function namesOf({ topics, cursor }: DescribeTopicPartitionsRequest, call: Call)
   return names.filter((name) => name >= first);
 }
 
-/** It points into the topics that are asked for. */
+/** The cursor must refer to a requested topic. */
 function isLegalCursor({ topics, cursor }: DescribeTopicPartitionsRequest): boolean {
   if (cursor === null) return true;
   const isAsked = topics.length === 0 || topics.some(({ name }) => name === cursor.topicName);

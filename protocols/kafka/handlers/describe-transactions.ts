@@ -1,5 +1,4 @@
-// DescribeTransactions (key 65), version 0 (KIP-664): where each transaction stands and what it holds, the partitions of its
-// groups' offsets included.
+// DescribeTransactions (KIP-664). The partition list includes partitions of the offsets topic.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -21,7 +20,7 @@ export const describeTransactions = defineApi({
   handle: handleDescribeTransactions,
 });
 
-/** An id that is named twice is described once, for a few bytes would ask for as much as there is. */
+/** Deduplicates ids, so that a small request cannot cause a huge response. */
 function handleDescribeTransactions(
   request: DescribeTransactionsRequest,
   call: Call,
@@ -40,7 +39,6 @@ function describe(call: Call, transactionalId: string): Described {
   const transaction = transactions.store.get(transactionalId)?.transaction;
   if (transaction === undefined) return refused(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_NOT_FOUND);
   const { timeoutMs, startedAtMs, producerId, producerEpoch, partitions, state } = transaction;
-  // Of its topics a client is told those that it may know of.
   const topics = [...partitions].filter(
     ([topic]) => hub.topics.get(topic)?.internal === true || allows(call, 'describe', 'topic', topic),
   );

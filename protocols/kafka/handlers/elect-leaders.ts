@@ -1,6 +1,5 @@
-// ElectLeaders (key 43), versions 0–2 (KIP-183, KIP-460). The one copy of a partition leads it, or its log did not open
-// and nobody does: an election is never needed, and never helps. Topics null = all of them, each without
-// the partitions that need none.
+// ElectLeaders (KIP-183, KIP-460). A partition's only replica is either the leader or offline, so no election takes
+// place. A null topic list selects all topics and omits partitions that need no election.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -34,10 +33,10 @@ function handleElectLeaders(request: ElectLeadersRequest, call: Call): ElectLead
       ...(call.version >= 1 ? { errorCode: ERROR_CODES.INVALID_REQUEST } : {}),
       replicaElectionResults: [],
     };
-  const refusal = refusalOf(call, electionType);
+  const refusal = checkRequest(call, electionType);
   if (refusal !== undefined) {
     const replicaElectionResults = resultsOf(topicPartitions ?? [], () => refusal);
-    // Version 0 has no error of the whole.
+    // Version 0 has no top-level error code.
     return { ...(call.version >= 1 ? { errorCode: refusal.errorCode } : {}), replicaElectionResults };
   }
   if (topicPartitions !== null) {
@@ -48,13 +47,13 @@ function handleElectLeaders(request: ElectLeadersRequest, call: Call): ElectLead
   return { replicaElectionResults: all };
 }
 
-function refusalOf(call: Call, electionType: number): Outcome | undefined {
+function checkRequest(call: Call, electionType: number): Outcome | undefined {
   if (electionType !== PREFERRED && electionType !== UNCLEAN) {
-    const errorMessage = `there is no election of type ${electionType}`;
+    const errorMessage = `Unknown election type ${electionType}.`;
     return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage };
   }
   if (allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) return undefined;
-  const errorMessage = 'not allowed to alter the cluster';
+  const errorMessage = 'Cluster authorization failed.';
   return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage };
 }
 
@@ -74,14 +73,14 @@ function resultsOf(
 function outcomeOf(call: Call, topic: string, partition: number, electionType: number): Outcome {
   const { topics, cluster } = call.kafka.hub;
   if (topics.partition(topic, partition) === undefined) {
-    const errorMessage = `there is no partition ${topic}-${partition}`;
+    const errorMessage = `Partition ${topic}-${partition} does not exist.`;
     return { errorCode: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, errorMessage };
   }
   if (cluster.leaderOf(topic, partition) >= 0)
-    return { errorCode: ERROR_CODES.ELECTION_NOT_NEEDED, errorMessage: 'the only copy leads' };
+    return { errorCode: ERROR_CODES.ELECTION_NOT_NEEDED, errorMessage: 'Leader election not needed.' };
   const errorCode =
     electionType === PREFERRED
       ? ERROR_CODES.PREFERRED_LEADER_NOT_AVAILABLE
       : ERROR_CODES.ELIGIBLE_LEADERS_NOT_AVAILABLE;
-  return { errorCode, errorMessage: `the log of ${topic}-${partition} is not open` };
+  return { errorCode, errorMessage: `The only replica of ${topic}-${partition} is offline.` };
 }

@@ -1,6 +1,5 @@
-// EndTxn (key 26), versions 0–5. Answered when the decision is on disk; the markers follow, and what the producer asks next
-// waits for them. From version 5 on (KIP-890) the answer has the epoch that the producer goes on with, and another id when its
-// epochs have run out.
+// EndTxn responds once the decision is durable. Markers are written afterwards, and the producer's next request waits
+// for them. Version 5 returns the bumped epoch, or a new producer id if the epoch is exhausted (KIP-890).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

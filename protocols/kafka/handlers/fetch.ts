@@ -1,10 +1,9 @@
-// Fetch (key 1), versions 4–17; since 13 topics are named by id (KIP-516). What is asked for comes from the request or
-// from a session (KIP-227, sessions.ts); what is read of it, from reading.ts. Stored records are encoded to
-// uncompressed v2 batches when the answer is written; while a Fetch waits it holds nothing but its request. Errors
-// answer at once (KIP-74 sizes, KIP-320 epochs, KIP-595 diverging epochs, KIP-951 leaders). Who reads what is committed is
-// told which transactions of what it gets were aborted, and leaves them out itself (KIP-98).
+// Fetch. Stored records are encoded as uncompressed v2 batches when the response is written, and a waiting fetch holds
+// no record data. Errors are returned without waiting. A read_committed consumer receives the list of aborted
+// transactions and filters records itself (KIP-98).
 //
-// Left out: replicas, rack-aware reads.
+// Supports size limits (KIP-74), sessions (KIP-227), epoch checks (KIP-320, KIP-595), topic ids (KIP-516) and leader
+// hints (KIP-951). Replica fetches and rack-aware reads are not supported.
 
 import type { AbortedTransaction, Partition } from '../../port/index.ts';
 import { allows, type Call, defineApi, Later } from '../api.ts';
@@ -21,7 +20,7 @@ import {
   takeEncoded,
 } from '../fetch/reading.ts';
 import type { FetchedPartition, FetchSession } from '../fetch/session.ts';
-import type { FetchContext } from '../fetch/sessions.ts';
+import type { FetchPlan } from '../fetch/sessions.ts';
 import { type Watched, waitForBytes } from '../fetch/wait.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
 import { encodeEmptyStretch } from '../records/empty-range.ts';
@@ -33,15 +32,14 @@ const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
 const NO_RECORDS = Buffer.alloc(0);
 
-/** Until then only partitions have errors. */
+/** Earlier versions have no top-level error code. */
 const REQUEST_ERROR_SINCE_VERSION = 7;
 const SESSIONS_SINCE_VERSION = 7;
 const IDS_SINCE_VERSION = 13;
-/** Who asks the wrong node is told the right one (KIP-951). */
+/** First version with leader hints (KIP-951). */
 const LEADERS_SINCE_VERSION = 16;
 
 type PartitionAnswer = FetchResponse['responses'][number]['partitions'][number];
-/** Being put together. */
 interface TopicAnswer {
   readonly topic: string;
   readonly topicId: string;
@@ -51,10 +49,10 @@ interface TopicAnswer {
 interface Fetch extends FetchReading {
   readonly request: FetchRequest;
   readonly call: Call;
-  readonly context: Exclude<FetchContext, { readonly kind: 'refused' }>;
-  /** Of a session, those that are due. */
+  readonly context: Exclude<FetchPlan, { readonly kind: 'refused' }>;
+  /** In an incremental fetch, only the partitions that are due. */
   items: readonly FetchItem[];
-  /** What will be asked for next; once the answer is made. */
+  /** Ranges to prefetch after the response is sent. */
   readonly next: NextStretch[];
 }
 
@@ -72,7 +70,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<F
   const isLegal = ISOLATION_LEVELS.has(request.isolationLevel);
   if (!isLegal && call.version >= REQUEST_ERROR_SINCE_VERSION)
     return { errorCode: ERROR_CODES.INVALID_REQUEST, responses: [] };
-  const context = call.kafka.fetchSessions.begin(request, namesById(call));
+  const context = call.kafka.fetchSessions.begin(request, usesTopicIds(call));
   if (context.kind === 'refused') return { errorCode: context.errorCode, responses: [] };
   const bytesMax = Math.max(0, Math.min(request.maxBytes, call.kafka.settings.fetchBytesMax));
   const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
@@ -80,15 +78,15 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<F
   const items = itemsOf(fetched, request, call);
   if (!isLegal) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
   const { cursor, stretches } = call.kafka;
-  const isById = namesById(call);
+  const isById = usesTopicIds(call);
   const fetch: Fetch = { request, call, context, upTo, bytesMax, items, cursor, stretches, isById, next: [] };
-  const afterwards = (): void => {
+  const onSent = (): void => {
     for (const next of fetch.next) void encodeAhead(call.kafka, next);
   };
-  return Later.of(runFetch(fetch), () => respond(fetch), { afterwards });
+  return Later.of(runFetch(fetch), () => respond(fetch), { afterwards: onSent });
 }
 
-/** Resolves when the answer can be made of what was read. */
+/** Reads the partitions, waiting for `minBytes` if necessary. */
 async function runFetch(fetch: Fetch): Promise<void> {
   const { request, call, context, upTo } = fetch;
   const bytes = await readItems(fetch);
@@ -100,45 +98,50 @@ async function runFetch(fetch: Fetch): Promise<void> {
   const mayWait =
     maxWaitMs > 0 &&
     (items.length > 0 || session !== undefined) &&
-    items.every((item) => isGood(item) && item.diverging === undefined);
+    items.every((item) => hasNoError(item) && item.diverging === undefined);
   if (mayWait && bytes < minBytes) {
     const watched = items.map(watchedOf);
-    // What was read is let go: it would be kept in memory for as long as the wait lasts.
+    // Do not pin buffers during the wait.
     for (const item of items) letGo(item);
     const missingBytes = minBytes - bytes;
-    const how = await waitForBytes(call, { watched, session, missingBytes, maxWaitMs, upTo });
-    if (how === 'gone') return;
+    const { hub, timings } = call.kafka;
+    const wait = { watched, session, missingBytes, maxWaitMs, upTo };
+    const outcome = await waitForBytes(hub, {
+      ...wait,
+      histogram: timings.fetchWait,
+      onCancel: call.onHurry,
+    });
+    if (outcome === 'gone') return;
     if (session !== undefined) fetch.items = itemsOf(session.due(upTo), request, call);
     await readItems(fetch);
   }
 }
 
-/** Partitions that have advanced while others were read. */
+/** Adds partitions that advanced during the read. */
 function addDue(fetch: Fetch, session: FetchSession): void {
   const { items, request, call } = fetch;
-  const known = new Set(items.map(({ asked }) => asked));
-  const more = session.due(fetch.upTo).filter((asked) => !known.has(asked));
+  const known = new Set(items.map(({ asked: source }) => source));
+  const more = session.due(fetch.upTo).filter((source) => !known.has(source));
   if (more.length > 0) fetch.items = [...items, ...itemsOf(more, request, call)];
 }
 
-/** In order, those at fault at the end. */
+/** Keeps the request order, but moves partitions with errors to the end. */
 function itemsOf(fetched: readonly FetchedPartition[], request: FetchRequest, call: Call): FetchItem[] {
-  const items = fetched.map((each) => itemOf(each, request, call));
-  if (items.every(isGood)) return items;
-  return [...items.filter(isGood), ...items.filter((item) => !isGood(item))];
+  const items = fetched.map((source) => itemOf(source, request, call));
+  if (items.every(hasNoError)) return items;
+  return [...items.filter(hasNoError), ...items.filter((item) => !hasNoError(item))];
 }
 
-function isGood({ errorCode }: FetchItem): boolean {
+function hasNoError({ errorCode }: FetchItem): boolean {
   return errorCode === ERROR_CODES.NONE;
 }
 
-function itemOf(asked: FetchedPartition, { replicaId, replicaState }: FetchRequest, call: Call): FetchItem {
-  const { topic, request } = asked;
-  // Undefined when no topic has the id asked for.
-  const name = namesById(call) ? call.kafka.hub.topics.getById(topic.topicId)?.name : topic.topic;
+function itemOf(source: FetchedPartition, { replicaId, replicaState }: FetchRequest, call: Call): FetchItem {
+  const { topic, request } = source;
+  const name = usesTopicIds(call) ? call.kafka.hub.topics.getById(topic.topicId)?.name : topic.topic;
   const partition = name === undefined ? undefined : call.kafka.hub.topics.partition(name, request.partition);
   const item: FetchItem = {
-    asked,
+    asked: source,
     topic,
     request,
     partition,
@@ -151,32 +154,32 @@ function itemOf(asked: FetchedPartition, { replicaId, replicaState }: FetchReque
     compactionCount: -1,
     emptyUpTo: -1,
   };
-  if (name === undefined) item.errorCode = unknownIdFault(topic, call);
+  if (name === undefined) item.errorCode = unknownIdError(topic, call);
   else if (!allows(call, 'read', 'topic', name)) item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   else if (partition === undefined) item.errorCode = ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   else {
     item.errorCode = leaderEpochFault(partition, request.currentLeaderEpoch);
     if (item.errorCode !== ERROR_CODES.NONE) return item;
     if (Math.max(replicaId, replicaState.replicaId) >= 0)
-      item.errorCode = replicaFault(request.currentLeaderEpoch);
-    else diverge(item, partition);
+      item.errorCode = replicaFetchError(request.currentLeaderEpoch);
+    else checkDivergence(item, partition);
   }
   return item;
 }
 
-/** A session that knew the topic is told when another one has its name. */
-function unknownIdFault({ knownAs }: FetchItem['topic'], call: Call): ErrorCode {
-  const isMadeAgain = knownAs !== undefined && call.kafka.hub.topics.get(knownAs) !== undefined;
-  return isMadeAgain ? ERROR_CODES.INCONSISTENT_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_ID;
+/** Distinguishes a topic that was recreated during the session from an unknown one. */
+function unknownIdError({ knownAs: resolvedName }: FetchItem['topic'], call: Call): ErrorCode {
+  const isRecreated = resolvedName !== undefined && call.kafka.hub.topics.get(resolvedName) !== undefined;
+  return isRecreated ? ERROR_CODES.INCONSISTENT_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_ID;
 }
 
-/** There are no followers here: a broker that asks as one believes in something that is not so. */
-function replicaFault(currentLeaderEpoch: number): ErrorCode {
+/** There are no followers, so a replica fetch implies stale metadata. */
+function replicaFetchError(currentLeaderEpoch: number): ErrorCode {
   return currentLeaderEpoch < 0 ? ERROR_CODES.NOT_LEADER_OR_FOLLOWER : ERROR_CODES.UNKNOWN_LEADER_EPOCH;
 }
 
-/** Whether the reader's last epoch ended here where it believes (KIP-595): if not it is told where, and gets no records. */
-function diverge(item: FetchItem, partition: Partition): void {
+/** Detects log divergence (KIP-595). A diverged consumer gets the epoch's end offset and no records. */
+function checkDivergence(item: FetchItem, partition: Partition): void {
   const { lastFetchedEpoch, fetchOffset } = item.request;
   if (lastFetchedEpoch < 0) return;
   const end = partition.endOfEpoch(lastFetchedEpoch);
@@ -186,23 +189,23 @@ function diverge(item: FetchItem, partition: Partition): void {
     item.diverging = { epoch: end.leaderEpoch, endOffset: end.endOffset };
 }
 
-function namesById(call: Call): boolean {
+function usesTopicIds(call: Call): boolean {
   return call.version >= IDS_SINCE_VERSION;
 }
 
 function watchedOf(item: FetchItem): Watched {
   // Only items without an error wait, and those have a partition.
   const partition = item.partition as Partition;
-  const { asked, request } = item;
+  const { asked: source, request } = item;
   return {
     partition,
-    asked,
+    asked: source,
     fetchOffset: request.fetchOffset,
     countedUpTo: item.ranges.at(-1)?.nextOffset ?? Math.max(item.emptyUpTo, item.encodedUpTo),
   };
 }
 
-/** Called when the answer is written: the encoder's output is copied out before the next one. */
+/** Runs just before the write, which copies the shared encoder's output. */
 function respond(fetch: Fetch): FetchResponse {
   const { context, call, request } = fetch;
   call.kafka.encoder.reset();
@@ -221,8 +224,8 @@ function respond(fetch: Fetch): FetchResponse {
   for (const item of fetch.items) {
     const answer = answerOf(fetch, item, encodedBytes);
     encodedBytes += answer.records?.length ?? 0;
-    const isTold = session === undefined || session.tell(item, item.partition, answer);
-    if (!isTold && context.kind === 'incremental') continue;
+    const mustInclude = session === undefined || session.tell(item, item.partition, answer);
+    if (!mustInclude && context.kind === 'incremental') continue;
     if (item.topic !== topic)
       responses.push({ topic: item.topic.topic, topicId: item.topic.topicId, partitions: [] });
     topic = item.topic;
@@ -233,11 +236,16 @@ function respond(fetch: Fetch): FetchResponse {
   return { sessionId: session?.id ?? 0, responses, nodeEndpoints };
 }
 
-/** The session that the answer belongs to; a full request that asks for one gets it now. */
+/** Returns the request's session, creating one if a full request calls for it. */
 function sessionOf({ context, call, upTo }: Fetch): FetchSession | undefined {
   if (context.kind === 'incremental') return context.session;
   if (!context.opensSession || call.version < SESSIONS_SINCE_VERSION) return undefined;
-  return call.kafka.fetchSessions.open(context.fetched, namesById(call), call.principal.remoteAddress, upTo);
+  return call.kafka.fetchSessions.open(
+    context.fetched,
+    usesTopicIds(call),
+    call.principal.remoteAddress,
+    upTo,
+  );
 }
 
 function answerOf(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionAnswer {
@@ -254,14 +262,14 @@ function answerOf(fetch: Fetch, item: FetchItem, encodedBytes: number): Partitio
   };
 }
 
-/** What was encoded before, and behind it what was read, which is let go. */
+/** Combines the cached ranges with newly encoded records, and releases the item. */
 function encodeItem(
   fetch: Fetch,
   item: FetchItem,
   partition: Partition,
   encodedBytes: number,
 ): Pick<PartitionAnswer, 'records' | 'abortedTransactions'> {
-  // Of a session with very many partitions that is all but a few.
+  // Fast path for idle partitions.
   if (item.encoded.length === 0 && item.ranges.length === 0 && item.emptyUpTo < 0)
     return { records: NO_RECORDS, abortedTransactions: fetch.upTo === 'lastStable' ? [] : null };
   const { encoder, counters } = fetch.call.kafka;
@@ -271,17 +279,17 @@ function encodeItem(
   const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax - encodedBytes);
   let ownBytes = dropUnfit(item, bytesMax, encodedBytes === 0);
   if (item.ranges.length > 0) {
-    // Others that waited for the same records may have had their turn since these were read.
+    // Another fetch may have cached these records since they were read.
     const bytes = takeEncoded(fetch, item, partition, bytesMax - ownBytes);
     ownBytes += bytes;
     if (bytes > 0 && 2 * ownBytes > bytesMax) letRangesGo(item);
   }
   const atLeastOne = encodedBytes + ownBytes === 0;
   const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - ownBytes, atLeastOne });
-  noteNext(fetch, item, { offset: encoded.nextOffset, byteLength: ownBytes + encoded.bytes.length });
-  const kept = fetch.stretches.offer(partition, fetch.upTo, encoded);
-  const lasting = kept === undefined ? item.encoded : [...item.encoded, kept];
-  const passing = kept === undefined ? encoder.slice(start) : NO_RECORDS;
+  planPrefetch(fetch, item, { offset: encoded.nextOffset, byteLength: ownBytes + encoded.bytes.length });
+  const inserted = fetch.stretches.offer(partition, fetch.upTo, encoded);
+  const cached = inserted === undefined ? item.encoded : [...item.encoded, inserted];
+  const uncached = inserted === undefined ? encoder.slice(start) : NO_RECORDS;
   const aborted: AbortedTransaction[] = [];
   for (const stretch of [...item.encoded, encoded]) {
     counters.recordsFetched += stretch.records;
@@ -289,10 +297,10 @@ function encodeItem(
   }
   listContinuedAbortFirst(aborted, (item.encoded[0] ?? encoded).bytes, item.request.fetchOffset);
   const pieces = new RecordPieces(
-    lasting.map((each) => each.lasting),
-    passing,
+    cached.map((range) => range.lasting),
+    uncached,
   );
-  // Whoever writes them holds them now.
+  // Ownership of the cached ranges passes to the response.
   item.encoded = [];
   letGo(item);
   return {
@@ -301,7 +309,7 @@ function encodeItem(
   };
 }
 
-function noteNext(
+function planPrefetch(
   { call, upTo, bytesMax, next }: Fetch,
   item: FetchItem,
   end: { readonly offset: number; readonly byteLength: number },
@@ -319,9 +327,9 @@ function refused({ call }: Fetch, { request, partition, errorCode }: FetchItem):
     abortedTransactions: null,
     records: NO_RECORDS,
   };
-  const isElsewhere =
+  const isWrongLeader =
     errorCode === ERROR_CODES.NOT_LEADER_OR_FOLLOWER || errorCode === ERROR_CODES.FENCED_LEADER_EPOCH;
-  if (call.version < LEADERS_SINCE_VERSION || !isElsewhere || partition === undefined) return answer;
+  if (call.version < LEADERS_SINCE_VERSION || !isWrongLeader || partition === undefined) return answer;
   const leaderId = call.kafka.hub.cluster.leaderOf(partition.topic, partition.partition);
   return { ...answer, currentLeader: { leaderId, leaderEpoch: partition.leaderEpoch } };
 }

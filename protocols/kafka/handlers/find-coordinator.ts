@@ -1,6 +1,4 @@
-// FindCoordinator (key 10), versions 0–6: of groups and of transactions; many keys at once from version 4 (KIP-699).
-// Versions 5 and 6 add an error of transactions and share groups.
-// Left out: share groups.
+// FindCoordinator for groups and transactions, batched from version 4 (KIP-699). Share groups are not supported.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -36,24 +34,24 @@ function coordinatorOf(call: Call, keyType: number, key: string): Coordinator {
     case GROUP:
       return allows(call, 'describe', 'group', key)
         ? nodeOf(call, 'group', key)
-        : refused(key, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, 'not allowed to describe the group');
+        : refused(key, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, 'Group authorization failed.');
     case TRANSACTION:
       return allows(call, 'describe', 'transactional-id', key)
         ? nodeOf(call, 'transaction', key)
         : refused(
             key,
             ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            'not allowed to describe the transactional id',
+            'Transactional Id authorization failed.',
           );
     default:
-      return refused(key, ERROR_CODES.INVALID_REQUEST, `no coordinators of type ${keyType}`);
+      return refused(key, ERROR_CODES.INVALID_REQUEST, `Unsupported coordinator type ${keyType}.`);
   }
 }
 
 function nodeOf(call: Call, kind: 'group' | 'transaction', key: string): Coordinator {
   const nodeId = call.kafka.hub.cluster.coordinatorOf(kind, key);
   if (nodeId < 0)
-    return refused(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `the ${kind} has no coordinator now`);
+    return refused(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `The ${kind} coordinator is not available.`);
   return { key, nodeId, ...endpointOf(call, nodeId), errorCode: ERROR_CODES.NONE, errorMessage: null };
 }
 

@@ -1,4 +1,4 @@
-// Heartbeat (key 12), versions 0–4. Answered at once; 27 tells a member to join the new round.
+// Heartbeat for classic group members. REBALANCE_IN_PROGRESS makes the member rejoin.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

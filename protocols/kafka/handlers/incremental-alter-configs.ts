@@ -1,6 +1,4 @@
-// IncrementalAlterConfigs (key 44), versions 0–1 (KIP-339): sets and deletes entries, appends to and subtracts from
-// lists. Topics only; what is wrong with one resource changes nothing of it, and nothing about the others. See
-// changes.ts.
+// IncrementalAlterConfigs (KIP-339), for topics only. Atomic per resource.
 
 import type { TopicConfigChange } from '../../port/index.ts';
 import { type Call, defineApi } from '../api.ts';
@@ -39,8 +37,8 @@ function changesOf({ configs }: ResourceRequest): readonly TopicConfigChange[] |
   const changes: TopicConfigChange[] = [];
   for (const { name, configOperation, value } of configs) {
     const operation = OPERATIONS[configOperation];
-    if (operation === undefined) return invalid(`there is no operation ${configOperation}`);
-    if (value === null && operation !== 'delete') return invalid(`${name} has no value`);
+    if (operation === undefined) return invalid(`Unknown config operation ${configOperation}.`);
+    if (value === null && operation !== 'delete') return invalid(`Null value not supported for ${name}.`);
     changes.push({ name, operation, value: value ?? '' });
   }
   return changes;

@@ -1,7 +1,6 @@
-// InitProducerId (key 22), versions 0–5: an id for a producer (KIP-98). Ids never come back, so an idempotent producer gets
-// a new one with epoch 0 whatever identity it had, as Kafka does it: one that wants another epoch of the same id takes it by
-// itself (KIP-360), and the logs notice. With a transactional id the coordinator of transactions decides: it raises the
-// epoch, so that the producer before is fenced, and aborts what that one has left open; meanwhile the answer is 51.
+// InitProducerId (KIP-98). As in Kafka, an idempotent producer always gets a new id with epoch 0; it bumps its epoch
+// locally (KIP-360). For a transactional id, the coordinator fences the previous producer and aborts its open
+// transaction, returning CONCURRENT_TRANSACTIONS meanwhile.
 
 import { allows, type Call, clientHostOf, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -9,7 +8,7 @@ import { unexpected } from '../internal-errors.ts';
 import { InitProducerIdRequest, InitProducerIdResponse } from '../messages/init-producer-id.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
 
-/** First version of clients that know PRODUCER_FENCED. */
+/** First version that supports PRODUCER_FENCED. */
 const FENCED_VERSION_MIN = 4;
 
 export const initProducerId = defineApi({

@@ -1,6 +1,5 @@
-// JoinGroup (key 11), versions 0–9. The answer comes when the round's joining ends; until then the client's other
-// requests go on. MEMBER_ID_REQUIRED from version 4 (KIP-394), static members from 5 (KIP-345), the protocol type
-// echoed from 7 (KIP-559), a returning static leader told to skip the assignment from 9 (KIP-814).
+// JoinGroup. The response is deferred until the join phase ends. Version 4 adds MEMBER_ID_REQUIRED (KIP-394), 5 static
+// members (KIP-345), 7 the protocol type (KIP-559) and 9 `skipAssignment` (KIP-814).
 
 import { allows, type Call, clientHostOf, defineApi, Later } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -44,10 +43,10 @@ function joinRequestOf(request: JoinGroupRequest, call: Call): JoinRequest {
     clientId,
     clientHost: clientHostOf(call),
     protocolType: request.protocolType,
-    // Copies: they outlive the request.
+    // Copied, because the metadata outlives the request buffer.
     protocols: request.protocols.map(({ name, metadata }) => ({ name, metadata: Buffer.from(metadata) })),
     sessionTimeoutMs,
-    // Version 0 has one timeout for both.
+    // Version 0 has no rebalance timeout.
     rebalanceTimeoutMs: request.rebalanceTimeoutMs < 0 ? sessionTimeoutMs : request.rebalanceTimeoutMs,
     requiresKnownMemberId: call.version >= KNOWN_MEMBER_VERSION_MIN,
     supportsSkippingAssignment: call.version >= SKIP_ASSIGNMENT_VERSION_MIN,
@@ -62,7 +61,6 @@ function responseOf(call: Call, answer: JoinAnswer): JoinGroupResponse {
     protocolType,
     protocolName: protocolNameOf(call, answer.protocolName),
     leader: answer.leaderId,
-    // Only a client that knows the field is told to skip, so older versions have the default.
     skipAssignment,
     memberId,
     members,

@@ -1,5 +1,5 @@
-// LeaveGroup (key 13), versions 0–5. Before version 3 one member, whose code is the answer's; from then on a list,
-// in which static members may be named by instance id alone (KIP-345). Reasons (KIP-800) are logged.
+// LeaveGroup. From version 3 it takes a list of members, which may be identified by instance id alone (KIP-345). Leave
+// reasons (KIP-800) are logged.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';

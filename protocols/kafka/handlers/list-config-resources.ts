@@ -1,6 +1,4 @@
-// ListConfigResources (key 74), versions 0–1 (KIP-1142): what has a configuration, by kind; no kinds asks for all.
-// Version 0 asks for client metrics alone. Of those, and of groups with a configuration of their own, there are none,
-// and loggers are not configured over the protocol.
+// ListConfigResources (KIP-1142). Only brokers and topics are listed. Version 0 covers only client metrics.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { RESOURCE_TYPES } from '../configs/resources.ts';

@@ -1,5 +1,4 @@
-// ListGroups (key 16), versions 0–5: every group of this node that the client may see, those with offsets only
-// included. Filters by state from version 4 (KIP-518), by type from 5 (KIP-848).
+// ListGroups, including groups that have only offsets. Filters by state (KIP-518) and type (KIP-848).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

@@ -1,8 +1,5 @@
-// ListOffsets (key 2), versions 1–10. Times below zero name places: −1 the end (under read_committed the last
-// stable offset), −2 the start, −3 the first record with the largest timestamp (KIP-734, from version 7). A time
-// asks for the first record at or after it; none → offset and timestamp −1.
-// Without tiered storage all of a log is local: −4, where what is local begins, is the start (from version 8), and
-// −5, where what is remote ends, is nowhere (from version 9). Left out: `timeoutMs`, which is for asking remote tiers.
+// ListOffsets returns the first offset at or after a timestamp, or -1. Negative timestamps are sentinels, such as
+// MAX_TIMESTAMP (KIP-734). There is no tiered storage, so the whole log is local and `timeoutMs` is ignored.
 
 import type { Partition, Visibility } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
@@ -17,8 +14,7 @@ const EARLIEST = -2;
 const MAX_TIMESTAMP = -3;
 const EARLIEST_LOCAL = -4;
 const LATEST_TIERED = -5;
-/** From which version on a place has its name. */
-const PLACE_VERSION_MIN: ReadonlyMap<number, number> = new Map([
+const SENTINEL_VERSION_MIN: ReadonlyMap<number, number> = new Map([
   [LATEST, 1],
   [EARLIEST, 1],
   [MAX_TIMESTAMP, 7],
@@ -48,10 +44,10 @@ async function handleListOffsets(request: ListOffsetsRequest, call: Call): Promi
     const repeated = repeatedIndexes(partitions);
     const answers: PartitionAnswer[] = [];
     for (const partition of distinct(partitions)) {
-      const isRefused =
+      const isInvalid =
         repeated.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
       answers.push(
-        isRefused
+        isInvalid
           ? refused(partition, ERROR_CODES.INVALID_REQUEST)
           : await listPartition(call, name, partition, upTo),
       );
@@ -104,7 +100,7 @@ async function lookUp(
   const { partitionIndex, timestamp } = request;
   const { leaderEpoch } = partition;
   const found = { partitionIndex, errorCode: ERROR_CODES.NONE };
-  if (timestamp < 0 && call.version < (PLACE_VERSION_MIN.get(timestamp) ?? Number.POSITIVE_INFINITY))
+  if (timestamp < 0 && call.version < (SENTINEL_VERSION_MIN.get(timestamp) ?? Number.POSITIVE_INFINITY))
     return refused(request, ERROR_CODES.UNSUPPORTED_VERSION);
   if (timestamp === LATEST) return { ...found, offset: readableUpTo(partition, upTo), leaderEpoch };
   if (timestamp === LATEST_TIERED) return { ...found, offset: -1, timestamp: -1, leaderEpoch: -1 };

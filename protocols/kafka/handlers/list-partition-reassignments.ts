@@ -1,4 +1,4 @@
-// ListPartitionReassignments (key 46), version 0 (KIP-455): nothing is ever on the move, whatever is asked about.
+// ListPartitionReassignments (KIP-455). A single node never has a reassignment in progress.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -23,6 +23,6 @@ function handleListPartitionReassignments(
 ): ListPartitionReassignmentsResponse {
   if (allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId))
     return { errorCode: ERROR_CODES.NONE, topics: [] };
-  const errorMessage = 'not allowed to describe the cluster';
+  const errorMessage = 'Cluster authorization failed.';
   return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, topics: [] };
 }

@@ -1,5 +1,4 @@
-// ListTransactions (key 66), versions 0–2 (KIP-664): by state, producer, how long they last (KIP-994) and an expression over
-// their ids (KIP-1152). A state that is none is told, and then lets nothing through.
+// ListTransactions (KIP-664), filtered by state, producer, duration (KIP-994) and id pattern (KIP-1152).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -8,7 +7,7 @@ import { ListTransactionsRequest, ListTransactionsResponse } from '../messages/l
 import type { Transaction } from '../transactions/transaction.ts';
 import { STATE_NAMES } from '../transactions/transaction-admin.ts';
 
-/** States that Kafka has and no id that is listed. */
+/** Valid Kafka states that this coordinator never reports. */
 const UNSEEN_STATES = ['Dead', 'PrepareEpochFence'];
 const STATES: ReadonlySet<string> = new Set([...Object.values(STATE_NAMES), ...UNSEEN_STATES]);
 
@@ -34,7 +33,7 @@ function handleListTransactions(request: ListTransactionsRequest, call: Call): L
     };
   const listed = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
     transaction !== undefined &&
-    isAskedFor(request, transaction, call) &&
+    matchesFilters(request, transaction, call) &&
     matches(transaction.transactionalId)
       ? [transaction]
       : [],
@@ -50,7 +49,7 @@ function handleListTransactions(request: ListTransactionsRequest, call: Call): L
   };
 }
 
-function isAskedFor(
+function matchesFilters(
   { stateFilters, producerIdFilters, durationFilter }: ListTransactionsRequest,
   { transactionalId, state, producerId, startedAtMs }: Transaction,
   call: Call,

@@ -1,8 +1,6 @@
-// Metadata (key 3), versions 0–13. Version 0: an empty list means all topics; later null means all, empty none.
-// A missing topic is made when the request allows it (before version 4 it always does), the hub's configuration
-// does too and the name is legal; it has its leaders in the same answer. Topic ids from version 10, asked by id
-// from version 12 (KIP-516); from version 13 the answer could tell clients to start over (KIP-1102), which none has to;
-// authorized operations from version 8 (KIP-430).
+// Metadata. A missing topic is auto-created if both the request and the configuration allow it, and its leaders appear
+// in the same response. Supports authorized operations (KIP-430) and topic ids (KIP-516). Never requests a rebootstrap
+// (KIP-1102).
 
 import type { TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
@@ -45,7 +43,7 @@ async function handleMetadata(request: MetadataRequest, call: Call): Promise<Met
   };
 }
 
-/** Every topic by name, or (from version 12) by id. */
+/** Each topic needs a name or, from version 12, an id. */
 function isLegal({ topics }: MetadataRequest, call: Call): boolean {
   if (topics === null) return true;
   if (call.version < BY_ID_VERSION_MIN) return topics.every((topic) => topic.name !== null && !hasId(topic));
@@ -59,9 +57,9 @@ async function describeTopics(request: MetadataRequest, call: Call): Promise<Top
     return call.kafka.hub.topics
       .list()
       .filter(({ name }) => allows(call, 'describe', 'topic', name))
-      .map((topic) => described(request, call, topic));
+      .map((topic) => topicMetadata(request, call, topic));
   }
-  // As in Kafka, one id makes it a request by id: names beside it are not looked at.
+  // As in Kafka, names are ignored if any topic is requested by id.
   const asked = topics.some(hasId) ? topics.filter(hasId) : topics;
   const answers: TopicAnswer[] = [];
   for (const topic of distinct(asked)) answers.push(await describeTopic(request, call, topic));
@@ -85,13 +83,13 @@ async function describeTopic(
   if (hasId(topic) || topic.name === null) {
     const view = topics.getById(topic.topicId);
     return view !== undefined && allows(call, 'describe', 'topic', view.name)
-      ? described(request, call, view)
+      ? topicMetadata(request, call, view)
       : refused(call, topic, ERROR_CODES.UNKNOWN_TOPIC_ID);
   }
   if (!allows(call, 'describe', 'topic', topic.name))
     return refused(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = topics.get(topic.name);
-  if (view !== undefined) return described(request, call, view);
+  if (view !== undefined) return topicMetadata(request, call, view);
   if (topics.illegalName(topic.name) !== undefined)
     return refused(call, topic, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   if (!request.allowAutoTopicCreation) return refused(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
@@ -100,10 +98,10 @@ async function describeTopic(
   const made = await topics.ensure(topic.name);
   return 'error' in made
     ? refused(call, topic, TOPIC_ERROR_CODES[made.error])
-    : described(request, call, made);
+    : topicMetadata(request, call, made);
 }
 
-function described(request: MetadataRequest, call: Call, topic: TopicView): TopicAnswer {
+function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): TopicAnswer {
   const { cluster } = call.kafka.hub;
   return {
     errorCode: ERROR_CODES.NONE,
@@ -118,7 +116,7 @@ function described(request: MetadataRequest, call: Call, topic: TopicView): Topi
 }
 
 function refused(call: Call, topic: TopicRequest, errorCode: ErrorCode): TopicAnswer {
-  // A topic asked for by id alone has no name to show; before version 12 the field cannot be null.
+  // The name is nullable only from version 12.
   const isUnnamed = hasId(topic) && call.version >= BY_ID_VERSION_MIN;
   return { errorCode, name: topic.name ?? (isUnnamed ? null : ''), topicId: topic.topicId, partitions: [] };
 }

@@ -1,8 +1,6 @@
-// OffsetCommit (key 8), versions 2–9. Answered when the offsets are on disk and applied; a partition's error is its
-// own. The next OffsetCommit of the connection does not wait for it, so that pipelined ones share a flush; whatever else
-// follows does, and sees them. Metadata is kept to 4,096 bytes, the leader epoch from version 6 (KIP-320). From version 9
-// members of the consumer protocol commit by their epoch (KIP-848), and a generation of a group that does not exist is 69.
-// Left out: `retentionTimeMs` of versions 2–4; offsets live by the hub's setting, as in Kafka since 2.1 (KIP-211).
+// OffsetCommit responds once the offsets are durable and applied. Pipelined commits share a flush; other requests wait
+// and then see them. Version 6 adds the leader epoch (KIP-320) and 9 the member epoch (KIP-848). `retentionTimeMs` is
+// ignored in favour of the broker setting (KIP-211).
 
 import { allows, type Call, defineApi, Later, type Outcome } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -21,7 +19,7 @@ export const offsetCommit = defineApi({
   handle: handleOffsetCommit,
 });
 
-/** About what a partition of a request takes until it is committed; its metadata is beside it. */
+/** Estimated memory per partition while the commit is in flight, excluding metadata. */
 const ITEM_BYTES = 512;
 
 function handleOffsetCommit(
@@ -35,7 +33,7 @@ function handleOffsetCommit(
     call.kafka.offsets.commit(groupId, claim, items),
   );
   const items = request.topics.flatMap(({ partitions }) => partitions);
-  // In portions it takes effect one after the other, and the next request may not come in between.
+  // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
   if (items.length > PORTION_ITEMS) return committed;
   const metadataBytes = items.reduce(
     (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),

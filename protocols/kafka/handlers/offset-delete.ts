@@ -1,5 +1,4 @@
-// OffsetDelete (key 47), version 0 (KIP-496): offsets of a group are deleted partition by partition; those of a topic
-// that a member is subscribed to are kept (GROUP_SUBSCRIBED_TO_TOPIC). Nothing committed is no error.
+// OffsetDelete (KIP-496). Offsets of subscribed topics cannot be deleted. Deleting a missing offset succeeds.
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -21,12 +20,12 @@ async function handleOffsetDelete(request: OffsetDeleteRequest, call: Call): Pro
   const { groupId } = request;
   if (!allows(call, 'delete', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
   if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
-  const places = request.topics.flatMap(({ name, partitions }) =>
+  const targets = request.topics.flatMap(({ name, partitions }) =>
     partitions.map(({ partitionIndex }) => ({ topic: name, partition: partitionIndex })),
   );
-  const faults = places.map(({ topic, partition }) => placeFault(call, topic, partition));
-  const sound = places.filter((_place, index) => faults[index] === ERROR_CODES.NONE);
-  const deleted = await call.kafka.groupAdministration.deleteOffsets(groupId, sound);
+  const faults = targets.map(({ topic, partition }) => checkPartition(call, topic, partition));
+  const valid = targets.filter((_target, index) => faults[index] === ERROR_CODES.NONE);
+  const deleted = await call.kafka.groupAdministration.deleteOffsets(groupId, valid);
   if (typeof deleted === 'number') return refused(deleted);
   let next = 0;
   const codes = faults.map((fault) =>
@@ -35,7 +34,7 @@ async function handleOffsetDelete(request: OffsetDeleteRequest, call: Call): Pro
   return { errorCode: ERROR_CODES.NONE, topics: topicsOf(request, codes) };
 }
 
-function placeFault(call: Call, topic: string, partition: number): ErrorCode {
+function checkPartition(call: Call, topic: string, partition: number): ErrorCode {
   if (!allows(call, 'read', 'topic', topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   return call.kafka.hub.topics.partition(topic, partition) === undefined
     ? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION

@@ -1,7 +1,5 @@
-// OffsetFetch (key 9), versions 1–9. A list of topics, or null for all that have a committed offset (from
-// version 2); several groups at once from version 8 (KIP-709), with the member's id and epoch, which must be
-// the current ones, from version 9 (KIP-848). Nothing committed → offset −1, no error.
-// With `requireStable` (version 7, KIP-447) a partition whose offset a transaction may still change is 88.
+// OffsetFetch. A null topic list selects all committed offsets, and a missing offset is -1. Version 7 adds
+// `requireStable` (KIP-447), 8 multiple groups (KIP-709) and 9 the member epoch (KIP-848).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -9,7 +7,7 @@ import type { CommittedOffset } from '../groups/state-records.ts';
 import { OffsetFetchRequest, OffsetFetchResponse } from '../messages/offset-fetch.ts';
 
 const GROUPS_VERSION_MIN = 8;
-/** From here on an error of the group has a field of its own. */
+/** First version with a group-level error code. */
 const GROUP_ERROR_VERSION_MIN = 2;
 
 type GroupAnswer = NonNullable<OffsetFetchResponse['groups']>[number];
@@ -39,28 +37,28 @@ function handleOffsetFetch(request: OffsetFetchRequest, call: Call): OffsetFetch
       ),
     };
   const { topics, errorCode } = fetchGroup(call, request.groupId, request.topics, {
-    ...NOBODY,
+    ...NO_MEMBER,
     requireStable,
   });
   return { topics: topics.map((topic) => ({ ...topic, name: topic.name ?? '' })), errorCode: errorCode ?? 0 };
 }
 
-interface Claim {
+interface Requester {
   readonly memberId: string | null;
   readonly memberEpoch: number;
   readonly requireStable: boolean;
 }
 
-const NOBODY = { memberId: null, memberEpoch: -1 };
+const NO_MEMBER = { memberId: null, memberEpoch: -1 };
 
 function fetchGroup(
   call: Call,
   groupId: string,
   topics: readonly TopicRequest[] | null,
-  claim: Claim,
+  requester: Requester,
 ): GroupAnswer {
   const { offsets } = call.kafka;
-  const errorCode = groupFault(call, groupId, claim);
+  const errorCode = groupFault(call, groupId, requester);
   if (errorCode !== ERROR_CODES.NONE) return refusedGroup(call, groupId, topics, errorCode);
   if (topics === null) {
     const all = [...offsets.all(groupId)].filter(([topic]) => allows(call, 'describe', 'topic', topic));
@@ -69,17 +67,17 @@ function fetchGroup(
       topics: all.map(([name, partitions]) => ({
         name,
         partitions: [...partitions].map(([partition, committed]) =>
-          isUnstable(call, groupId, name, partition, claim)
+          isUnstable(call, groupId, name, partition, requester)
             ? notFound(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT)
             : found(partition, committed),
         ),
       })),
     };
   }
-  return { groupId, topics: topics.map((topic) => fetchTopic(call, groupId, topic, claim)) };
+  return { groupId, topics: topics.map((topic) => fetchTopic(call, groupId, topic, requester)) };
 }
 
-function groupFault(call: Call, groupId: string, { memberId, memberEpoch }: Claim): ErrorCode {
+function groupFault(call: Call, groupId: string, { memberId, memberEpoch }: Requester): ErrorCode {
   const { groups, offsets } = call.kafka;
   if (!allows(call, 'describe', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
   const availability = groups.availability(groupId);
@@ -91,14 +89,14 @@ function fetchTopic(
   call: Call,
   groupId: string,
   { name, partitionIndexes }: TopicRequest,
-  claim: Claim,
+  requester: Requester,
 ): TopicAnswer {
   const isAllowed = allows(call, 'describe', 'topic', name);
   return {
     name,
     partitions: partitionIndexes.map((partition) => {
       if (!isAllowed) return notFound(partition, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
-      if (isUnstable(call, groupId, name, partition, claim))
+      if (isUnstable(call, groupId, name, partition, requester))
         return notFound(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT);
       const committed = call.kafka.offsets.committed(groupId, name, partition);
       return committed === undefined ? notFound(partition, ERROR_CODES.NONE) : found(partition, committed);
@@ -111,7 +109,7 @@ function isUnstable(
   groupId: string,
   topic: string,
   partition: number,
-  { requireStable }: Claim,
+  { requireStable }: Requester,
 ): boolean {
   return requireStable && call.kafka.transactionalOffsets.isPending(groupId, topic, partition);
 }

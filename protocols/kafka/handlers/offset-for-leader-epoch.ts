@@ -1,6 +1,5 @@
-// OffsetForLeaderEpoch (key 23), versions 2–4 (KIP-101, KIP-320): where the newest epoch at or below the one asked for
-// ends, so that a consumer notices when what it has read is no longer in the log. An epoch that is yet to come has no
-// end (−1); one from before the log's first is followed by the log's start. What readers do not see yet is no end.
+// OffsetForLeaderEpoch (KIP-101, KIP-320) lets consumers detect truncation. It returns the end offset of the latest
+// epoch at or below the requested one: -1 for a future epoch, and the log start offset for one older than the log.
 
 import type { Partition } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
@@ -30,12 +29,12 @@ function handleOffsetForLeaderEpoch(
 ): OffsetForLeaderEpochResponse {
   const topics = request.topics.map(({ topic, partitions }) => ({
     topic,
-    partitions: partitions.map((each) => endIn(call, topic, each)),
+    partitions: partitions.map((partition) => lookUpEpoch(call, topic, partition)),
   }));
   return { topics };
 }
 
-function endIn(call: Call, topic: string, request: PartitionRequest): PartitionAnswer {
+function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): PartitionAnswer {
   if (!allows(call, 'describe', 'topic', topic))
     return refused(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = call.kafka.hub.topics.partition(topic, request.partition);
@@ -56,7 +55,7 @@ function endOf(
   epoch: number,
 ): { readonly leaderEpoch: number; readonly endOffset: number } {
   if (epoch < 0 || epoch > partition.leaderEpoch) return { leaderEpoch: -1, endOffset: -1 };
-  // The present epoch has begun, also where nothing was appended in it yet.
+  // The current epoch ends at the high watermark, even if it has no records yet.
   if (epoch === partition.leaderEpoch) return { leaderEpoch: epoch, endOffset: partition.highWatermark };
   return partition.endOfEpoch(epoch) ?? { leaderEpoch: epoch, endOffset: partition.logStartOffset };
 }

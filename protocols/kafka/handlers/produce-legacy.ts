@@ -1,5 +1,5 @@
-// Produce (key 0), versions 0–2: message sets from before Kafka 0.11. They are advertised, because librdkafka
-// takes a broker that lacks them for one without Produce, and refused: every partition gets UNSUPPORTED_VERSION.
+// Produce versions 0–2 (message sets from before Kafka 0.11) always fail with UNSUPPORTED_VERSION. They are advertised
+// only because librdkafka's feature detection requires them.
 
 import { defineApi, HANG_UP } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

@@ -1,16 +1,12 @@
-// Produce (key 0), versions 3–13; 13 names topics by id (KIP-516). One batch per partition, decoded record by record into the store; a partition's
-// error is its own. The answer waits for what acks promises; the next Produce of the connection does not, so that
-// pipelined requests share a flush (KIP-98 batches, KIP-467 record errors).
+// Produce. Each partition has one batch, which is decoded into the store and fails independently (KIP-467). The
+// response waits for `acks`, but the connection's next Produce does not, so pipelined requests share a flush. With
+// acks=0 an error closes the connection, and other requests still wait for the flush so that they see the records.
 //
-// acks=0 has no answer; its error closes the connection, which is all that such a client can notice. It holds its
-// place in line until its records are flushed, so that what the client asks next sees them.
+// A retry from an idempotent producer gets the original result once that satisfies `acks`. The log rejects sequence
+// gaps and stale epochs (KIP-98). The first transactional batch in a partition is verified with the coordinator, which
+// prevents hanging transactions; from version 12 the request also adds the partition (KIP-890).
 //
-// A batch that an idempotent producer sends again is answered as it was the first time, once that is as safe as acks asks;
-// what does not follow the producer's last batch, or comes with an epoch of the past, is refused by the log (KIP-98).
-// A transactional batch is appended where its producer's transaction is open, or the coordinator says that the partition is in
-// it (KIP-890): from version 12 on the partition is added by this very request, before anything is appended; earlier
-// clients have added it before, which is asked right before the append. So no transaction is begun that no marker will end.
-// Left out: `timeoutMs` (a write either gets done or fails by the store's own watchdog).
+// `timeoutMs` is ignored, because the store's watchdog fails stalled writes.
 
 import assert from 'node:assert/strict';
 import type {
@@ -61,7 +57,7 @@ const ACKS: ReadonlyMap<number, Acks> = new Map([
   [0, 'flushed'],
   [1, 'written'],
 ]);
-/** Clients that speak less do not know zstd (KIP-110). */
+/** First version that allows zstd (KIP-110). */
 const ZSTD_VERSION_MIN = 7;
 const IDS_SINCE_VERSION = 13;
 
@@ -70,15 +66,15 @@ type PartitionAnswer = ProduceResponse['responses'][number]['partitionResponses'
 
 type Acknowledgement = Published | Refused;
 
-/** One partition of the request. Once it was taken it has an answer, or what was appended until that is acknowledged. */
+/** One partition of the request. Processing sets either `result` (an error) or `appended`. */
 interface Item {
-  /** Undefined = an id that no topic has. */
+  /** Undefined for an unknown topic id. */
   readonly topic: string | undefined;
   readonly data: PartitionData;
   answer: PartitionAnswer | undefined;
   appended: Appended | undefined;
   logAppendTimeMs: number;
-  /** Which of the request's acknowledgements is its own. */
+  /** Index into `Produce.acknowledgements`. */
   acknowledgement: number;
 }
 
@@ -96,16 +92,16 @@ interface CheckedItem {
   readonly batch: RecordBatch;
 }
 
-/** What the items of one request share. */
+/** State shared by the items of one request. */
 interface Produce {
   readonly request: ProduceRequest;
   readonly call: Call;
   readonly items: readonly Item[];
-  /** Undefined = not a legal value. */
+  /** Undefined if the request's value is invalid. */
   readonly acks: Acks | undefined;
-  /** Of what was appended, in order; neighbours that share a group commit have one together. */
+  /** In append order. Consecutive appends that share a flush share an entry. */
   readonly acknowledgements: Promise<Acknowledgement>[];
-  /** With acks=1: when records that are acknowledged are seen. */
+  /** With acks=1, these resolve when the records become visible to consumers. */
   readonly settling: Promise<unknown>[];
   appendedBytes: number;
 }
@@ -133,44 +129,43 @@ function handleProduce(
   const acks = ACKS.get(request.acks);
   const work: Produce = { request, call, items, acks, acknowledgements: [], settling: [], appendedBytes: 0 };
   const added = call.version >= PRODUCE_VERSIONS.adds ? addToTransaction(work) : undefined;
-  const taken = added === undefined ? takeItems(work, 0) : added.then(() => takeItems(work, 0));
-  return taken === undefined ? outcomeOf(work) : taken.then(() => outcomeOf(work));
+  const processed = added === undefined ? processItems(work, 0) : added.then(() => processItems(work, 0));
+  return processed === undefined ? outcomeOf(work) : processed.then(() => outcomeOf(work));
 }
 
-/** Where the request begins the producer's transaction, all at once: it costs the coordinator one write to disk. */
+/** Adds all new partitions to the transaction together, with a single coordinator write. */
 function addToTransaction(work: Produce): Promise<unknown> | undefined {
   const { transactionalId } = work.request;
   if (transactionalId === null) return undefined;
-  const asked: { readonly item: Item; readonly producer: Producer; readonly partition: Partition }[] = [];
+  const additions: { readonly item: Item; readonly producer: Producer; readonly partition: Partition }[] = [];
   for (const item of work.items) {
     const topic = item.topic === undefined ? undefined : work.call.kafka.hub.topics.get(item.topic);
     const partition = topic?.partitions[item.data.index];
     const producer = transactionalProducerOf(item.data.records);
     if (partition === undefined || producer === undefined || isOpen(partition, producer)) continue;
     if (itemFault(work, item, topic, partition) === ERROR_CODES.NONE)
-      asked.push({ item, producer, partition });
+      additions.push({ item, producer, partition });
   }
-  const [first] = asked;
+  const [first] = additions;
   if (first === undefined) return undefined;
   const { transactions } = work.call.kafka;
-  // A request is of one producer; batches of another are asked about apart.
-  const isOfFirst = ({ producer }: { readonly producer: Producer }): boolean =>
+  // A request normally has one producer. Batches from any other are added separately.
+  const isFirstProducer = ({ producer }: { readonly producer: Producer }): boolean =>
     producer.producerId === first.producer.producerId &&
     producer.producerEpoch === first.producer.producerEpoch;
-  const add = async (producer: Producer, of: typeof asked): Promise<void> => {
-    const places = of.map(({ partition: { topic, partition } }) => ({ topic, partition }));
-    const code = await transactions.add({ transactionalId, ...producer }, places, 2);
+  const add = async (producer: Producer, group: typeof additions): Promise<void> => {
+    const partitions = group.map(({ partition: { topic, partition } }) => ({ topic, partition }));
+    const code = await transactions.add({ transactionalId, ...producer }, partitions, 2);
     if (code !== ERROR_CODES.NONE)
-      for (const { item } of of) item.answer = notInTransaction(work, item, code);
+      for (const { item } of group) item.answer = notInTransaction(work, item, code);
   };
-  const others = asked.filter((each) => !isOfFirst(each));
+  const others = additions.filter((addition) => !isFirstProducer(addition));
   return Promise.all([
-    add(first.producer, asked.filter(isOfFirst)),
-    ...others.map((each) => add(each.producer, [each])),
+    add(first.producer, additions.filter(isFirstProducer)),
+    ...others.map((addition) => add(addition.producer, [addition])),
   ]);
 }
 
-/** Whether the batch goes on with what is open here, or is none of a transaction. */
 function needsNoVerification({ partition, batch }: CheckedItem): boolean {
   return !batch.isTransactional || isOpen(partition, batch);
 }
@@ -184,16 +179,16 @@ async function appendVerified(checked: CheckedItem, section: Buffer): Promise<vo
   const { producerId, producerEpoch } = batch;
   const claim = { transactionalId: work.request.transactionalId ?? '', producerId, producerEpoch };
   const [code] = await work.call.kafka.transactions.verify(claim, [partition]);
-  // The answer is of now: no marker comes between it and the append.
+  // Append synchronously after verification, so that no marker can come in between.
   if (code === ERROR_CODES.NONE) append(checked, section);
   else item.answer = notInTransaction(work, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
 function notInTransaction({ call }: Produce, item: Item, code: ErrorCode): PartitionAnswer {
-  const told = writerCode(code, call.version, PRODUCE_VERSIONS, ERROR_CODES.NOT_ENOUGH_REPLICAS);
+  const clientCode = writerCode(code, call.version, PRODUCE_VERSIONS, ERROR_CODES.NOT_ENOUGH_REPLICAS);
   const message =
-    told === ERROR_CODES.INVALID_TXN_STATE ? 'Partition was not added to the transaction' : null;
-  return refused(item, told, message);
+    clientCode === ERROR_CODES.INVALID_TXN_STATE ? 'Partition was not added to the transaction' : null;
+  return refused(item, clientCode, message);
 }
 
 function itemOf(topic: string | undefined, data: PartitionData): Item {
@@ -207,16 +202,16 @@ function itemOf(topic: string | undefined, data: PartitionData): Item {
   };
 }
 
-/** In order. A promise while something is decompressed on the thread pool, or too much waits for the disk. */
-function takeItems(work: Produce, from: number): Promise<void> | undefined {
+/** Processes items in order. Returns a promise only to wait for decompression, verification or backpressure. */
+function processItems(work: Produce, from: number): Promise<void> | undefined {
   for (let index = from; index < work.items.length; index++) {
-    const pending = takeItem(work, work.items[index] as Item); // index is within
-    if (pending !== undefined) return pending.then(() => takeItems(work, index + 1));
+    const pending = processItem(work, work.items[index] as Item);
+    if (pending !== undefined) return pending.then(() => processItems(work, index + 1));
   }
   return undefined;
 }
 
-function takeItem(work: Produce, item: Item): Promise<void> | undefined {
+function processItem(work: Produce, item: Item): Promise<void> | undefined {
   const { hub, settings } = work.call.kafka;
   if (item.answer !== undefined) return undefined;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
@@ -230,7 +225,7 @@ function takeItem(work: Produce, item: Item): Promise<void> | undefined {
     const { config } = topic;
     const batch = validateBatch(item.data.records, { batchBytesMax: config.maxMessageBytes });
     if (batch.compression === COMPRESSION.zstd && work.call.version < ZSTD_VERSION_MIN)
-      throw new RecordsError('unsupported-compression', 'zstd needs Produce 7');
+      throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
     const checked: CheckedItem = { work, item, config, partition, batch };
     const section = decompressBatch(batch, settings.decompressedBytesMax);
     if (section instanceof Promise || !needsNoVerification(checked)) {
@@ -246,10 +241,10 @@ function takeItem(work: Produce, item: Item): Promise<void> | undefined {
   } catch (error) {
     failItem(work, item, error);
   }
-  return work.appendedBytes > settings.heldBytesMax ? whenDone(work) : undefined;
+  return work.appendedBytes > settings.heldBytesMax ? awaitAcknowledgements(work) : undefined;
 }
 
-/** What can be said without looking at the records. */
+/** Checks that do not require decoding the records. */
 function itemFault(
   work: Produce,
   item: Item,
@@ -265,7 +260,7 @@ function itemFault(
   return ERROR_CODES.NONE;
 }
 
-/** Throws RecordsError when the records do not decode; then nothing is appended. */
+/** Throws RecordsError, and appends nothing, if a record is invalid. */
 function append({ work, item, config, partition, batch }: CheckedItem, section: Buffer): void {
   const nowMs = work.call.kafka.hub.clock.now();
   const isLogAppendTime = config.messageTimestampType === 'LogAppendTime';
@@ -300,7 +295,7 @@ function pushUnlessLast<T>(values: T[], value: T): number {
   return values.length - 1;
 }
 
-/** Without a transactional id nobody may write in a transaction (KIP-98). Said before anything else is looked at. */
+/** A transactional batch requires an authorized transactional id (KIP-98). */
 function mayBeTransactional({ request, call }: Produce, { data }: Item): boolean {
   const { transactionalId } = request;
   return transactionalId === null
@@ -308,7 +303,7 @@ function mayBeTransactional({ request, call }: Produce, { data }: Item): boolean
     : allows(call, 'write', 'transactional-id', transactionalId);
 }
 
-/** Who a transactional batch says it is of; its other fields are not looked at yet. */
+/** Reads the producer from the header of a transactional batch that has not been validated yet. */
 function transactionalProducerOf(records: Buffer | null): Producer | undefined {
   if (records === null || records.length < BATCH_HEADER_BYTES || records[MAGIC_AT] !== MAGIC)
     return undefined;
@@ -319,12 +314,12 @@ function transactionalProducerOf(records: Buffer | null): Producer | undefined {
   };
 }
 
-async function whenDone(work: Produce): Promise<void> {
+async function awaitAcknowledgements(work: Produce): Promise<void> {
   await Promise.all(work.acknowledgements);
   work.appendedBytes = 0;
 }
 
-/** Requests that share one group commit, as pipelined ones mostly do, have one promise together. */
+/** Reuses a lone acknowledgement promise, so that requests sharing a flush are also responded to together. */
 function outcomeOf(work: Produce): Outcome<ProduceResponse> {
   const { acknowledgements, settling, appendedBytes } = work;
   const [first] = acknowledgements;
@@ -354,11 +349,7 @@ function answerOf(item: Item, acknowledgements: readonly Acknowledgement[]): Par
   const { appended, answer, logAppendTimeMs } = item;
   if (answer !== undefined) return answer;
   const acknowledgement = acknowledgements[item.acknowledgement];
-  // Every item was taken, and an append has its acknowledgement among those waited for.
-  assert(
-    appended !== undefined && acknowledgement !== undefined,
-    `${item.topic} was taken and has no answer`,
-  );
+  assert(appended !== undefined && acknowledgement !== undefined, `produce to ${item.topic} has no result`);
   if (acknowledgement.refused !== undefined)
     return refused(item, APPEND_ERROR_CODES[acknowledgement.refused], acknowledgement.message);
   const { baseOffset, logStartOffset } = appended;

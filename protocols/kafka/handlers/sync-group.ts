@@ -1,6 +1,5 @@
-// SyncGroup (key 14), versions 0–5. The answer comes when the leader's assignment is on disk, or with
-// REBALANCE_IN_PROGRESS when a new round interrupts it. Protocol type and name must be said, and are checked and
-// echoed, from version 5 on (KIP-559).
+// SyncGroup responds once the leader's assignment is durable, or when a new rebalance starts. Version 5 requires the
+// protocol type and name (KIP-559).
 
 import { allows, type Call, defineApi, Later } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -25,7 +24,7 @@ function handleSyncGroup(
     return refused(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
   if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
   if (!allows(call, 'read', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  // Copies: assignments outlive the request.
+  // Copied, because assignments outlive the request buffer.
   const assignments = new Map(
     request.assignments.map((item) => [item.memberId, Buffer.from(item.assignment)] as const),
   );

@@ -1,7 +1,5 @@
-// TxnOffsetCommit (key 28), versions 0–5: offsets that count when the producer's transaction is committed (KIP-98). From
-// version 3 on the producer says for which member of the group, which must be one of the present generation (KIP-447); from
-// 5 on the group is added to the transaction here (KIP-890). A partition's error is its own.
-// Left out: version 6, which names topics by id.
+// TxnOffsetCommit stores offsets that take effect when the transaction commits (KIP-98). Version 3 validates group
+// membership (KIP-447), and version 5 adds the group to the transaction implicitly (KIP-890).
 
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';

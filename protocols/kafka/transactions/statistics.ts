@@ -1,6 +1,5 @@
 // Transactions as numbers, for whoever watches the hub: plain values of now, and counts since the start.
 
-import type { TransactionalOffsets } from '../groups/transactional-offsets.ts';
 import type { TransactionCoordinator } from './coordinator.ts';
 import { isPrepared } from './transaction.ts';
 
@@ -36,7 +35,7 @@ export interface TransactionStatistics {
 
 export function transactionStatistics(
   { store, markers, counters }: TransactionCoordinator,
-  offsets: TransactionalOffsets,
+  offsets: { readonly pendingCount: number; readonly counters: { readonly offsetsRefused: number } },
   nowMs: number,
 ): TransactionStatistics {
   let [open, oldestMs, ending] = [0, nowMs, 0];

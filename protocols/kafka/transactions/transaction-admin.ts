@@ -1,8 +1,8 @@
 // Transactions as they are listed and described: for the admin API, DescribeTransactions and ListTransactions.
 
 import type { TransactionDirectory, TransactionView } from '../../port/index.ts';
+import { OFFSETS_TOPIC } from '../coordinator-state.ts';
 import { ERROR_CODES, errorName } from '../error-codes.ts';
-import { OFFSETS_TOPIC } from '../groups/group-store.ts';
 import type { TransactionCoordinator } from './coordinator.ts';
 import { isPrepared, type Transaction, type TransactionState } from './transaction.ts';
 

@@ -1,8 +1,6 @@
-// One consumer group as a value: its members, its round, and the rules that read or change nothing else. No
-// socket, no clock, no store: what must happen outside is told as Effects by the functions beside this file.
-//
-// A member waits for an answer by a ticket, a number that its coordinator gave out; the group never sees
-// connections. Byte slices held here are copies: they outlive the request they came in.
+// The state of a classic group. The state machine in this folder does no I/O: it emits effects for the coordinator to
+// run. A pending request is identified by a ticket, a number issued by the coordinator. Buffers stored here are copies,
+// because they outlive their request.
 
 import assert from 'node:assert/strict';
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
@@ -34,16 +32,16 @@ export interface Member {
   assignment: Buffer;
   joinTicket: number | undefined;
   syncTicket: number | undefined;
-  /** Has never been told that a round completed. */
+  /** The member has not yet completed its first join. */
   isNew: boolean;
 }
 
-/** A static member that comes back under a new id, while the record that says so is being written. */
+/** A static member's new identity, pending until the group record is written. */
 export interface Replacement {
   readonly member: Member;
   readonly ticket: number;
   readonly request: JoinRequest;
-  /** Who led the group when it was decided; may be the member's own old id. */
+  /** The leader when the replacement began. May be the member's own old id. */
   readonly oldLeaderId: string;
 }
 
@@ -55,28 +53,28 @@ export interface Group {
   protocolType: string | null;
   protocolName: string | null;
   leaderId: string | null;
-  /** In the order of joining. */
+  /** In join order. */
   readonly members: Map<string, Member>;
   /** groupInstanceId → memberId. */
   readonly staticMembers: Map<string, string>;
-  /** Ids given out with MEMBER_ID_REQUIRED (KIP-394) that nobody has joined with yet. */
+  /** Ids issued with MEMBER_ID_REQUIRED (KIP-394) that have not joined yet. */
   readonly pendingMembers: Set<string>;
-  /** Members of this round that have not sent SyncGroup. */
+  /** Members of this generation that have not sent SyncGroup. */
   readonly pendingSync: Set<string>;
   readonly replacements: Map<string, Replacement>;
-  /** The first round of a group that was empty: it waits a little for more members (KIP-134). */
+  /** The group was empty, so this rebalance waits for more members (KIP-134). */
   isInitialRound: boolean;
   hasNewMember: boolean;
-  /** What may still be added to the wait of the first round. */
+  /** How much longer the initial rebalance delay may be extended. */
   initialDelayLeftMs: number;
   /** The leader's assignment is being written. */
   isRecordingAssignment: boolean;
-  /** A record of the group is in the log, so that dropping the group takes a tombstone. */
+  /** The log has a record of the group, so removing it requires a tombstone. */
   isRecorded: boolean;
 }
 
 export interface JoinRequest {
-  /** '' = wants one. */
+  /** Empty if the client has no member id yet. */
   readonly memberId: string;
   /** The id that a new member gets. */
   readonly newMemberId: string;
@@ -87,9 +85,9 @@ export interface JoinRequest {
   readonly protocols: readonly Protocol[];
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;
-  /** JoinGroup v4+: a new dynamic member must come back with the id it is told (KIP-394). */
+  /** JoinGroup v4+: a new dynamic member must rejoin with the id it is issued (KIP-394). */
   readonly requiresKnownMemberId: boolean;
-  /** JoinGroup v9+: a returning static leader may be told to skip the assignment (KIP-814). */
+  /** JoinGroup v9+: a returning static leader can skip the assignment (KIP-814). */
   readonly supportsSkippingAssignment: boolean;
 }
 
@@ -140,7 +138,10 @@ export function createMember(memberId: string, request: JoinRequest): Member {
 export const NO_ASSIGNMENT: Buffer = Buffer.alloc(0);
 
 export function addMember(group: Group, member: Member, protocolType: string): void {
-  assert(!group.members.has(member.memberId), `group ${group.groupId} has ${member.memberId} twice`);
+  assert(
+    !group.members.has(member.memberId),
+    `duplicate member ${member.memberId} in group ${group.groupId}`,
+  );
   if (group.members.size === 0) group.protocolType = protocolType;
   group.members.set(member.memberId, member);
   group.pendingMembers.delete(member.memberId);
@@ -148,7 +149,7 @@ export function addMember(group: Group, member: Member, protocolType: string): v
   group.leaderId ??= member.memberId;
 }
 
-/** Forgets a member, pending or not; the oldest of those left leads from then on. */
+/** Removes a member or pending member. If it was the leader, the oldest remaining member takes over. */
 export function dropMember(group: Group, memberId: string): void {
   group.pendingMembers.delete(memberId);
   group.pendingSync.delete(memberId);
@@ -159,7 +160,7 @@ export function dropMember(group: Group, memberId: string): void {
   if (group.leaderId === memberId) group.leaderId = group.members.keys().next().value ?? null;
 }
 
-/** Puts a static member's new id in the place of the old one, its rank and leadership included. */
+/** Replaces a static member, preserving its position in the join order and its leadership. */
 export function replaceStaticMember(group: Group, oldMemberId: string, member: Member): void {
   const members = [...group.members.values()];
   group.members.clear();
@@ -172,7 +173,7 @@ export function replaceStaticMember(group: Group, oldMemberId: string, member: M
   if (group.pendingSync.delete(oldMemberId)) group.pendingSync.add(member.memberId);
 }
 
-/** Who speaks for the group: 25 unknown, 82 when another id holds the instance id (KIP-345), else 0. */
+/** Checks that the member exists and owns its instance id (KIP-345). */
 export function memberFault(group: Group, memberId: string, groupInstanceId: string | null): ErrorCode {
   if (groupInstanceId !== null) {
     const holder = group.staticMembers.get(groupInstanceId);
@@ -182,24 +183,24 @@ export function memberFault(group: Group, memberId: string, groupInstanceId: str
   return group.members.has(memberId) ? ERROR_CODES.NONE : ERROR_CODES.UNKNOWN_MEMBER_ID;
 }
 
-/** Whether a member with these protocols can be in the group: some protocol must suit everyone. */
+/** Whether all other members support at least one of the request's protocols. */
 export function suitsProtocols(group: Group, request: JoinRequest): boolean {
   if (group.state === 'empty') return request.protocolType !== '' && request.protocols.length > 0;
   if (group.protocolType !== request.protocolType) return false;
-  // How many of the others, without a gap, speak each: in one pass, and without a set for every member that joins.
-  const speakers = new Map(request.protocols.map(({ name }) => [name, 0]));
+  // Count each protocol's supporters in one pass, without allocating a set per member.
+  const supporters = new Map(request.protocols.map(({ name }) => [name, 0]));
   let others = 0;
   for (const member of group.members.values()) {
     if (member.memberId === request.memberId) continue;
     for (const { name } of member.protocols)
-      if (speakers.get(name) === others) speakers.set(name, others + 1);
+      if (supporters.get(name) === others) supporters.set(name, others + 1);
     others++;
   }
-  for (const count of speakers.values()) if (count === others) return true;
+  for (const count of supporters.values()) if (count === others) return true;
   return false;
 }
 
-/** What all of them speak, undefined = anything. In one pass: how many protocols a member names is its choice. */
+/** Protocols supported by all members; undefined if there are no members. Linear, as clients control the count. */
 function commonProtocols(members: readonly Member[]): ReadonlySet<string> | undefined {
   let common: ReadonlySet<string> | undefined;
   for (const { protocols } of members) {
@@ -209,7 +210,7 @@ function commonProtocols(members: readonly Member[]): ReadonlySet<string> | unde
   return common;
 }
 
-/** The protocol that most members like best among those that all speak; the elder's vote breaks a tie. */
+/** Selects the common protocol with the most votes. The oldest member breaks a tie. */
 export function selectProtocol(group: Group): string | null {
   const members = [...group.members.values()];
   const common = commonProtocols(members);
@@ -245,14 +246,13 @@ export function everyoneJoined(group: Group): boolean {
   return true;
 }
 
-/** A round lasts as long as its most patient member. */
 export function rebalanceTimeoutMs(group: Group): number {
   let longestMs = 0;
   for (const member of group.members.values()) longestMs = Math.max(longestMs, member.rebalanceTimeoutMs);
   return longestMs;
 }
 
-/** The leader must be one who joined this round. False when nobody did. */
+/** Ensures that the leader has joined this rebalance. Returns false if no member has. */
 export function electJoinedLeader(group: Group): boolean {
   if (group.leaderId !== null && group.members.get(group.leaderId)?.joinTicket !== undefined) return true;
   for (const member of group.members.values()) {
@@ -263,9 +263,9 @@ export function electJoinedLeader(group: Group): boolean {
   return false;
 }
 
-/** A member's objects, maps and timer, roughly; an id that was given out is counted as one. */
+/** Estimated fixed memory per member or pending member. */
 export const MEMBER_BYTES = 1024;
-/** The same of one protocol, which may have neither name nor metadata. */
+/** Estimated fixed memory per protocol. */
 const PROTOCOL_BYTES = 256;
 
 export function protocolBytesOf(protocols: readonly Protocol[]): number {
@@ -274,7 +274,7 @@ export function protocolBytesOf(protocols: readonly Protocol[]): number {
   return bytes;
 }
 
-/** About the memory that the members take, and those who were given an id and have not joined. */
+/** Estimates the memory held by members and pending members. */
 export function heldBytesOf(group: Group): number {
   let heldBytes = MEMBER_BYTES * group.pendingMembers.size;
   for (const { memberId, clientId, protocols, assignment } of group.members.values()) {

@@ -1,11 +1,11 @@
-// JoinGroup: who may join, under which id, and whether that begins a round.
+// JoinGroup for classic groups.
 //
-//   id sent      dynamic member                          static member (KIP-345)
-//   none         v4+: told an id, comes back with it     takes over the instance id from whoever had it
-//                (KIP-394); before: joins at once
-//   given out    joins                                   —
-//   of a member  joins the round, or is told of it       the same, if the instance id is its own
-//   other        25                                      25, or 82 when another holds the instance id
+//   member id   dynamic member                       static member (KIP-345)
+//   empty       v4+: MEMBER_ID_REQUIRED (KIP-394);   replaces the holder of the instance id
+//               earlier versions join immediately
+//   pending     joins                                not applicable
+//   known       rejoins or gets the current result   the same, if it holds the instance id
+//   unknown     UNKNOWN_MEMBER_ID                    UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID
 
 import { ERROR_CODES } from '../../error-codes.ts';
 import {
@@ -46,13 +46,13 @@ export function joinGroup(group: Group, request: JoinRequest, ticket: number, tu
   } else if (memberId === '') {
     joinWithoutId(group, request, ticket, turn);
   } else if (group.pendingMembers.has(memberId) && request.groupInstanceId === null) {
-    enter(group, createMember(memberId, request), request, ticket, turn);
+    admit(group, createMember(memberId, request), request, ticket, turn);
   } else {
-    joinAgain(group, request, ticket, turn);
+    rejoin(group, request, ticket, turn);
   }
 }
 
-/** Ids given out count too, else they would be without bound. */
+/** Pending members count too; otherwise they would be unbounded. */
 function isFull(group: Group, request: JoinRequest, turn: Turn): boolean {
   if (group.members.has(request.memberId) || group.pendingMembers.has(request.memberId)) return false;
   if (request.groupInstanceId !== null && group.staticMembers.has(request.groupInstanceId)) return false;
@@ -63,7 +63,7 @@ function joinWithoutId(group: Group, request: JoinRequest, ticket: number, turn:
   const { newMemberId, groupInstanceId } = request;
   if (groupInstanceId !== null) {
     const holder = group.members.get(group.staticMembers.get(groupInstanceId) ?? '');
-    if (holder === undefined) enter(group, createMember(newMemberId, request), request, ticket, turn);
+    if (holder === undefined) admit(group, createMember(newMemberId, request), request, ticket, turn);
     else takeOver(group, holder, request, ticket, turn);
   } else if (request.requiresKnownMemberId) {
     group.pendingMembers.add(newMemberId);
@@ -74,11 +74,11 @@ function joinWithoutId(group: Group, request: JoinRequest, ticket: number, turn:
     });
     refuseJoin(turn, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
   } else {
-    enter(group, createMember(newMemberId, request), request, ticket, turn);
+    admit(group, createMember(newMemberId, request), request, ticket, turn);
   }
 }
 
-function enter(group: Group, member: Member, request: JoinRequest, ticket: number, turn: Turn): void {
+function admit(group: Group, member: Member, request: JoinRequest, ticket: number, turn: Turn): void {
   member.isNew = true;
   member.joinTicket = ticket;
   addMember(group, member, request.protocolType);
@@ -91,7 +91,7 @@ function enter(group: Group, member: Member, request: JoinRequest, ticket: numbe
   rebalance(group, turn);
 }
 
-function joinAgain(group: Group, request: JoinRequest, ticket: number, turn: Turn): void {
+function rejoin(group: Group, request: JoinRequest, ticket: number, turn: Turn): void {
   const fault = memberFault(group, request.memberId, request.groupInstanceId);
   const member = group.members.get(request.memberId);
   if (fault !== ERROR_CODES.NONE || member === undefined) {
@@ -100,11 +100,11 @@ function joinAgain(group: Group, request: JoinRequest, ticket: number, turn: Tur
   }
   const isLeader = group.leaderId === member.memberId;
   const isUnchanged = sameProtocols(member, request.protocols);
-  // The answer to an earlier JoinGroup may have got lost: say it again. In a stable group the leader always
-  // begins a round: it may have seen partitions come, which its metadata does not show.
-  const isToldAgain =
+  // The previous response may have been lost, so repeat it. The leader of a stable group always triggers a rebalance:
+  // it may have seen new partitions, which its metadata does not show.
+  const isRetry =
     isUnchanged && (group.state === 'completing-rebalance' || (group.state === 'stable' && !isLeader));
-  if (isToldAgain) {
+  if (isRetry) {
     const answer = currentRound(group, member.memberId, isLeader && group.state === 'completing-rebalance');
     turn.effects.push({ kind: 'join-answer', ticket, answer });
     startSession(member, turn);
@@ -115,7 +115,7 @@ function joinAgain(group: Group, request: JoinRequest, ticket: number, turn: Tur
 }
 
 function updateMember(member: Member, request: JoinRequest, ticket: number, turn: Turn): void {
-  // One member waits once: an earlier request, on a connection it may have lost, is sent to try again.
+  // A member has at most one pending join. The earlier one may belong to a lost connection.
   if (member.joinTicket !== undefined)
     refuseJoin(turn, member.joinTicket, ERROR_CODES.REBALANCE_IN_PROGRESS, member.memberId);
   member.protocols = request.protocols;
@@ -125,8 +125,8 @@ function updateMember(member: Member, request: JoinRequest, ticket: number, turn
 }
 
 /**
- * A static member comes back without its id: the new id takes the place of the old one. In a stable group whose
- * protocol stays, that is recorded first and begins no round.
+ * Replaces a static member that returns without its member id. If the group is stable and keeps its protocol, the new
+ * id is persisted first and there is no rebalance.
  */
 function takeOver(group: Group, holder: Member, request: JoinRequest, ticket: number, turn: Turn): void {
   const member = createMember(request.newMemberId, request);
@@ -154,7 +154,7 @@ function keepsProtocol(group: Group, holder: Member, member: Member): boolean {
   return selectProtocol({ ...group, members }) === group.protocolName;
 }
 
-/** All that are under way, so that the record of one does not take back another. */
+/** Applies every pending replacement, so that one member's record does not undo another's. */
 function withReplacements(group: Group, record: GroupRecord): GroupRecord {
   let leaderId = record.leaderId;
   const members = record.members.map((recorded) => {
@@ -177,7 +177,7 @@ function withReplacements(group: Group, record: GroupRecord): GroupRecord {
   return { ...record, leaderId, members };
 }
 
-/** Tells the old holder of an instance id, wherever it waits, that it is not the one any more. */
+/** Fails the pending requests of the previous holder of an instance id. */
 function fence(holder: Member, turn: Turn): void {
   turn.effects.push({ kind: 'clear-timer', key: memberTimer(holder.memberId) });
   if (holder.joinTicket !== undefined)
@@ -195,8 +195,8 @@ function dropReplacement(group: Group, groupInstanceId: string, turn: Turn): voi
 }
 
 /**
- * The answer to a static member whose new id is recorded and applied. Before v9 it is shown the leader's old id,
- * so that it does not take itself for the leader and assign anew (KIP-814).
+ * Responds to a static member once its new id is persisted. Before v9 the response carries the old leader id, so that a
+ * returning leader does not compute a new assignment (KIP-814).
  */
 export function answerReplacement(
   group: Group,
@@ -205,9 +205,9 @@ export function answerReplacement(
 ): void {
   const isLeader = group.leaderId === member.memberId;
   const skipAssignment = isLeader && request.supportsSkippingAssignment;
-  const round = currentRound(group, member.memberId, skipAssignment);
-  const leaderId = request.supportsSkippingAssignment ? round.leaderId : oldLeaderId;
-  const answer: JoinAnswer = { ...round, leaderId, skipAssignment };
+  const current = currentRound(group, member.memberId, skipAssignment);
+  const leaderId = request.supportsSkippingAssignment ? current.leaderId : oldLeaderId;
+  const answer: JoinAnswer = { ...current, leaderId, skipAssignment };
   turn.effects.push({ kind: 'join-answer', ticket, answer });
   startSession(member, turn);
 }

@@ -1,5 +1,4 @@
-// Heartbeat, LeaveGroup, and who may commit offsets: the checks of a member between two rounds, in Kafka's order
-// (member 25 or 82, generation 22, rebalance 27).
+// Heartbeat, LeaveGroup and offset commit validation. Checks run in Kafka's order: member, generation, group state.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import type { Turn } from '../effects.ts';
@@ -13,7 +12,7 @@ export interface MemberClaim {
   readonly generation: number;
 }
 
-/** What a member with the right generation is told. It learns of a round from 27, and joins it. */
+/** Heartbeat result by group state, for a member of the current generation. */
 const HEARTBEAT_CODES: Readonly<Record<GroupState, ErrorCode>> = {
   empty: ERROR_CODES.UNKNOWN_MEMBER_ID,
   'preparing-rebalance': ERROR_CODES.REBALANCE_IN_PROGRESS,
@@ -23,8 +22,8 @@ const HEARTBEAT_CODES: Readonly<Record<GroupState, ErrorCode>> = {
 };
 
 /**
- * Before it joins the next round a member may still commit what it read in this one; between the round's joining
- * and its assignment it may not, since its partitions may be someone else's by then.
+ * A member may commit until the join phase ends. It may not while the assignment is pending, because its partitions may
+ * have moved to another member.
  */
 const COMMIT_CODES: Readonly<Record<GroupState, ErrorCode>> = {
   empty: ERROR_CODES.UNKNOWN_MEMBER_ID,
@@ -38,22 +37,22 @@ export function heartbeat(group: Group, claim: MemberClaim, turn: Turn): ErrorCo
   return checkMember(group, claim, HEARTBEAT_CODES, turn);
 }
 
-/** Whether offsets may be committed. Without member and generation only while the group has no members. */
+/** Validates an offset commit. A commit without a member and generation requires an empty group. */
 export function checkCommit(group: Group, claim: MemberClaim, turn: Turn): ErrorCode {
-  const isNobody = claim.generation < 0 && claim.memberId === '' && claim.groupInstanceId === null;
+  const isAnonymous = claim.generation < 0 && claim.memberId === '' && claim.groupInstanceId === null;
   if (claim.generation < 0 && group.state === 'empty') return ERROR_CODES.NONE;
-  if (isNobody) return ERROR_CODES.UNKNOWN_MEMBER_ID;
+  if (isAnonymous) return ERROR_CODES.UNKNOWN_MEMBER_ID;
   return checkMember(group, claim, COMMIT_CODES, turn);
 }
 
 /**
- * The same in a transaction (KIP-447): who says nothing of a member is a producer that does not know better, and the end
- * of the transaction, not the round, decides about the partitions.
+ * Validates a transactional offset commit (KIP-447). Older producers send no member identity and are accepted. A
+ * rebalance in progress is not an error, because the offsets take effect only when the transaction ends.
  */
 export function transactionalCommitFault(group: Group, claim: MemberClaim): ErrorCode {
   if (group.state === 'dead') return COMMIT_CODES.dead;
-  const saysNothing = claim.memberId === '' && claim.groupInstanceId === null;
-  if (claim.generation < 0 && (group.state === 'empty' || saysNothing)) return ERROR_CODES.NONE;
+  const isAnonymous = claim.memberId === '' && claim.groupInstanceId === null;
+  if (claim.generation < 0 && (group.state === 'empty' || isAnonymous)) return ERROR_CODES.NONE;
   const fault = memberFault(group, claim.memberId, claim.groupInstanceId);
   if (fault !== ERROR_CODES.NONE) return fault;
   return claim.generation === group.generation ? ERROR_CODES.NONE : ERROR_CODES.ILLEGAL_GENERATION;
@@ -75,17 +74,17 @@ function checkMember(
 }
 
 export interface Leaver {
-  /** '' = named by its instance id alone: an administrator removes it (KIP-345). */
+  /** Empty when an administrator removes a static member by instance id (KIP-345). */
   readonly memberId: string;
   readonly groupInstanceId: string | null;
 }
 
-/** One code per member, in the order given; one round for all who leave. */
+/** Removes the members with a single rebalance. Returns one code per member. */
 export function leaveGroup(group: Group, leavers: readonly Leaver[], turn: Turn): ErrorCode[] {
   if (group.state === 'dead') return leavers.map(() => ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
   const membersBefore = group.members.size;
   const codes = leavers.map((leaver) => leave(group, leaver, turn));
-  // Giving up an id begins no round, but a round may have waited for its owner.
+  // Removing a pending member starts no rebalance, but may complete one that was waiting for it.
   if (group.members.size < membersBefore || group.state === 'preparing-rebalance') rebalance(group, turn);
   return codes;
 }

@@ -1,5 +1,4 @@
-// A round of a group: everyone joins, one protocol is chosen, the leader assigns. Here is what begins a round,
-// what ends its joining, and what a member's leaving or silence does to it.
+// The classic rebalance: all members join, a protocol is selected, and the leader assigns partitions.
 
 import { ERROR_CODES } from '../../error-codes.ts';
 import { currentRound, memberTimer, recordOf, refuseJoin, refuseSync, type Turn } from '../effects.ts';
@@ -15,14 +14,14 @@ import {
   transition,
 } from './group.ts';
 
-/** After a member joined, changed or left: begins a round, or ends its joining if nobody is missing. */
+/** Call after a membership change. Starts a rebalance, or completes the join phase if all members have joined. */
 export function rebalance(group: Group, turn: Turn): void {
-  if (group.state === 'preparing-rebalance') completeJoinIfEveryoneIsHere(group, turn);
+  if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, turn);
   else prepareRebalance(group, turn);
 }
 
 function prepareRebalance(group: Group, turn: Turn): void {
-  // Whoever waits for an assignment of the old round must join the new one.
+  // Members waiting for the previous generation's assignment must rejoin.
   if (group.state === 'completing-rebalance') refuseEverySync(group, turn, ERROR_CODES.REBALANCE_IN_PROGRESS);
   turn.effects.push({ kind: 'clear-timer', key: 'sync' });
   group.pendingSync.clear();
@@ -33,7 +32,7 @@ function prepareRebalance(group: Group, turn: Turn): void {
     else turn.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
     return;
   }
-  // A new group waits a little for more members (KIP-134), longer while they keep coming.
+  // A new group waits for more members (KIP-134). The delay is extended while they keep arriving.
   const delayMs = turn.settings.initialRebalanceDelayMs;
   group.initialDelayLeftMs = Math.max(0, rebalanceTimeoutMs(group) - delayMs);
   group.hasNewMember = false;
@@ -51,11 +50,10 @@ export function refuseEverySync(group: Group, turn: Turn, errorCode: Parameters<
   }
 }
 
-function completeJoinIfEveryoneIsHere(group: Group, turn: Turn): void {
+function maybeCompleteJoin(group: Group, turn: Turn): void {
   if (!group.isInitialRound && everyoneJoined(group)) completeJoin(group, turn);
 }
 
-/** The joining of a round has lasted as long as it may. */
 export function joinTimerFired(group: Group, turn: Turn): void {
   if (group.state !== 'preparing-rebalance') return;
   if (group.isInitialRound && group.hasNewMember && group.initialDelayLeftMs > 0) {
@@ -71,13 +69,13 @@ export function joinTimerFired(group: Group, turn: Turn): void {
 function completeJoin(group: Group, turn: Turn): void {
   turn.effects.push({ kind: 'clear-timer', key: 'join' });
   for (const member of [...group.members.values()]) {
-    // A static member keeps its place until its session ends (KIP-345).
+    // A static member remains until its session expires (KIP-345).
     if (member.joinTicket !== undefined || member.groupInstanceId !== null) continue;
     dropMember(group, member.memberId);
     turn.effects.push({ kind: 'clear-timer', key: memberTimer(member.memberId) });
   }
   if (group.members.size > 0 && !electJoinedLeader(group)) {
-    // Only static members are left, and none is here: wait until they come or their sessions end.
+    // Only absent static members remain. Wait until they rejoin or their sessions expire.
     turn.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
     return;
   }
@@ -110,7 +108,7 @@ function beginSync(group: Group, turn: Turn): void {
   }
 }
 
-/** Members that were told of the round and did not ask for their assignment are gone. */
+/** Removes members that joined but did not send SyncGroup in time. */
 export function syncTimerFired(group: Group, turn: Turn): void {
   if (group.pendingSync.size === 0) return;
   if (group.state !== 'completing-rebalance' && group.state !== 'stable') return;
@@ -120,22 +118,22 @@ export function syncTimerFired(group: Group, turn: Turn): void {
   rebalance(group, turn);
 }
 
-/** A session ended, a new member never got its first round, or an id given out was not used in time. */
+/** Handles the expiry of a session, a new member's first join, or a pending member id. */
 export function memberTimerFired(group: Group, memberId: string, turn: Turn): void {
   if (group.pendingMembers.delete(memberId)) {
-    if (group.state === 'preparing-rebalance') completeJoinIfEveryoneIsHere(group, turn);
+    if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, turn);
     return;
   }
   const member = group.members.get(memberId);
   if (member === undefined) return;
-  // Who waits for our answer is alive; its session starts again with the answer.
+  // A member with a pending request is alive. The response restarts its session.
   const isWaiting = member.joinTicket !== undefined || member.syncTicket !== undefined;
   if (isWaiting && !member.isNew) return;
   removeMember(group, memberId, turn);
   rebalance(group, turn);
 }
 
-/** Takes a member out and answers what it waits for; `rebalance` must follow. */
+/** Removes a member and fails its pending requests. The caller must then call `rebalance`. */
 export function removeMember(group: Group, memberId: string, turn: Turn): void {
   const member = group.members.get(memberId);
   turn.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });

@@ -1,5 +1,4 @@
-// SyncGroup, and what follows a record: the leader's assignment is written first, applied from the log's own
-// record, and only then handed out.
+// SyncGroup and group records. The leader's assignment is written to the log and applied before members receive it.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import {
@@ -27,7 +26,7 @@ export interface SyncRequest {
   readonly memberId: string;
   readonly groupInstanceId: string | null;
   readonly generation: number;
-  /** v5+; null = not said (KIP-559). */
+  /** Null if omitted, as it is before v5 (KIP-559). */
   readonly protocolType: string | null;
   readonly protocolName: string | null;
   /** From the leader: memberId → assignment. */
@@ -35,7 +34,7 @@ export interface SyncRequest {
 }
 
 export function syncGroup(group: Group, request: SyncRequest, ticket: number, turn: Turn): void {
-  const fault = syncFault(group, request);
+  const fault = validateSync(group, request);
   const member = group.members.get(request.memberId);
   if (fault !== ERROR_CODES.NONE || member === undefined) {
     refuseSync(turn, ticket, fault);
@@ -43,7 +42,7 @@ export function syncGroup(group: Group, request: SyncRequest, ticket: number, tu
   }
   group.pendingSync.delete(member.memberId);
   if (group.state === 'stable') {
-    answerSync(group, member, ticket, turn);
+    respondToSync(group, member, ticket, turn);
     return;
   }
   if (member.syncTicket !== undefined) refuseSync(turn, member.syncTicket, ERROR_CODES.REBALANCE_IN_PROGRESS);
@@ -58,20 +57,21 @@ export function syncGroup(group: Group, request: SyncRequest, ticket: number, tu
   turn.effects.push({ kind: 'record', record, purpose: { kind: 'assignment' } });
 }
 
-/** In Kafka's order: 15, 25/82, 22, 23, then what the state says. */
-function syncFault(group: Group, request: SyncRequest): ErrorCode {
+/** The order of the checks matches Kafka's. */
+function validateSync(group: Group, request: SyncRequest): ErrorCode {
   if (group.state === 'dead') return ERROR_CODES.COORDINATOR_NOT_AVAILABLE;
   const fault = memberFault(group, request.memberId, request.groupInstanceId);
   if (fault !== ERROR_CODES.NONE) return fault;
   if (request.generation !== group.generation) return ERROR_CODES.ILLEGAL_GENERATION;
-  const differs = (said: string | null, chosen: string | null): boolean => said !== null && said !== chosen;
+  const differs = (requested: string | null, chosen: string | null): boolean =>
+    requested !== null && requested !== chosen;
   if (differs(request.protocolType, group.protocolType) || differs(request.protocolName, group.protocolName))
     return ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL;
   if (group.state === 'preparing-rebalance') return ERROR_CODES.REBALANCE_IN_PROGRESS;
   return group.state === 'empty' ? ERROR_CODES.UNKNOWN_MEMBER_ID : ERROR_CODES.NONE;
 }
 
-function answerSync(group: Group, member: Member, ticket: number, turn: Turn): void {
+function respondToSync(group: Group, member: Member, ticket: number, turn: Turn): void {
   const { protocolType, protocolName } = group;
   const answer = { errorCode: ERROR_CODES.NONE, protocolType, protocolName, assignment: member.assignment };
   turn.effects.push({ kind: 'sync-answer', ticket, answer });
@@ -79,8 +79,8 @@ function answerSync(group: Group, member: Member, ticket: number, turn: Turn): v
 }
 
 /**
- * Takes a record from the log into memory, at start-up and live alike. Memory that is ahead of the record (a
- * newer round has begun) stays as it is. Members keep what the log does not know: tickets and other protocols.
+ * Applies a group record, live or on replay. The record is ignored if a newer rebalance has started. Existing members
+ * keep their unpersisted state: tickets and unselected protocols.
  */
 export function applyGroupRecord(group: Group, record: GroupRecord, nowMs: number): void {
   group.isRecorded = true;
@@ -103,12 +103,12 @@ export function applyGroupRecord(group: Group, record: GroupRecord, nowMs: numbe
   group.protocolName = record.protocolName;
   group.leaderId = record.leaderId;
   group.isRecordingAssignment = false;
-  // Since when it is empty decides when its offsets expire, whatever restarts lie between.
+  // Offsets expire relative to when the group became empty, so this time must survive restarts.
   const sinceMs = record.stateSinceMs < 0 ? nowMs : record.stateSinceMs;
   transition(group, record.members.length > 0 ? 'stable' : 'empty', sinceMs);
 }
 
-/** The group starts from nothing, unless a new round has begun since the tombstone was decided. */
+/** Resets the group, unless a rebalance started while the tombstone was being written. */
 export function applyGroupTombstone(group: Group, nowMs: number): void {
   group.isRecorded = false;
   if (group.state !== 'empty' && group.state !== 'stable') return;
@@ -139,12 +139,12 @@ function memberOfRecord(record: GroupRecord, recorded: RecordedMember): Member {
   };
 }
 
-/** After a record is on disk and applied: whoever waited for it is answered. */
+/** Responds to the requests that were waiting for a record, once it is durable and applied. */
 export function groupRecorded(group: Group, record: GroupRecord, purpose: RecordPurpose, turn: Turn): void {
   if (purpose.kind === 'static-member') {
     const replacement = takeReplacement(group, purpose);
     if (replacement === undefined) return;
-    // A round may have begun meanwhile; then the join is decided anew.
+    // If a rebalance started during the write, process the join again.
     if (group.members.has(purpose.memberId)) answerReplacement(group, replacement, turn);
     else joinGroup(group, replacement.request, replacement.ticket, turn);
     return;
@@ -155,12 +155,12 @@ export function groupRecorded(group: Group, record: GroupRecord, purpose: Record
     turn.effects.push({ kind: 'set-timer', key: 'sync', delayMs: rebalanceTimeoutMs(group) });
   for (const member of group.members.values()) {
     if (member.syncTicket === undefined) continue;
-    answerSync(group, member, member.syncTicket, turn);
+    respondToSync(group, member, member.syncTicket, turn);
     member.syncTicket = undefined;
   }
 }
 
-/** The store refused a record: memory is as it was, and whoever waited learns why. */
+/** Fails the requests that were waiting for a record that could not be written. */
 export function groupNotRecorded(
   group: Group,
   record: GroupRecord,
@@ -173,7 +173,7 @@ export function groupNotRecorded(
     if (replacement !== undefined) refuseJoin(turn, replacement.ticket, errorCode, '');
     return;
   }
-  // An empty group without its record is read after a restart as its last members, whose sessions then end.
+  // Safe to ignore: a restart restores the last members, whose sessions then expire.
   if (purpose.kind === 'empty') return;
   if (group.state !== 'completing-rebalance' || group.generation !== record.generation) return;
   refuseEverySync(group, turn, errorCode);

@@ -1,5 +1,4 @@
-// What a server-side assignor is: a function from who is subscribed to what, and who has what now, to who should
-// have what.
+// A server-side assignor computes a target assignment from the members' subscriptions and previous assignments.
 
 import type { Assignment } from './consumer-group.ts';
 
@@ -11,9 +10,9 @@ export interface SubscribedTopic {
 export interface AssignedMember {
   readonly memberId: string;
   readonly instanceId: string | null;
-  /** The same value for members with the same subscription. */
+  /** Members with the same subscription share one array. */
   readonly topics: readonly SubscribedTopic[];
-  /** Its target until now: what an assignor that is sticky keeps. */
+  /** The previous target assignment, for sticky assignors. */
   readonly previous: Assignment;
 }
 

@@ -1,10 +1,8 @@
-// The server-side assignors by name.
-
 import type { Assignor } from './assignor.ts';
 import { assignRanges } from './range-assignor.ts';
 import { assignUniformly } from './uniform-assignor.ts';
 
-/** What is used while no member asks for one: Kafka's first of `group.consumer.assignors`. */
+/** Used when no member requests an assignor. Matches Kafka's default. */
 export const DEFAULT_ASSIGNOR = 'uniform';
 
 export const ASSIGNORS: ReadonlyMap<string, Assignor> = new Map([

@@ -1,6 +1,5 @@
-// Members of a consumer group that still speak the classic protocol, while a group is upgraded member by member
-// (KIP-848): their JoinGroup is a heartbeat that says everything, their SyncGroup fetches what they were assigned, their
-// Heartbeat tells them when to join again. Nobody leads: the assignment comes from the server.
+// Classic-protocol members of a consumer group during a rolling upgrade (KIP-848). JoinGroup acts as a full heartbeat,
+// SyncGroup returns the assignment, and Heartbeat signals when to rejoin. There is no leader; the server assigns.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import type { JoinRequest, Protocol } from '../classic/group.ts';
@@ -72,7 +71,7 @@ function joinFault(
   return isFull ? ERROR_CODES.GROUP_MAX_SIZE_REACHED : ERROR_CODES.NONE;
 }
 
-/** What all members of the classic protocol speak, in case the group goes back to it. */
+/** Matches the protocols that all other classic members support. A downgrade needs one. */
 function commonProtocols(group: ConsumerGroup, memberId: string): (name: string) => boolean {
   const lists: ReadonlySet<string>[] = [];
   for (const member of group.members.values()) {
@@ -82,13 +81,11 @@ function commonProtocols(group: ConsumerGroup, memberId: string): (name: string)
   return (name) => lists.every((list) => list.has(name));
 }
 
-/** What JoinGroup says of a member, and a classic group keeps. */
 type MemberFields = Pick<
   JoinRequest,
   'groupInstanceId' | 'clientId' | 'clientHost' | 'sessionTimeoutMs' | 'rebalanceTimeoutMs'
 >;
 
-/** A member of the classic protocol as the group keeps it. */
 export function classicMember(
   memberId: string,
   { groupInstanceId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs }: MemberFields,
@@ -151,28 +148,28 @@ export function syncClassic(group: ConsumerGroup, request: SyncRequest, turn: Co
 
 function syncFault(group: ConsumerGroup, request: SyncRequest, turn: ConsumerTurn): ErrorCode {
   const { memberId, groupInstanceId, generation, protocolType, protocolName } = request;
-  const code = classicFault(group, { memberId, groupInstanceId, generation });
+  const code = checkClassicMember(group, { memberId, groupInstanceId, generation });
   const member = group.members.get(memberId);
   if (code !== ERROR_CODES.NONE || member === undefined) return code;
   const chosen = member.classic?.protocols[0]?.name ?? null;
-  const isOther = protocolType !== null && protocolType !== CONSUMER_PROTOCOL_TYPE;
-  if (isOther || (protocolName !== null && protocolName !== chosen))
+  const isOtherType = protocolType !== null && protocolType !== CONSUMER_PROTOCOL_TYPE;
+  if (isOtherType || (protocolName !== null && protocolName !== chosen))
     return ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL;
   const { epoch, state } = currentOf(group, memberId);
-  // Who is giving partitions up has joined already; it is told of the next epoch once it has done that.
+  // A member that is revoking partitions rejoins afterwards, and gets the new epoch then.
   if (groupEpochOf(group) <= epoch || state === 'unrevoked') return ERROR_CODES.NONE;
   ensureTimer(turn, 'join', memberId, member.rebalanceTimeoutMs);
   return ERROR_CODES.REBALANCE_IN_PROGRESS;
 }
 
-/** 27 when joining again brings something: a newer epoch, partitions to give up, partitions that others gave up. */
+/** Returns REBALANCE_IN_PROGRESS if there is a new epoch, or partitions to revoke or acquire. */
 export function heartbeatClassic(group: ConsumerGroup, claim: MemberClaim, turn: ConsumerTurn): ErrorCode {
-  const code = classicFault(group, claim);
+  const code = checkClassicMember(group, claim);
   const member = group.members.get(claim.memberId);
   if (code !== ERROR_CODES.NONE || member === undefined) return code;
   const { memberId, rebalanceTimeoutMs, classic } = member;
   setTimer(turn, 'session', memberId, classic?.sessionTimeoutMs ?? turn.settings.sessionTimeoutMs);
-  // The topics may have changed: whoever speaks next brings it about that this is looked at.
+  // Topic changes are picked up lazily, by the next heartbeat.
   refreshTarget(group, false, turn);
   const { epoch, state } = currentOf(group, memberId);
   const isComplete = epoch === groupEpochOf(group) && state === 'stable';
@@ -185,7 +182,7 @@ export function heartbeatClassic(group: ConsumerGroup, claim: MemberClaim, turn:
   return ERROR_CODES.REBALANCE_IN_PROGRESS;
 }
 
-/** One code per member, in the order given. Administrators remove members of either protocol with this request. */
+/** Returns one code per member. Administrators use LeaveGroup to remove members of either protocol. */
 export function leaveClassic(
   group: ConsumerGroup,
   leavers: readonly Leaver[],
@@ -195,7 +192,7 @@ export function leaveClassic(
   const codes = leavers.map(({ memberId, groupInstanceId }) => {
     const holderId = groupInstanceId === null ? memberId : group.staticMembers.get(groupInstanceId);
     if (holderId === undefined || !group.members.has(holderId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-    // Without a member id an administrator removes whoever holds the instance id (KIP-345).
+    // An empty member id removes the current holder of the instance id (KIP-345).
     if (memberId !== '' && holderId !== memberId) return ERROR_CODES.FENCED_INSTANCE_ID;
     if (leaving.includes(holderId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
     leaving.push(holderId);
@@ -205,8 +202,8 @@ export function leaveClassic(
   return codes;
 }
 
-/** In Kafka's order: member 25 or 82, not of the classic protocol 25, generation 22. */
-function classicFault(group: ConsumerGroup, claim: MemberClaim): ErrorCode {
+/** The order of the checks matches Kafka's. */
+function checkClassicMember(group: ConsumerGroup, claim: MemberClaim): ErrorCode {
   const { memberId, groupInstanceId, generation } = claim;
   if (groupInstanceId !== null) {
     const holderId = group.staticMembers.get(groupInstanceId);
@@ -218,7 +215,7 @@ function classicFault(group: ConsumerGroup, claim: MemberClaim): ErrorCode {
   return currentOf(group, memberId).epoch === generation ? ERROR_CODES.NONE : ERROR_CODES.ILLEGAL_GENERATION;
 }
 
-/** What a member has, in the words of the consumer protocol of its own version. */
+/** Encodes a member's assignment in the embedded protocol version of its subscription. */
 export function classicAssignment(group: ConsumerGroup, memberId: string, topics: TopicImage): Buffer {
   const metadata = group.members.get(memberId)?.classic?.protocols[0]?.metadata;
   const version = (metadata === undefined ? undefined : decodeSubscription(metadata)?.version) ?? 0;
@@ -229,7 +226,6 @@ export function classicAssignment(group: ConsumerGroup, memberId: string, topics
   return encodeAssignment(version, assigned);
 }
 
-/** What a member says that it owns. */
 function assignmentOf({ ownedPartitions }: Subscription, topics: TopicImage): Assignment {
   return new Map(
     ownedPartitions.flatMap(({ topic, partitions }) => {

@@ -1,8 +1,5 @@
-// One group of the consumer protocol (KIP-848) as a value: what its records say, and what follows from them. Every
-// change is a record; `applyRecord` puts it into memory, at start-up and live alike, and returns the record that
-// would take it back, so that what the log refused can be undone.
-//
-// Members, assignments and resolved expressions are never changed in place: a change is a new value.
+// The state of a KIP-848 consumer group. Every change is a record, applied by `applyRecord` both live and on replay.
+// Members, assignments and resolved regexes are immutable values.
 
 import { MEMBER_BYTES, type Protocol, protocolBytesOf } from '../classic/group.ts';
 
@@ -11,7 +8,7 @@ export type Assignment = ReadonlyMap<string, readonly number[]>;
 
 export const NO_PARTITIONS: Assignment = new Map();
 
-/** What a member that still speaks the classic protocol said in its JoinGroup. */
+/** JoinGroup fields of a member that uses the classic protocol. */
 export interface ClassicMetadata {
   readonly sessionTimeoutMs: number;
   readonly protocols: readonly Protocol[];
@@ -23,26 +20,26 @@ export interface ConsumerMember {
   readonly rackId: string | null;
   readonly clientId: string;
   readonly clientHost: string;
-  /** Sorted, each once. */
+  /** Sorted and unique. */
   readonly topicNames: readonly string[];
   readonly topicRegex: string | null;
   readonly rebalanceTimeoutMs: number;
   readonly serverAssignor: string | null;
-  /** null = it speaks the consumer protocol. */
+  /** Null if the member uses the consumer protocol. */
   readonly classic: ClassicMetadata | null;
 }
 
-/** 'unrevoked': it must give partitions up first; 'unreleased': partitions of its target are still others'. */
+/** 'unrevoked': the member must revoke partitions. 'unreleased': other members still own part of its target. */
 export type MemberState = 'stable' | 'unrevoked' | 'unreleased';
 
 export interface CurrentAssignment {
-  /** −2 = a static member that left and will return. */
+  /** STATIC_LEAVE_EPOCH for a static member that has left temporarily. */
   readonly epoch: number;
   readonly previousEpoch: number;
   readonly state: MemberState;
   readonly assigned: Assignment;
   readonly pendingRevocation: Assignment;
-  /** Since which epoch it has each of these partitions (KIP-1251); those that are missing, since `epoch`. */
+  /** The epoch in which each partition was assigned (KIP-1251). Defaults to `epoch`. */
   readonly sinceEpochs?: SinceEpochs;
 }
 
@@ -51,7 +48,6 @@ export type SinceEpochs = ReadonlyMap<string, ReadonlyMap<number, number>>;
 
 export const STATIC_LEAVE_EPOCH = -2;
 
-/** Of a member that has not been told anything yet. */
 const JOINING: CurrentAssignment = {
   epoch: 0,
   previousEpoch: 0,
@@ -68,7 +64,7 @@ export interface ResolvedRegex {
 
 export interface GroupEpoch {
   readonly epoch: number;
-  /** Of the subscribed topics, their ids and numbers of partitions (KIP-1101). */
+  /** Hash of the ids and partition counts of the subscribed topics (KIP-1101). */
   readonly metadataHash: number;
 }
 
@@ -90,15 +86,15 @@ export interface ConsumerGroup {
   readonly regexes: Map<string, ResolvedRegex>;
   /** instanceId → memberId. */
   readonly staticMembers: Map<string, string>;
-  /** topicId → partition → the member that has it, or has not given it up yet. */
+  /** topicId → partition → owning member, including partitions pending revocation. */
   readonly owners: Map<string, Map<number, string>>;
-  /** How many members have each subscription, by its key. */
+  /** Member count by subscription key. */
   readonly subscriptions: Map<string, number>;
-  /** Changes with what is subscribed to: another subscription, another meaning of an expression. */
+  /** Incremented when the set of subscriptions or a resolved regex changes. */
   subscriptionsVersion: number;
-  /** Since when it has had no members: its offsets expire a retention later. */
+  /** When the last member left. Offset retention counts from this time. */
   emptySinceMs: number;
-  /** About the memory that members, assignments and meanings of expressions take. */
+  /** Estimated memory of members, assignments and resolved regexes. */
   heldBytes: number;
 }
 
@@ -120,14 +116,14 @@ export function createConsumerGroup(groupId: string, nowMs: number): ConsumerGro
   };
 }
 
-/** Returns the record that takes this one back. */
+/** Applies a record and returns its inverse, which is used to roll back a failed write. */
 export function applyRecord(group: ConsumerGroup, record: ConsumerRecord, nowMs: number): ConsumerRecord {
-  const before = takeIn(group, record, nowMs);
+  const before = applyChange(group, record, nowMs);
   group.heldBytes += bytesOf(record) - bytesOf(before);
   return before;
 }
 
-function takeIn(group: ConsumerGroup, record: ConsumerRecord, nowMs: number): ConsumerRecord {
+function applyChange(group: ConsumerGroup, record: ConsumerRecord, nowMs: number): ConsumerRecord {
   switch (record.kind) {
     case 'epoch': {
       const before = group.epoch;
@@ -179,18 +175,18 @@ function applyMember(
   return before;
 }
 
-function countSubscription(group: ConsumerGroup, member: ConsumerMember | null, by: 1 | -1): void {
+function countSubscription(group: ConsumerGroup, member: ConsumerMember | null, delta: 1 | -1): void {
   if (member === null) return;
   const key = subscriptionKey(member);
   const before = group.subscriptions.get(key) ?? 0;
-  if (before + by > 0) group.subscriptions.set(key, before + by);
+  if (before + delta > 0) group.subscriptions.set(key, before + delta);
   else group.subscriptions.delete(key);
-  if (before === 0 || before + by === 0) group.subscriptionsVersion++;
+  if (before === 0 || before + delta === 0) group.subscriptionsVersion++;
 }
 
 const KEYS = new WeakMap<ConsumerMember, string>();
 
-/** The same for members that are subscribed to the same, however they said it. Topic names hold no spaces. */
+/** A key that is equal for equal subscriptions. Topic names cannot contain the separators. */
 export function subscriptionKey(member: ConsumerMember): string {
   const known = KEYS.get(member);
   if (known !== undefined) return known;
@@ -237,7 +233,7 @@ function disown({ owners }: ConsumerGroup, memberId: string, assignment: Assignm
   }
 }
 
-/** The records that make the group nothing. Its members first, itself last. */
+/** The tombstones that delete the group. The group's own record comes last. */
 export function tombstonesOf(group: ConsumerGroup): ConsumerRecord[] {
   return [
     ...[...group.currents.keys()].map((memberId) => ({ kind: 'current' as const, memberId, value: null })),
@@ -249,7 +245,7 @@ export function tombstonesOf(group: ConsumerGroup): ConsumerRecord[] {
   ];
 }
 
-/** A partition in a list, with its owner, and with the epoch since which. */
+/** Estimated memory per partition, including its owner and assignment epoch. */
 const PARTITION_BYTES = 64;
 const TOPIC_NAME_BYTES = 16;
 
@@ -271,7 +267,7 @@ function bytesOf(record: ConsumerRecord): number {
 function memberBytes(member: ConsumerMember): number {
   const protocols = member.classic === null ? 0 : protocolBytesOf(member.classic.protocols);
   const names = 2 * member.memberId.length + member.clientId.length;
-  // What it is subscribed to, and the key that is made of it.
+  // Counts both the subscription and its key.
   return MEMBER_BYTES + names + 3 * subscriptionKey(member).length + protocols;
 }
 
@@ -296,7 +292,7 @@ export function currentOf(group: ConsumerGroup, memberId: string): CurrentAssign
   return group.currents.get(memberId) ?? JOINING;
 }
 
-/** Since which epoch the member has a partition, also if it is about to give it up; undefined when it has not. */
+/** The epoch in which a partition was assigned, if the member owns it or has yet to revoke it. */
 export function sinceEpochOf(
   current: CurrentAssignment,
   topicId: string,
@@ -311,30 +307,30 @@ function isReconciled(group: ConsumerGroup, memberId: string): boolean {
   return state === 'stable' && epoch === targetEpochOf(group);
 }
 
-/** No member of the consumer protocol is left: the group goes back to the classic one. */
+/** Whether only classic members remain. */
 export function isClassicAgain(group: ConsumerGroup): boolean {
   if (group.members.size === 0) return false;
   for (const { classic } of group.members.values()) if (classic === null) return false;
   return true;
 }
 
-export function sameAssignment(one: Assignment, other: Assignment): boolean {
-  if (one === other) return true;
-  if (one.size !== other.size) return false;
-  for (const [topicId, partitions] of one) {
-    const others = other.get(topicId);
+export function sameAssignment(left: Assignment, right: Assignment): boolean {
+  if (left === right) return true;
+  if (left.size !== right.size) return false;
+  for (const [topicId, partitions] of left) {
+    const others = right.get(topicId);
     if (others === undefined || others.length !== partitions.length) return false;
     if (!partitions.every((partition, index) => partition === others[index])) return false;
   }
   return true;
 }
 
-export function union(one: Assignment, other: Assignment): Assignment {
-  const both = new Map(one);
-  for (const [topicId, partitions] of other)
+export function union(left: Assignment, right: Assignment): Assignment {
+  const both = new Map(left);
+  for (const [topicId, partitions] of right)
     both.set(
       topicId,
-      [...(one.get(topicId) ?? []), ...partitions].sort((a, b) => a - b),
+      [...(left.get(topicId) ?? []), ...partitions].sort((a, b) => a - b),
     );
   return both;
 }

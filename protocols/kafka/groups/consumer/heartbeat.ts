@@ -1,5 +1,5 @@
-// ConsumerGroupHeartbeat (KIP-848): a member joins with epoch 0, says what changed, reports what it owns, and is told
-// its epoch and its partitions. One request does what the classic protocol does in four.
+// ConsumerGroupHeartbeat (KIP-848). A member reports its subscription and owned partitions, and receives its epoch and
+// assignment.
 
 import {
   type Assignment,
@@ -16,21 +16,21 @@ import { reconcile } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
 import { type ConsumerTurn, type Fault, fault, setTimer, write } from './transition.ts';
 
-/** null = as said before. */
+/** A null field is unchanged since the previous heartbeat. */
 export interface HeartbeatRequest {
   readonly memberId: string;
-  /** 0 = joins. */
+  /** 0 to join. */
   readonly memberEpoch: number;
   readonly instanceId: string | null;
   readonly rackId: string | null;
   readonly clientId: string;
   readonly clientHost: string;
   readonly rebalanceTimeoutMs: number | null;
-  /** Sorted, each once. */
+  /** Sorted and unique. */
   readonly topicNames: readonly string[] | null;
-  /** '' = none. */
+  /** An empty string removes the regex. */
   readonly topicRegex: string | null;
-  /** What the expression matches, sorted; looked at if it is new to the group. */
+  /** Sorted topics that match `topicRegex`. Used only if the regex is new to the group. */
   readonly matchedTopics: readonly string[];
   readonly serverAssignor: string | null;
   readonly owned: Assignment | null;
@@ -39,7 +39,7 @@ export interface HeartbeatRequest {
 export interface HeartbeatAnswer {
   readonly memberId: string;
   readonly memberEpoch: number;
-  /** null = as told before. */
+  /** Null if unchanged. */
   readonly assignment: Assignment | null;
 }
 
@@ -48,8 +48,8 @@ export function heartbeat(
   request: HeartbeatRequest,
   turn: ConsumerTurn,
 ): HeartbeatAnswer | Fault {
-  const refused = heartbeatFault(group, request, turn);
-  if (refused !== undefined) return refused;
+  const rejection = heartbeatFault(group, request, turn);
+  if (rejection !== undefined) return rejection;
   const { memberId } = request;
   const isNew = prepareMember(group, request, turn);
   const before = currentOf(group, memberId);
@@ -57,10 +57,10 @@ export function heartbeat(
   refreshTarget(group, isChanged, turn);
   const after = reconcile(group, memberId, request.owned, turn);
   setTimer(turn, 'session', memberId, turn.settings.sessionTimeoutMs);
-  return { memberId, memberEpoch: after.epoch, assignment: toldAssignment(request, before, after) };
+  return { memberId, memberEpoch: after.epoch, assignment: assignmentToSend(request, before, after) };
 }
 
-/** Nothing is changed before all of this holds. */
+/** Validates a heartbeat without changing the group. */
 export function heartbeatFault(
   group: ConsumerGroup,
   request: HeartbeatRequest,
@@ -69,36 +69,39 @@ export function heartbeatFault(
   const { memberId, memberEpoch, instanceId } = request;
   const isMember = group.members.has(memberId);
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
-  const comesBack = holderId !== undefined && holderId !== memberId;
-  if (!isMember && !comesBack && group.members.size >= turn.settings.membersMax)
-    return fault('GROUP_MAX_SIZE_REACHED', `The group has as many members as it may have.`);
+  const isReplacement = holderId !== undefined && holderId !== memberId;
+  if (!isMember && !isReplacement && group.members.size >= turn.settings.membersMax)
+    return fault(
+      'GROUP_MAX_SIZE_REACHED',
+      `The consumer group has reached its maximum capacity of ${turn.settings.membersMax} members.`,
+    );
   if (memberEpoch === 0) {
-    // A member of the classic protocol does not say that it will return: it is upgraded by being replaced.
-    const isHeld = comesBack && group.members.get(holderId)?.classic === null;
+    // A classic member cannot announce a temporary leave, so it can be replaced at any time.
+    const isHeld = isReplacement && group.members.get(holderId)?.classic === null;
     if (isHeld && currentOf(group, holderId).epoch !== STATIC_LEAVE_EPOCH)
       return fault('UNRELEASED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
     return undefined;
   }
   if (instanceId !== null && holderId === undefined)
     return fault('UNKNOWN_MEMBER_ID', `Instance id ${instanceId} is unknown.`);
-  if (comesBack)
+  if (isReplacement)
     return fault('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
   if (!isMember) return fault('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
   return epochFault(currentOf(group, memberId), request);
 }
 
-/** The epoch before the current one is taken too while nothing was given away in between: an answer may get lost. */
+/** Tolerates a lost response: the previous epoch is accepted if the member owns only assigned partitions. */
 function epochFault(current: CurrentAssignment, { memberEpoch, owned }: HeartbeatRequest): Fault | undefined {
   if (memberEpoch === current.epoch) return undefined;
-  if (memberEpoch === current.previousEpoch && owned !== null && isWithin(owned, current.assigned))
+  if (memberEpoch === current.previousEpoch && owned !== null && isSubset(owned, current.assigned))
     return undefined;
   return fault(
     'FENCED_MEMBER_EPOCH',
-    `The member's epoch is ${current.epoch}, not ${memberEpoch}: it must give up its partitions and join again.`,
+    `Member epoch ${memberEpoch} does not match the current epoch ${current.epoch}. The member must abandon all its partitions and rejoin.`,
   );
 }
 
-function isWithin(owned: Assignment, assigned: Assignment): boolean {
+function isSubset(owned: Assignment, assigned: Assignment): boolean {
   for (const [topicId, partitions] of owned) {
     const ofTopic = assigned.get(topicId);
     if (ofTopic === undefined || !partitions.every((partition) => ofTopic.includes(partition))) return false;
@@ -106,7 +109,7 @@ function isWithin(owned: Assignment, assigned: Assignment): boolean {
   return true;
 }
 
-/** Puts a static member's new id in the place of the old one. True when nobody was there before. */
+/** Replaces the previous holder of the instance id, if any. Returns true for a new member. */
 function prepareMember(
   group: ConsumerGroup,
   { memberId, instanceId }: HeartbeatRequest,
@@ -118,7 +121,7 @@ function prepareMember(
   return false;
 }
 
-/** True when it is subscribed to something else than before. */
+/** Returns whether the subscription changed. */
 function updateMember(group: ConsumerGroup, request: HeartbeatRequest, turn: ConsumerTurn): boolean {
   const before = group.members.get(request.memberId);
   const after = updated(before, request);
@@ -148,34 +151,33 @@ function updated(before: ConsumerMember | undefined, request: HeartbeatRequest):
     rebalanceTimeoutMs:
       request.rebalanceTimeoutMs ?? before?.rebalanceTimeoutMs ?? DEFAULT_REBALANCE_TIMEOUT_MS,
     serverAssignor: request.serverAssignor ?? before?.serverAssignor ?? null,
-    // Whoever sends this speaks the consumer protocol from now on.
     classic: null,
   };
 }
 
 const DEFAULT_REBALANCE_TIMEOUT_MS = 300_000;
 
-function isSame(one: ConsumerMember, other: ConsumerMember): boolean {
+function isSame(a: ConsumerMember, b: ConsumerMember): boolean {
   return (
-    one.instanceId === other.instanceId &&
-    one.rackId === other.rackId &&
-    one.clientId === other.clientId &&
-    one.clientHost === other.clientHost &&
-    one.rebalanceTimeoutMs === other.rebalanceTimeoutMs &&
-    one.serverAssignor === other.serverAssignor &&
-    one.classic === other.classic &&
-    subscriptionKey(one) === subscriptionKey(other)
+    a.instanceId === b.instanceId &&
+    a.rackId === b.rackId &&
+    a.clientId === b.clientId &&
+    a.clientHost === b.clientHost &&
+    a.rebalanceTimeoutMs === b.rebalanceTimeoutMs &&
+    a.serverAssignor === b.serverAssignor &&
+    a.classic === b.classic &&
+    subscriptionKey(a) === subscriptionKey(b)
   );
 }
 
-/** Told when it changed, when the member joins, and when it says everything: it may have missed an answer. */
-function toldAssignment(
+/** The assignment is sent on a change, on a join, and for a full request, which may follow a lost response. */
+function assignmentToSend(
   request: HeartbeatRequest,
   before: CurrentAssignment,
   after: CurrentAssignment,
 ): Assignment | null {
   const { memberEpoch, rebalanceTimeoutMs, topicNames, topicRegex, owned } = request;
-  const isWhole = rebalanceTimeoutMs !== null && (topicNames ?? topicRegex) !== null && owned !== null;
-  const isTold = memberEpoch === 0 || isWhole || !sameAssignment(before.assigned, after.assigned);
-  return isTold ? after.assigned : null;
+  const isFullRequest = rebalanceTimeoutMs !== null && (topicNames ?? topicRegex) !== null && owned !== null;
+  const shouldSend = memberEpoch === 0 || isFullRequest || !sameAssignment(before.assigned, after.assigned);
+  return shouldSend ? after.assigned : null;
 }

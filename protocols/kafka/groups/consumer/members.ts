@@ -1,5 +1,4 @@
-// How members go, and how a static member's new id takes the place of the old one. A member that goes is gone with
-// all its records, and the others are assigned what it had.
+// Member removal, static member replacement, timeouts and epoch validation for consumer groups.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import {
@@ -27,7 +26,7 @@ export const LEAVE_EPOCH = -1;
 export interface LeaveRequest {
   readonly memberId: string;
   readonly instanceId: string | null;
-  /** −1 = for good, −2 = a static member that will return. */
+  /** LEAVE_EPOCH, or STATIC_LEAVE_EPOCH for a static member that will return. */
   readonly memberEpoch: number;
 }
 
@@ -40,13 +39,13 @@ export function leave(group: ConsumerGroup, request: LeaveRequest, turn: Consume
     return fault('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
   if (!group.members.has(memberId))
     return fault('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
-  if (memberEpoch === STATIC_LEAVE_EPOCH) leaveForAWhile(group, memberId, turn);
+  if (memberEpoch === STATIC_LEAVE_EPOCH) leaveTemporarily(group, memberId, turn);
   else removeMembers(group, [memberId], turn);
   return request;
 }
 
-/** It keeps its partitions until it comes back, or its session ends. */
-function leaveForAWhile(group: ConsumerGroup, memberId: string, turn: ConsumerTurn): void {
+/** The member keeps its partitions until it returns or its session expires. */
+function leaveTemporarily(group: ConsumerGroup, memberId: string, turn: ConsumerTurn): void {
   const current = currentOf(group, memberId);
   const { epoch, assigned } = current;
   const since = [...assigned].map(
@@ -72,21 +71,21 @@ function leaveForAWhile(group: ConsumerGroup, memberId: string, turn: ConsumerTu
 export function removeMembers(group: ConsumerGroup, memberIds: readonly string[], turn: ConsumerTurn): void {
   for (const memberId of memberIds) {
     const member = group.members.get(memberId);
-    forget(group, memberId, turn);
+    deleteMember(group, memberId, turn);
     dropUnusedRegex(group, member?.topicRegex ?? null, turn);
   }
-  // A group that goes back keeps its epoch, which its members know as their generation: so they can still commit.
+  // A downgraded group keeps its epoch, which classic members use as the generation in offset commits.
   if (!isClassicAgain(group)) refreshTarget(group, true, turn);
 }
 
-function forget(group: ConsumerGroup, memberId: string, turn: ConsumerTurn): void {
+function deleteMember(group: ConsumerGroup, memberId: string, turn: ConsumerTurn): void {
   clearTimers(turn, memberId);
   if (group.currents.has(memberId)) write(group, turn, { kind: 'current', memberId, value: null });
   if (group.targets.has(memberId)) write(group, turn, { kind: 'target', memberId, value: null });
   write(group, turn, { kind: 'member', memberId, value: null });
 }
 
-/** The new id has what the old one had, so that nothing is assigned anew. */
+/** Transfers the old member's assignment to the new id, without a rebalance. */
 export function replaceStaticMember(
   group: ConsumerGroup,
   oldMemberId: string,
@@ -97,20 +96,19 @@ export function replaceStaticMember(
   if (member === undefined) return;
   const target = group.targets.get(oldMemberId);
   const current = currentOf(group, oldMemberId);
-  forget(group, oldMemberId, turn);
+  deleteMember(group, oldMemberId, turn);
   write(group, turn, { kind: 'member', memberId, value: { ...member, memberId } });
   if (target !== undefined) write(group, turn, { kind: 'target', memberId, value: target });
   write(group, turn, { kind: 'current', memberId, value: { ...current, epoch: 0, previousEpoch: 0 } });
 }
 
-/** An expression goes with its last user. */
 export function dropUnusedRegex(group: ConsumerGroup, before: string | null, turn: ConsumerTurn): void {
   if (before === null || !group.regexes.has(before)) return;
   for (const { topicRegex } of group.members.values()) if (topicRegex === before) return;
   write(group, turn, { kind: 'regex', regex: before, value: null });
 }
 
-/** What expressions mean now; those that nobody uses any more are left out. */
+/** Stores new results for the regexes that are still in use. */
 export function regexesResolved(
   group: ConsumerGroup,
   topicsByRegex: ReadonlyMap<string, readonly string[]>,
@@ -127,7 +125,7 @@ export function regexesResolved(
   if (isChanged) refreshTarget(group, true, turn);
 }
 
-/** A member was silent for too long, held on to its partitions, or did not come to join or sync. */
+/** Removes a member whose session, revocation, join or sync timed out. */
 export function timerFired(
   group: ConsumerGroup,
   kind: ConsumerTimerKind,
@@ -139,7 +137,7 @@ export function timerFired(
   removeMembers(group, [memberId], turn);
 }
 
-/** After a restart members are given their whole session to say that they are still there. */
+/** Gives every member a full session timeout after a restart. */
 export function startSessions(group: ConsumerGroup, turn: ConsumerTurn): void {
   for (const { memberId, classic, rebalanceTimeoutMs } of group.members.values()) {
     setTimer(turn, 'session', memberId, classic?.sessionTimeoutMs ?? turn.settings.sessionTimeoutMs);
@@ -148,12 +146,12 @@ export function startSessions(group: ConsumerGroup, turn: ConsumerTurn): void {
   }
 }
 
-/** In OffsetCommit this and later versions carry the member's epoch (KIP-848). */
+/** First OffsetCommit version that carries the member epoch (KIP-848). */
 export const EPOCH_VERSION_MIN = 9;
 
 export interface EpochClaim {
   readonly memberId: string;
-  /** Epoch, or generation of a member of the classic protocol; below 0 = nobody's. */
+  /** Member epoch, or generation for a classic member. Negative for a non-member. */
   readonly epoch: number;
 }
 
@@ -163,8 +161,8 @@ export interface ClaimedPartition {
 }
 
 /**
- * Whether offsets may be committed: by members with their epoch, by others only while there are none. An epoch that the
- * member has left is good for partitions that it has had since then, as what it was doing may end late (KIP-1251).
+ * Validates an offset commit. Non-members may commit only to an empty group. An older epoch is accepted for partitions
+ * that the member has owned since that epoch (KIP-1251).
  */
 export function commitFault(
   group: ConsumerGroup,
@@ -179,12 +177,12 @@ export function commitFault(
   const fault = epochFault(group, claim);
   if (fault !== ERROR_CODES.STALE_MEMBER_EPOCH || claim.epoch < 0) return fault;
   const current = currentOf(group, claim.memberId);
-  const isStill = ({ topicId, partition }: ClaimedPartition): boolean =>
+  const isStillOwned = ({ topicId, partition }: ClaimedPartition): boolean =>
     claim.epoch >= (sinceEpochOf(current, topicId, partition) ?? Number.POSITIVE_INFINITY);
-  return claim.epoch < current.epoch && partitions.every(isStill) ? ERROR_CODES.NONE : fault;
+  return claim.epoch < current.epoch && partitions.every(isStillOwned) ? ERROR_CODES.NONE : fault;
 }
 
-/** Whether a member may ask for offsets: with its epoch, so that it does not begin where it has been overtaken. */
+/** Validates an offset fetch. A member must use its current epoch. */
 export function fetchFault(group: ConsumerGroup, claim: EpochClaim): ErrorCode {
   if (!group.members.has(claim.memberId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
   return epochFault(group, claim);

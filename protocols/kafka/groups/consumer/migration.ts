@@ -1,6 +1,6 @@
-// A classic group becomes one of the consumer protocol when the first of its members comes back with that protocol,
-// and goes back when the last of those has left (KIP-848, group.consumer.migration.policy = bidirectional). Members
-// keep their ids and what they have; the generation becomes the epoch and the other way round.
+// Online migration between group protocols (KIP-848, policy `bidirectional`). A group is upgraded when the first
+// consumer-protocol member joins and downgraded when the last one leaves. Members keep their ids and partitions, and
+// the generation maps to the epoch.
 
 import type { Group, Member } from '../classic/group.ts';
 import { decodeAssignment, decodeSubscription } from '../consumer-protocol.ts';
@@ -10,7 +10,7 @@ import { classicAssignment, classicMember } from './classic-members.ts';
 import { type Assignment, type ConsumerGroup, groupEpochOf, NO_PARTITIONS } from './consumer-group.ts';
 import { type ConsumerTurn, ensureTimer, setTimer, type TopicImage, write } from './transition.ts';
 
-/** Why a classic group cannot be upgraded; undefined = it can. */
+/** Returns the reason that a classic group cannot be upgraded, if any. */
 export function upgradeProblem(group: Group, membersMax: number): string | undefined {
   if (group.members.size === 0) return undefined;
   if (group.protocolType !== CONSUMER_PROTOCOL_TYPE) return 'its members are not consumers';
@@ -20,16 +20,22 @@ export function upgradeProblem(group: Group, membersMax: number): string | undef
   return undefined;
 }
 
-/** Takes the members of a classic group in: everyone has what it was assigned, in an epoch that is the generation. */
+/** Imports the members and assignments of a classic group. */
 export function upgrade(from: Group, group: ConsumerGroup, turn: ConsumerTurn): void {
   const epoch = Math.max(1, from.generation);
-  // Hash 0 is that of no topics: the first refresh finds that it differs, and raises the epoch.
+  // Hash 0 means no topics, so the first refresh bumps the epoch.
   write(group, turn, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
-  for (const member of from.members.values()) takeIn(from, member, group, epoch, turn);
+  for (const member of from.members.values()) importMember(from, member, group, epoch, turn);
   write(group, turn, { kind: 'target-epoch', value: epoch });
 }
 
-function takeIn(from: Group, member: Member, group: ConsumerGroup, epoch: number, turn: ConsumerTurn): void {
+function importMember(
+  from: Group,
+  member: Member,
+  group: ConsumerGroup,
+  epoch: number,
+  turn: ConsumerTurn,
+): void {
   const { memberId, rebalanceTimeoutMs, sessionTimeoutMs } = member;
   const subscription = subscriptionOf(from, member);
   if (subscription === undefined) return;
@@ -40,7 +46,7 @@ function takeIn(from: Group, member: Member, group: ConsumerGroup, epoch: number
   const current = { epoch, previousEpoch: epoch, state: 'stable' as const, assigned };
   write(group, turn, { kind: 'current', memberId, value: { ...current, pendingRevocation: NO_PARTITIONS } });
   setTimer(turn, 'session', memberId, sessionTimeoutMs);
-  // Whoever was in a round, or will be told of the new epoch, must come to join.
+  // Every member must rejoin to receive the new epoch.
   ensureTimer(turn, 'join', memberId, rebalanceTimeoutMs);
 }
 
@@ -55,7 +61,7 @@ function protocolsOf(group: Group, member: Member) {
   return [...chosen, ...member.protocols.filter((protocol) => !chosen.includes(protocol))];
 }
 
-/** What the leader assigned; of what it gave to two, the second gets nothing. */
+/** Decodes the leader's assignment. A partition assigned twice stays with the first member. */
 function assignedTo(group: ConsumerGroup, memberId: string, bytes: Buffer, topics: TopicImage): Assignment {
   const assigned = new Map<string, number[]>();
   for (const { topic, partitions } of decodeAssignment(bytes) ?? []) {
@@ -71,7 +77,7 @@ function assignedTo(group: ConsumerGroup, memberId: string, bytes: Buffer, topic
   return assigned;
 }
 
-/** The classic group that the members go on in; it begins a round at once. */
+/** Builds the classic group record for a downgrade. */
 export function downgraded(group: ConsumerGroup, topics: TopicImage, nowMs: number): GroupRecord {
   const members: RecordedMember[] = [];
   for (const {

@@ -1,6 +1,5 @@
-// `range`: each topic is cut into runs of partitions, one for each member that is subscribed to it, in the order of
-// members. Topics with as many partitions and the same members are cut alike, so that partition n of one and of the
-// other come to the same member, as joins of two topics need it.
+// The `range` assignor gives each subscriber a contiguous range of each topic's partitions. Topics with equal partition
+// counts and subscribers are co-partitioned, as stream joins require.
 
 import type { AssignedMember, SubscribedTopic } from './assignor.ts';
 import type { Assignment } from './consumer-group.ts';
@@ -8,16 +7,16 @@ import type { Assignment } from './consumer-group.ts';
 export function assignRanges(members: readonly AssignedMember[]): ReadonlyMap<string, Assignment> {
   const assigned = new Map(members.map(({ memberId }) => [memberId, new Map<string, readonly number[]>()]));
   for (const [topic, subscribers] of subscribersByTopic(members)) {
-    const least = Math.floor(topic.partitions / subscribers.length);
-    const withOneMore = topic.partitions % subscribers.length;
+    const quota = Math.floor(topic.partitions / subscribers.length);
+    const remainder = topic.partitions % subscribers.length;
     let next = 0;
     for (const [index, { memberId }] of subscribers.entries()) {
-      const count = least + (index < withOneMore ? 1 : 0);
+      const count = quota + (index < remainder ? 1 : 0);
       const first = next;
       if (count > 0)
         assigned.get(memberId)?.set(
           topic.topicId,
-          Array.from({ length: count }, (_, place) => first + place),
+          Array.from({ length: count }, (_, i) => first + i),
         );
       next += count;
     }
@@ -25,9 +24,9 @@ export function assignRanges(members: readonly AssignedMember[]): ReadonlyMap<st
   return assigned;
 }
 
-/** Members of a topic in an order that lasts: a static member keeps its place when it comes back. */
+/** Static members sort by instance id, so they keep their position across restarts. */
 function subscribersByTopic(members: readonly AssignedMember[]): Map<SubscribedTopic, AssignedMember[]> {
-  const sorted = [...members].sort((one, other) => compare(placeOf(one), placeOf(other)));
+  const sorted = [...members].sort((a, b) => compare(sortKey(a), sortKey(b)));
   const topics = new Map<string, SubscribedTopic>();
   const subscribers = new Map<SubscribedTopic, AssignedMember[]>();
   for (const member of sorted) {
@@ -42,10 +41,10 @@ function subscribersByTopic(members: readonly AssignedMember[]): Map<SubscribedT
   return subscribers;
 }
 
-function placeOf({ instanceId, memberId }: AssignedMember): string {
+function sortKey({ instanceId, memberId }: AssignedMember): string {
   return instanceId === null ? `1${memberId}` : `0${instanceId}`;
 }
 
-function compare(one: string, other: string): number {
-  return one < other ? -1 : one > other ? 1 : 0;
+function compare(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
 }

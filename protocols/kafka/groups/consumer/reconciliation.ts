@@ -1,9 +1,9 @@
-// How a member gets from what it has to what it should have (KIP-848): first it gives up what is no longer its own,
-// and only then, in the new epoch, it gets what others have given up. No partition is ever two members'.
+// Moves a member from its current to its target assignment (KIP-848). Revocation comes before assignment, so a
+// partition never has two owners.
 //
-//   stable      → target epoch as soon as there is one
-//   unrevoked   → goes on when the member no longer reports what it was told to give up
-//   unreleased  → has the target epoch and waits for partitions that others still hold
+//   stable      moves to a new target epoch as soon as there is one
+//   unrevoked   waits until the member stops reporting the revoked partitions
+//   unreleased  is at the target epoch and waits for other members to release partitions
 
 import {
   type Assignment,
@@ -18,7 +18,7 @@ import {
 } from './consumer-group.ts';
 import { type ConsumerTurn, clearTimer, setTimer, write } from './transition.ts';
 
-/** @param owned what the member says that it has; null = it does not say. */
+/** @param owned the partitions that the member reports, or null if it omitted them */
 export function reconcile(
   group: ConsumerGroup,
   memberId: string,
@@ -30,7 +30,7 @@ export function reconcile(
   if (after === before) return before;
   write(group, turn, { kind: 'current', memberId, value: after });
   const member = group.members.get(memberId);
-  // Members of the classic protocol have their own timers: they give partitions up by joining again.
+  // Classic members revoke by rejoining, which has its own timers.
   if (member === undefined || member.classic !== null) return after;
   if (after.state === 'unrevoked') setTimer(turn, 'rebalance', memberId, member.rebalanceTimeoutMs);
   else clearTimer(turn, 'rebalance', memberId);
@@ -47,20 +47,20 @@ function nextAssignment(
     case 'stable':
       return current.epoch === targetEpochOf(group)
         ? current
-        : towards(group, memberId, current, owned, current.epoch);
+        : stepTowardsTarget(group, memberId, current, owned, current.epoch);
     case 'unrevoked':
-      // A member that has given up what it was told to is in a new epoch, so that what it said before is stale.
+      // A completed revocation bumps the member epoch, which makes earlier requests stale.
       return owns(owned, current.pendingRevocation)
         ? current
-        : towards(group, memberId, current, owned, current.epoch + 1);
+        : stepTowardsTarget(group, memberId, current, owned, current.epoch + 1);
     case 'unreleased':
-      return towards(group, memberId, current, owned, current.epoch);
+      return stepTowardsTarget(group, memberId, current, owned, current.epoch);
     default:
       return current.state satisfies never;
   }
 }
 
-/** A member that does not say what it owns may own all of it. */
+/** Whether the member owns any of `partitions`. Assumed true if it did not report. */
 function owns(owned: Assignment | null, partitions: Assignment): boolean {
   if (owned === null) return true;
   for (const [topicId, list] of partitions) {
@@ -70,7 +70,7 @@ function owns(owned: Assignment | null, partitions: Assignment): boolean {
   return false;
 }
 
-function towards(
+function stepTowardsTarget(
   group: ConsumerGroup,
   memberId: string,
   current: CurrentAssignment,
@@ -102,23 +102,23 @@ function changed(
   if (isSame) return current;
   return {
     ...next,
-    sinceEpochs: sinceEpochs(current, next),
+    sinceEpochs: retainedEpochs(current, next),
     previousEpoch: current.epoch === next.epoch ? current.previousEpoch : current.epoch,
   };
 }
 
-/** What the member keeps, it has since when it had it first (KIP-1251). */
-function sinceEpochs(
+/** Retained partitions keep their original assignment epoch (KIP-1251). */
+function retainedEpochs(
   current: CurrentAssignment,
   next: Pick<CurrentAssignment, 'epoch' | 'assigned' | 'pendingRevocation'>,
 ): SinceEpochs {
   const kept = new Map<string, ReadonlyMap<number, number>>();
   for (const topicId of new Set([...next.assigned.keys(), ...next.pendingRevocation.keys()])) {
-    const had = epochsOf(current, topicId);
+    const previous = epochsOf(current, topicId);
     const ofTopic = new Map<number, number>();
     for (const assignment of [next.assigned, next.pendingRevocation])
       for (const partition of assignment.get(topicId) ?? []) {
-        const epoch = had.get(partition);
+        const epoch = previous.get(partition);
         if (epoch !== undefined && epoch !== next.epoch) ofTopic.set(partition, epoch);
       }
     if (ofTopic.size > 0) kept.set(topicId, ofTopic);
@@ -158,7 +158,7 @@ function compare(assigned: Assignment, target: Assignment) {
   return { kept, revoked, missing };
 }
 
-/** What nobody else has, and whether there is more. */
+/** Returns the missing partitions that are free, and whether other members own any of the rest. */
 function split(group: ConsumerGroup, memberId: string, missing: Assignment) {
   const free = new Map<string, number[]>();
   let taken = false;
@@ -171,7 +171,7 @@ function split(group: ConsumerGroup, memberId: string, missing: Assignment) {
   return { free, taken };
 }
 
-/** Whether some of its target is still another's: until then a member need not come again to get the rest. */
+/** Whether another member still owns part of this member's target. */
 export function waitsForOthers(group: ConsumerGroup, memberId: string): boolean {
   const target = group.targets.get(memberId) ?? NO_PARTITIONS;
   return split(group, memberId, compare(currentOf(group, memberId).assigned, target).missing).taken;

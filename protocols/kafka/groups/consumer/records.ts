@@ -7,7 +7,7 @@
 //   key 8   group, member      epoch, previous epoch, state, assigned, pending revocation
 //   key 16  group, expression  topics that it matches; version; time
 //
-// What does not decode is nobody's: `undefined`.
+// Malformed records decode to undefined.
 
 import type { StateRecord } from '../../../port/index.ts';
 import { WireError } from '../../wire/errors.ts';
@@ -31,7 +31,7 @@ const FLEXIBLE = { versions: [0, 0], flexible: 0 } as const;
 const PLAIN = { versions: [0, 0] } as const;
 
 const GroupKey = message('ConsumerGroupKey', PLAIN, { group: string() });
-/** Of a member, or of an expression. */
+/** `part` is a member id or a regex. */
 const PartKey = message('ConsumerGroupPartKey', PLAIN, { group: string(), part: string() });
 
 const EpochValue = message('ConsumerGroupMetadataValue', FLEXIBLE, {
@@ -150,9 +150,7 @@ export interface DecodedConsumerRecord {
   readonly record: ConsumerRecord;
 }
 
-/** Whether a key is one of these; its first bytes say so. */
 export function isConsumerKey(key: Buffer): boolean {
-  // The union of literals is what the table holds.
   return key.length >= 2 && (Object.values(KEYS) as number[]).includes(key.readInt16BE(0));
 }
 
@@ -175,8 +173,8 @@ export function decodeConsumerRecord(key: Buffer, value: Buffer | null): Decoded
 }
 
 function epochRecord(value: Buffer | null): ConsumerRecord {
-  const read = decode(EpochValue, value);
-  return { kind: 'epoch', value: read && { epoch: read.epoch, metadataHash: read.metadataHash } };
+  const decoded = decode(EpochValue, value);
+  return { kind: 'epoch', value: decoded && { epoch: decoded.epoch, metadataHash: decoded.metadataHash } };
 }
 
 function targetEpochRecord(value: Buffer | null): ConsumerRecord {
@@ -188,17 +186,17 @@ function partRecord(kind: number, part: string, value: Buffer | null): ConsumerR
     case KEYS.member:
       return memberRecord(part, value);
     case KEYS.target: {
-      const read = decode(TargetValue, value);
-      return { kind: 'target', memberId: part, value: read && assignmentOf(read.topicPartitions) };
+      const decoded = decode(TargetValue, value);
+      return { kind: 'target', memberId: part, value: decoded && assignmentOf(decoded.topicPartitions) };
     }
     case KEYS.current:
       return { kind: 'current', memberId: part, value: currentValue(decode(CurrentValue, value)) };
     case KEYS.regex: {
-      const read = decode(RegexValue, value);
+      const decoded = decode(RegexValue, value);
       return {
         kind: 'regex',
         regex: part,
-        value: read && { topics: read.topics, resolvedAtMs: read.timestamp },
+        value: decoded && { topics: decoded.topics, resolvedAtMs: decoded.timestamp },
       };
     }
     default:
@@ -207,12 +205,12 @@ function partRecord(kind: number, part: string, value: Buffer | null): ConsumerR
 }
 
 function memberRecord(memberId: string, value: Buffer | null): ConsumerRecord {
-  const read = decode(MemberValue, value);
-  if (read === null) return { kind: 'member', memberId, value: null };
-  const { subscribedTopicNames, subscribedTopicRegex, classicMemberMetadata, ...fields } = read;
+  const decoded = decode(MemberValue, value);
+  if (decoded === null) return { kind: 'member', memberId, value: null };
+  const { subscribedTopicNames, subscribedTopicRegex, classicMemberMetadata, ...fields } = decoded;
   const classic = classicMemberMetadata && {
     sessionTimeoutMs: classicMemberMetadata.sessionTimeoutMs,
-    // Copies: they outlive the log's buffer.
+    // Copied, because the metadata outlives the log's buffer.
     protocols: classicMemberMetadata.supportedProtocols.map(({ name, metadata }) => ({
       name,
       metadata: Buffer.from(metadata),
@@ -222,37 +220,37 @@ function memberRecord(memberId: string, value: Buffer | null): ConsumerRecord {
   return { kind: 'member', memberId, value: { memberId, ...fields, ...subscription, classic } };
 }
 
-function currentValue(read: StructValue<FieldsOf<typeof CurrentValue>> | null): CurrentAssignment | null {
+function currentValue(decoded: StructValue<FieldsOf<typeof CurrentValue>> | null): CurrentAssignment | null {
   return (
-    read && {
-      epoch: read.memberEpoch,
-      previousEpoch: read.previousMemberEpoch,
-      state: STATES[read.state] ?? 'stable',
-      assigned: assignmentOf(read.assignedPartitions),
-      pendingRevocation: assignmentOf(read.partitionsPendingRevocation),
-      sinceEpochs: sinceEpochsOf(read.memberEpoch, [
-        ...read.assignedPartitions,
-        ...read.partitionsPendingRevocation,
+    decoded && {
+      epoch: decoded.memberEpoch,
+      previousEpoch: decoded.previousMemberEpoch,
+      state: STATES[decoded.state] ?? 'stable',
+      assigned: assignmentOf(decoded.assignedPartitions),
+      pendingRevocation: assignmentOf(decoded.partitionsPendingRevocation),
+      sinceEpochs: assignmentEpochsOf(decoded.memberEpoch, [
+        ...decoded.assignedPartitions,
+        ...decoded.partitionsPendingRevocation,
       ]),
     }
   );
 }
 
-/** What the member has had since its own epoch need not be said. */
-function sinceEpochsOf(
+/** Omits partitions assigned in the member's current epoch. */
+function assignmentEpochsOf(
   memberEpoch: number,
   list: readonly (TopicPartitionsValue & { readonly assignmentEpochs: readonly number[] })[],
 ): SinceEpochs {
-  const since = new Map<string, Map<number, number>>();
+  const epochs = new Map<string, Map<number, number>>();
   for (const { topicId, partitions, assignmentEpochs } of list) {
-    const ofTopic = since.get(topicId) ?? new Map<number, number>();
+    const ofTopic = epochs.get(topicId) ?? new Map<number, number>();
     for (const [index, partition] of partitions.entries()) {
       const epoch = assignmentEpochs[index] ?? memberEpoch;
       if (epoch !== memberEpoch) ofTopic.set(partition, epoch);
     }
-    if (ofTopic.size > 0) since.set(topicId, ofTopic);
+    if (ofTopic.size > 0) epochs.set(topicId, ofTopic);
   }
-  return since;
+  return epochs;
 }
 
 type FieldsOf<M> = M extends Message<infer F> ? F : never;

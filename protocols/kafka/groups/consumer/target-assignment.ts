@@ -1,5 +1,5 @@
-// What every member of a group should have. It is computed anew when the group epoch rises, which it does when what
-// is subscribed to changes: members, their topics, what an expression means, partitions of a topic (KIP-848).
+// Computes the target assignment (KIP-848) whenever the group epoch is bumped by a change in members, subscriptions,
+// regex matches or partition counts.
 
 import { createHash } from 'node:crypto';
 import type { AssignedMember, SubscribedTopic } from './assignor.ts';
@@ -15,7 +15,7 @@ import {
 } from './consumer-group.ts';
 import { type ConsumerTurn, type TopicImage, write } from './transition.ts';
 
-/** What the subscriptions of a group come to, among the topics that there are. */
+/** A group's subscriptions, resolved against the existing topics. */
 interface ResolvedSubscriptions {
   readonly topicsVersion: number;
   readonly subscriptionsVersion: number;
@@ -25,12 +25,12 @@ interface ResolvedSubscriptions {
 
 const RESOLVED = new WeakMap<ConsumerGroup, ResolvedSubscriptions>();
 
-/** As in Kafka: a group is made in epoch 1, which its first member raises. */
+/** As in Kafka, a group starts at epoch 1 and its first member bumps it. */
 const FIRST_EPOCH = 2;
 
 /**
- * Raises the group epoch if `isChanged` says so or the topics have changed, and the target assignment to it. To be
- * called after what a request changes is written, and before its member is reconciled.
+ * Bumps the group epoch if `isChanged` is set or the topics changed, then updates the target assignment. Call it after
+ * applying a request's changes and before reconciling the member.
  */
 export function refreshTarget(group: ConsumerGroup, isChanged: boolean, turn: ConsumerTurn): void {
   const { metadataHash } = resolve(group, turn.topics);
@@ -42,7 +42,7 @@ export function refreshTarget(group: ConsumerGroup, isChanged: boolean, turn: Co
   if (groupEpochOf(group) > targetEpochOf(group)) assign(group, turn);
 }
 
-/** The assignor that most members ask for, the default while none does. */
+/** The assignor requested by the most members, or the default. */
 export function assignorOf(group: ConsumerGroup): string {
   const votes = new Map<string, number>();
   let chosen = DEFAULT_ASSIGNOR;
@@ -88,7 +88,7 @@ function resolve(group: ConsumerGroup, topics: TopicImage): ResolvedSubscription
   for (const member of firstOfEachSubscription(group)) {
     const found = topicNamesOf(group, member).flatMap((name) => topics.byName(name) ?? []);
     for (const topic of found) if (!all.has(topic.topicId)) all.set(topic.topicId, topic);
-    // The same list for the same topics, however they are subscribed to: assignors compare lists, not topics.
+    // Share one array between equal topic sets, because assignors compare by identity.
     const key = found.map(({ topicId }) => topicId).join();
     const list = byTopics.get(key) ?? found.flatMap(({ topicId }) => all.get(topicId) ?? []);
     byTopics.set(key, list);
@@ -116,7 +116,7 @@ function firstOfEachSubscription(group: ConsumerGroup): Iterable<ConsumerMember>
 
 const HASH_BYTES = 6;
 
-/** Opaque to everybody: only whether it changes counts. Six bytes, so that a number holds it. */
+/** Used only to detect changes. Six bytes fit in a safe integer. */
 function hashOf(topics: readonly SubscribedTopic[]): number {
   if (topics.length === 0) return 0;
   const hash = createHash('sha256');

@@ -1,38 +1,34 @@
-// Regular expressions over topic names, as KIP-848 has them: RE2's syntax, matched against the whole name, in time
-// linear in its length. What an expression may cost is bounded before it is accepted.
+// Topic regexes (KIP-848): RE2 syntax, matched against the whole name in linear time, with limits on complexity.
 
 import { RE2JS } from 're2js';
 
-/** Characters of an expression. */
 const LENGTH_MAX = 1_024;
-/** Length × repetitions: an atom is compiled as often as it is repeated, `(a{10}){10}` a hundred times. */
+/** Limit on length × repetitions. Repeats are expanded: `(a{10}){10}` compiles to 100 atoms. */
 const REPEATED_LENGTH_MAX = 20_000;
-/** Instructions of a compiled expression: each character of a name takes as many steps at worst. */
+/** Limit on compiled instructions, and so on the steps per input character. */
 const PROGRAM_SIZE_MAX = 1_500;
-/** Parentheses: they are parsed by recursion. */
+/** Bounds the parser's recursion depth. */
 const GROUPS_MAX = 100;
 
 export type TopicPattern = (name: string) => boolean;
 
-/** The pattern, or what is wrong with it. */
 export function compileTopicRegex(regex: string): TopicPattern | { readonly problem: string } {
   if (regex.length > LENGTH_MAX) return { problem: `is longer than ${LENGTH_MAX} characters` };
   if (regex.split('(').length > GROUPS_MAX) return { problem: `has more than ${GROUPS_MAX} parentheses` };
-  if (regex.length * repetitions(regex) > REPEATED_LENGTH_MAX) return { problem: 'repeats too much' };
+  if (regex.length * repetitions(regex) > REPEATED_LENGTH_MAX) return { problem: 'has too many repetitions' };
   try {
     const compiled = RE2JS.compile(regex);
     if (compiled.programSize() > PROGRAM_SIZE_MAX) return { problem: 'is too complex' };
     return (name) => compiled.matches(name);
   } catch (error) {
-    // Whatever the parser throws is about the expression: it does nothing else.
     return { problem: error instanceof Error ? error.message : String(error) };
   }
 }
 
-/** At most so often an atom is repeated, if all the counts stand inside one another. */
+/** An upper bound on the repetitions of an atom, assuming that all counts are nested. */
 function repetitions(regex: string): number {
   let product = 1;
-  for (const [, least, most] of regex.matchAll(/\{(\d+)(?:,(\d*))?\}/g))
-    product *= Math.max(1, Number(least), Number(most ?? 0));
+  for (const [, min, max] of regex.matchAll(/\{(\d+)(?:,(\d*))?\}/g))
+    product *= Math.max(1, Number(min), Number(max ?? 0));
   return product;
 }

@@ -1,14 +1,13 @@
-// One decision about a group of the consumer protocol: the time it is taken at, the topics as they are, and what it
-// asks for. A record takes effect in memory at once, so that what is decided next builds on it; the answers wait
-// until the log has it.
+// The inputs and outputs of one consumer group state transition. Records are applied to memory immediately, so that
+// later transitions build on them. Responses wait until the records are durable.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import { applyRecord, type ConsumerGroup, type ConsumerRecord } from './consumer-group.ts';
 
 export interface ConsumerSettings {
-  /** group.consumer.session.timeout.ms: a member that is not heard of for so long is out. */
+  /** group.consumer.session.timeout.ms */
   readonly sessionTimeoutMs: number;
-  /** group.consumer.heartbeat.interval.ms: how often members are told to say that they are there. */
+  /** group.consumer.heartbeat.interval.ms */
   readonly heartbeatIntervalMs: number;
   /** group.consumer.max.size */
   readonly membersMax: number;
@@ -20,26 +19,22 @@ export interface TopicInfo {
   readonly partitions: number;
 }
 
-/** The topics that there are. */
 export interface TopicImage {
-  /** Another one after every change. */
+  /** Incremented on every topic change. */
   readonly version: number;
   byName(name: string): TopicInfo | undefined;
   byId(topicId: string): TopicInfo | undefined;
 }
 
-/**
- * 'session': it was not heard of; 'rebalance': it did not give up its partitions; 'join' and 'sync': a member of the
- * classic protocol did not come back to join, or to ask for its assignment.
- */
+/** Deadlines for a heartbeat, a revocation, and a classic member's JoinGroup and SyncGroup, respectively. */
 export type ConsumerTimerKind = 'session' | 'rebalance' | 'join' | 'sync';
 
 export interface ConsumerTimer {
   readonly kind: ConsumerTimerKind;
   readonly memberId: string;
-  /** undefined = it is taken back. */
+  /** Undefined cancels the timer. */
   readonly delayMs: number | undefined;
-  /** A timer that runs is left as it is. */
+  /** Do not restart the timer if it is already running. */
   readonly keepsRunning: boolean;
 }
 
@@ -48,7 +43,7 @@ export interface ConsumerTurn {
   readonly settings: ConsumerSettings;
   readonly topics: TopicImage;
   readonly records: ConsumerRecord[];
-  /** What takes the records back, in the order of the records. */
+  /** The inverse of each entry in `records`. */
   readonly undo: ConsumerRecord[];
   readonly timers: ConsumerTimer[];
 }
@@ -76,7 +71,7 @@ export function setTimer(
   turn.timers.push({ kind, memberId, delayMs, keepsRunning: false });
 }
 
-/** Starts it unless it runs. */
+/** Starts the timer unless it is running. */
 export function ensureTimer(
   turn: ConsumerTurn,
   kind: ConsumerTimerKind,

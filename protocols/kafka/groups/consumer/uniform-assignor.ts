@@ -1,21 +1,21 @@
-// `uniform`: every member gets as many partitions as the others as far as subscriptions allow, and keeps what it has
-// as far as that allows. Where all are subscribed to the same, the counts differ by one at most; else partitions
-// are moved from the fullest to the emptiest subscriber of each topic until nothing is gained by it.
+// The `uniform` assignor balances partition counts first and keeps existing assignments second. With identical
+// subscriptions, counts differ by at most one. Otherwise partitions move from the most to the least loaded subscriber
+// of each topic while that improves the balance.
 
 import type { AssignedMember, SubscribedTopic } from './assignor.ts';
 import { type Assignment, NO_PARTITIONS } from './consumer-group.ts';
 
 export function assignUniformly(members: readonly AssignedMember[]): ReadonlyMap<string, Assignment> {
   const shares = members.map((member) => new Share(member));
-  const homes = homesOf(members);
-  keepPrevious(shares, homes);
+  const states = topicStatesOf(members);
+  keepPrevious(shares, states);
   const first = members[0]?.topics;
-  if (members.every(({ topics }) => topics === first)) shareAlike(shares, homes);
-  else shareBySubscription(shares, homes);
+  if (members.every(({ topics }) => topics === first)) assignHomogeneous(shares, states);
+  else assignHeterogeneous(shares, states);
   return new Map(shares.map((share) => [share.member.memberId, share.assignment()]));
 }
 
-/** What one member is being given: what it had, until that is touched. Most members keep what they had. */
+/** One member's assignment under construction. Copy-on-write, because most members keep their partitions. */
 class Share {
   readonly member: AssignedMember;
   #kept: Assignment;
@@ -27,7 +27,7 @@ class Share {
     this.#kept = NO_PARTITIONS;
   }
 
-  /** All that it had, which nobody else has and all of which it may keep. */
+  /** Keeps the entire previous assignment without copying it. */
   keep(previous: Assignment, count: number): void {
     this.#kept = previous;
     this.count = count;
@@ -41,7 +41,7 @@ class Share {
     this.count++;
   }
 
-  /** The last one of the topic, or of any; undefined when there is none. */
+  /** Removes the last partition of the given topic, or of any topic. */
   take(topicId?: string): { readonly topicId: string; readonly partition: number } | undefined {
     const partitions = this.#partitions();
     for (const from of topicId === undefined ? [...partitions.keys()].reverse() : [topicId]) {
@@ -70,53 +70,52 @@ class Share {
   }
 }
 
-/** A topic, which of its partitions somebody has, and who may have them. */
-interface Home {
+interface TopicState {
   readonly topic: SubscribedTopic;
   readonly isTaken: Uint8Array;
 }
 
-function homesOf(members: readonly AssignedMember[]): ReadonlyMap<string, Home> {
-  const homes = new Map<string, Home>();
+function topicStatesOf(members: readonly AssignedMember[]): ReadonlyMap<string, TopicState> {
+  const states = new Map<string, TopicState>();
   for (const topics of new Set(members.map((member) => member.topics))) {
     for (const topic of topics) {
-      if (!homes.has(topic.topicId))
-        homes.set(topic.topicId, { topic, isTaken: new Uint8Array(topic.partitions) });
+      if (!states.has(topic.topicId))
+        states.set(topic.topicId, { topic, isTaken: new Uint8Array(topic.partitions) });
     }
   }
-  return homes;
+  return states;
 }
 
-/** Everyone first keeps what it had of the topics it is still subscribed to; what two had goes to the first. */
-function keepPrevious(shares: readonly Share[], homes: ReadonlyMap<string, Home>): void {
+/** Members keep their partitions of topics they still subscribe to. The first owner wins a conflict. */
+function keepPrevious(shares: readonly Share[], states: ReadonlyMap<string, TopicState>): void {
   const subscribed = new Map<readonly SubscribedTopic[], ReadonlySet<string>>();
   for (const share of shares) {
     const { topics, previous } = share.member;
     const topicIds = subscribed.get(topics) ?? new Set(topics.map(({ topicId }) => topicId));
     subscribed.set(topics, topicIds);
-    const homeOf = (topicId: string) => (topicIds.has(topicId) ? homes.get(topicId) : undefined);
-    const count = countOfFree(previous, homeOf);
+    const stateOf = (topicId: string) => (topicIds.has(topicId) ? states.get(topicId) : undefined);
+    const count = countOfFree(previous, stateOf);
     if (count !== undefined) share.keep(previous, count);
     for (const [topicId, partitions] of previous) {
-      const home = homeOf(topicId);
-      if (home === undefined) continue;
+      const state = stateOf(topicId);
+      if (state === undefined) continue;
       for (const partition of partitions) {
-        if (home.isTaken[partition] !== 0) continue;
-        home.isTaken[partition] = 1;
+        if (state.isTaken[partition] !== 0) continue;
+        state.isTaken[partition] = 1;
         if (count === undefined) share.add(topicId, partition);
       }
     }
   }
 }
 
-/** How many partitions those are, if all of them are there, in order, once each, and nobody's yet. */
+/** Returns the partition count if all partitions exist and are sorted, unique and unassigned. */
 function countOfFree(
   assignment: Assignment,
-  homeOf: (topicId: string) => Home | undefined,
+  stateOf: (topicId: string) => TopicState | undefined,
 ): number | undefined {
   let count = 0;
   for (const [topicId, partitions] of assignment) {
-    const isTaken = homeOf(topicId)?.isTaken;
+    const isTaken = stateOf(topicId)?.isTaken;
     if (isTaken === undefined) return undefined;
     let before = -1;
     for (const partition of partitions) {
@@ -128,52 +127,51 @@ function countOfFree(
   return count;
 }
 
-function* untaken(
-  homes: Iterable<Home>,
+function* unassigned(
+  states: Iterable<TopicState>,
 ): Generator<{ readonly topicId: string; readonly partition: number }> {
-  for (const { topic, isTaken } of homes) {
+  for (const { topic, isTaken } of states) {
     for (let partition = 0; partition < topic.partitions; partition++)
       if (isTaken[partition] === 0) yield { topicId: topic.topicId, partition };
   }
 }
 
-/** All are subscribed to the same: the total divided, one more for as many as there is a remainder. */
-function shareAlike(shares: readonly Share[], homes: ReadonlyMap<string, Home>): void {
+function assignHomogeneous(shares: readonly Share[], states: ReadonlyMap<string, TopicState>): void {
   let total = 0;
-  for (const { topic } of homes.values()) total += topic.partitions;
-  const least = Math.floor(total / Math.max(1, shares.length));
-  let withOneMore = total % Math.max(1, shares.length);
-  const loose = [...untaken(homes.values())].reverse();
+  for (const { topic } of states.values()) total += topic.partitions;
+  const minQuota = Math.floor(total / Math.max(1, shares.length));
+  let remainder = total % Math.max(1, shares.length);
+  const free = [...unassigned(states.values())].reverse();
   for (const share of shares) {
-    // The remainder stays with those who have it already.
-    const most = share.count > least && withOneMore > 0 ? least + 1 : least;
-    if (most > least) withOneMore--;
-    while (share.count > most) {
+    // Members that already have an extra partition keep it.
+    const quota = share.count > minQuota && remainder > 0 ? minQuota + 1 : minQuota;
+    if (quota > minQuota) remainder--;
+    while (share.count > quota) {
       const taken = share.take();
       if (taken === undefined) break;
-      loose.push(taken);
+      free.push(taken);
     }
   }
   for (const share of shares) {
-    let most = least;
-    if (share.count <= least && withOneMore > 0) {
-      most = least + 1;
-      withOneMore--;
+    let quota = minQuota;
+    if (share.count <= minQuota && remainder > 0) {
+      quota = minQuota + 1;
+      remainder--;
     }
-    while (share.count < most) {
-      const next = loose.pop();
+    while (share.count < quota) {
+      const next = free.pop();
       if (next === undefined) break;
       share.add(next.topicId, next.partition);
     }
   }
 }
 
-/** Passes over all topics; each move makes the counts more even, so they end, but nobody waits for the last of it. */
+/** Balancing always converges, but is capped to bound the time. */
 const BALANCING_PASSES_MAX = 8;
-/** Topics × subscribers up to which counts are looked at; beyond it partitions are dealt out in turn. */
+/** Above this many topic subscriptions, partitions are assigned round-robin instead of balanced. */
 const BALANCED_SUBSCRIPTIONS_MAX = 200_000;
 
-function shareBySubscription(shares: readonly Share[], homes: ReadonlyMap<string, Home>): void {
+function assignHeterogeneous(shares: readonly Share[], states: ReadonlyMap<string, TopicState>): void {
   const subscribers = new Map<string, Share[]>();
   let subscriptions = 0;
   for (const share of shares) {
@@ -185,47 +183,47 @@ function shareBySubscription(shares: readonly Share[], homes: ReadonlyMap<string
     }
   }
   if (subscriptions > BALANCED_SUBSCRIPTIONS_MAX) {
-    let turn = 0;
-    for (const { topicId, partition } of untaken(homes.values())) {
+    let next = 0;
+    for (const { topicId, partition } of unassigned(states.values())) {
       const list = subscribers.get(topicId) ?? [];
-      list[turn++ % list.length]?.add(topicId, partition);
+      list[next++ % list.length]?.add(topicId, partition);
     }
     return;
   }
-  // Topics that few can have come first: their partitions have the least choice.
-  const ordered = [...homes.values()].sort(
-    (one, other) =>
-      (subscribers.get(one.topic.topicId)?.length ?? 0) - (subscribers.get(other.topic.topicId)?.length ?? 0),
+  // Assign the topics with the fewest subscribers first.
+  const ordered = [...states.values()].sort(
+    (a, b) =>
+      (subscribers.get(a.topic.topicId)?.length ?? 0) - (subscribers.get(b.topic.topicId)?.length ?? 0),
   );
-  for (const home of ordered) fill(home, subscribers.get(home.topic.topicId) ?? []);
+  for (const state of ordered) fill(state, subscribers.get(state.topic.topicId) ?? []);
   for (let pass = 0; pass < BALANCING_PASSES_MAX; pass++) {
     let moved = false;
     for (const { topic } of ordered) {
-      if (evenOut(topic.topicId, subscribers.get(topic.topicId) ?? [])) moved = true;
+      if (balance(topic.topicId, subscribers.get(topic.topicId) ?? [])) moved = true;
     }
     if (!moved) return;
   }
 }
 
-/** Gives what nobody has of a topic to its emptiest subscribers. */
-function fill(home: Home, subscribers: readonly Share[]): void {
-  const loose = [...untaken([home])];
-  if (loose.length === 0 || subscribers.length === 0) return;
-  const byCount = [...subscribers].sort((one, other) => one.count - other.count);
+/** Gives a topic's unassigned partitions to its least loaded subscribers. */
+function fill(state: TopicState, subscribers: readonly Share[]): void {
+  const free = [...unassigned([state])];
+  if (free.length === 0 || subscribers.length === 0) return;
+  const byCount = [...subscribers].sort((a, b) => a.count - b.count);
   let next = 0;
-  for (const { topicId, partition } of loose) {
+  for (const { topicId, partition } of free) {
     byCount[next]?.add(topicId, partition);
-    // Those before `next` have as many as it or one more: go on to the next as long as it has no more.
+    // Advance while the following member has fewer partitions; otherwise start over.
     const following = byCount[next + 1];
     const level = byCount[next]?.count ?? 0;
     next = following !== undefined && following.count < level ? next + 1 : 0;
   }
 }
 
-/** Moves partitions of one topic from the fullest of its subscribers to the emptiest. */
-function evenOut(topicId: string, subscribers: readonly Share[]): boolean {
+/** Moves one topic's partitions from its most to its least loaded subscribers. */
+function balance(topicId: string, subscribers: readonly Share[]): boolean {
   if (subscribers.length < 2) return false;
-  const byCount = [...subscribers].sort((one, other) => other.count - one.count);
+  const byCount = [...subscribers].sort((a, b) => b.count - a.count);
   let moved = false;
   let emptiest = byCount.length - 1;
   for (const [index, full] of byCount.entries()) {

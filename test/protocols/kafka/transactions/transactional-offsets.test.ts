@@ -1,9 +1,9 @@
 // Offsets in transactions: pending until the end, then there or dropped; who may commit them (KIP-447).
 
 import { beforeEach, describe, expect, test } from 'vitest';
+import { OFFSETS_TOPIC } from '../../../../protocols/kafka/coordinator-state.ts';
 import { ERROR_CODES, errorName } from '../../../../protocols/kafka/error-codes.ts';
 import { openKafkaContext } from '../../../../protocols/kafka/front-end.ts';
-import { OFFSETS_TOPIC } from '../../../../protocols/kafka/groups/group-store.ts';
 import { decodePendingOffset } from '../../../../protocols/kafka/groups/state-records.ts';
 import { commit, stableMember } from '../groups/group-client.ts';
 import { openTestKafka, type TestKafka } from '../kafka-fixture.ts';
