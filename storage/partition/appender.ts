@@ -6,7 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
-import type { Chunk, DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
+import type { Chunk, DirtyRange } from '../cache/tail-cache.ts';
 import { NO_OPTIONS } from '../format/batch-frame.ts';
 import { controlValue } from '../format/control-record.ts';
 import { ATTRIBUTE_ABORTS, ATTRIBUTE_CONTROL } from '../format/frame.ts';
@@ -20,13 +20,15 @@ import {
 import type { LogConfig } from '../log-config.ts';
 import { type ProducerBatch, ProducerStates } from '../producers/producer-states.ts';
 import { type ProducerImage, producerImage } from '../producers/snapshot.ts';
+import type { RecoveredLog } from '../recovery/recovery.ts';
 import { rollAfterMs } from '../segments/retention.ts';
-import { Segment, type SegmentList } from '../segments/segment.ts';
+import { Segment } from '../segments/segment.ts';
 import { SegmentIndex } from '../segments/segment-index.ts';
 import type { StoreParts } from '../store-context.ts';
 import { BatchWriter } from '../write/batch-writer.ts';
 import type { Committer } from '../write/flusher.ts';
 import { type Append, type CommitGroup, GroupedAppend, RepeatedAppend } from '../write/write-group.ts';
+import type { LogBody } from './log-context.ts';
 
 /** How a producer's transaction ends. */
 export interface TransactionEnd {
@@ -41,23 +43,10 @@ export interface TransactionEnd {
 type ControlFields = Pick<ProducerBatch, 'isControl' | 'coordinatorEpoch'>;
 const NO_CONTROL: ControlFields = { isControl: false, coordinatorEpoch: -1 };
 
-export interface LogAppenderOptions {
-  /** For messages. */
-  readonly name: string;
-  readonly directory: string;
-  readonly leaderEpoch: number;
-  readonly segments: SegmentList;
-  readonly tail: PartitionTail;
-  readonly committer: Committer;
-  readonly logEndOffset: number;
-  readonly config: LogConfig;
-  /** Those that recovery found. */
-  readonly producers: ProducerStates | undefined;
-}
-
 export class LogAppender {
   readonly #parts: StoreParts;
-  readonly #options: LogAppenderOptions;
+  readonly #log: LogBody;
+  readonly #committer: Committer;
   config: LogConfig;
   /** Made with the log's first producer. */
   #producers: ProducerStates | undefined;
@@ -75,13 +64,20 @@ export class LogAppender {
   #nowMs = 0;
   #monotonicMs = 0;
 
-  constructor(parts: StoreParts, options: LogAppenderOptions) {
+  constructor(
+    parts: StoreParts,
+    log: LogBody,
+    committer: Committer,
+    config: LogConfig,
+    recovered: RecoveredLog,
+  ) {
     this.#parts = parts;
-    this.#options = options;
-    this.#logEndOffset = options.logEndOffset;
-    this.#markedEnd = options.logEndOffset;
-    this.config = options.config;
-    this.#producers = options.producers;
+    this.#log = log;
+    this.#committer = committer;
+    this.#logEndOffset = recovered.logEndOffset;
+    this.#markedEnd = recovered.logEndOffset;
+    this.config = config;
+    this.#producers = recovered.producers;
   }
 
   /** Offset of the next record. */
@@ -102,7 +98,7 @@ export class LogAppender {
   get producerImage(): ProducerImage | undefined {
     const producers = this.#producers;
     if (producers === undefined || producers.size === 0) return undefined;
-    return producerImage(producers, this.#options.leaderEpoch, this.#logEndOffset);
+    return producerImage(producers, this.#log.leaderEpoch, this.#logEndOffset);
   }
 
   get active(): Segment | undefined {
@@ -111,17 +107,17 @@ export class LogAppender {
 
   /** Nothing is appended or written to the segment any more. */
   isClosed(segment: Segment): boolean {
-    return segment !== this.#active && !this.#options.committer.holds(segment);
+    return segment !== this.#active && !this.#committer.holds(segment);
   }
 
   /** Whether room ahead is kept for a log that nobody has appended to for a while. */
   hasIdleRoom(monotonicMs: number): boolean {
     const atMs = this.#active?.appendedAtMonotonicMs;
-    return atMs !== undefined && monotonicMs - atMs >= ROOM_IDLE_MS && this.#options.committer.hasRoom;
+    return atMs !== undefined && monotonicMs - atMs >= ROOM_IDLE_MS && this.#committer.hasRoom;
   }
 
   async endIdleRoom(monotonicMs: number): Promise<void> {
-    if (this.hasIdleRoom(monotonicMs)) await this.#options.committer.endRoom();
+    if (this.hasIdleRoom(monotonicMs)) await this.#committer.endRoom();
   }
 
   /** Whether the active segment has taken appends for as long as it may. */
@@ -137,7 +133,7 @@ export class LogAppender {
   async sealActive(): Promise<boolean> {
     const segment = this.#active;
     if (segment === undefined) return true;
-    const { committer } = this.#options;
+    const committer = this.#committer;
     await committer.endRoom();
     if (this.#active !== segment || this.#sharing || this.#filling) return false;
     if (segment.flushedBytes < segment.byteSize || !committer.leave(segment)) return false;
@@ -159,7 +155,7 @@ export class LogAppender {
       this.#noteProducer(options, NO_CONTROL);
       return append;
     }
-    const { committer } = this.#options;
+    const committer = this.#committer;
     const group = committer.covering(repeated.baseOffset + repeated.recordCount);
     return new RepeatedAppend(repeated, group, () => committer.flush());
   }
@@ -191,7 +187,7 @@ export class LogAppender {
   }
 
   get #producersMade(): ProducerStates {
-    this.#producers ??= new ProducerStates(this.#options.name, this.#parts.producers);
+    this.#producers ??= new ProducerStates(this.#log.name, this.#parts.producers);
     return this.#producers;
   }
 
@@ -260,7 +256,7 @@ export class LogAppender {
       this.#filling = false;
     }
     this.#sharing = true;
-    const group = this.#options.committer.join();
+    const group = this.#committer.join();
     this.#logEndOffset++;
     if (writer.byteLength >= SHARED_BATCH_BYTES_MAX || writer.recordCount >= SHARED_BATCH_RECORDS_MAX) {
       this.sealShared();
@@ -302,7 +298,7 @@ export class LogAppender {
   }
 
   #beginBatch(roomBytes: number, options: BatchOptions, controlAttributes: number): BatchWriter {
-    const { tail, leaderEpoch } = this.#options;
+    const { tail, leaderEpoch } = this.#log;
     const chunk = tail.withRoom(Math.max(roomBytes, BATCH_ROOM_BYTES));
     chunk.open = true;
     this.#writer ??= this.#newWriter(chunk);
@@ -313,7 +309,7 @@ export class LogAppender {
   #newWriter(chunk: Chunk): BatchWriter {
     const writer: BatchWriter = new BatchWriter(chunk, (roomBytes) => {
       const left = writer.chunk;
-      const next = this.#options.tail.next(roomBytes);
+      const next = this.#log.tail.next(roomBytes);
       // Only now may it be evicted: the open batch is still being moved out of it.
       left.open = false;
       return next;
@@ -325,7 +321,7 @@ export class LogAppender {
   #accept(writer: BatchWriter): CommitGroup {
     const { byteLength, baseOffset, recordCount } = writer;
     const { clock } = this.#parts;
-    const group = this.#options.committer.join();
+    const group = this.#committer.join();
     if (group.batches === 0) {
       // Looked at once for a group: its batches come in one tick, or while one flush is under way.
       this.#nowMs = clock.now();
@@ -379,7 +375,7 @@ export class LogAppender {
   }
 
   #roll(baseOffset: number): Segment {
-    const { directory, leaderEpoch, segments } = this.#options;
+    const { directory, leaderEpoch, segments } = this.#log;
     const segment = new Segment(directory, leaderEpoch, baseOffset);
     segment.index = new SegmentIndex(this.#parts.indexIntervalBytes, 0);
     segments.push(segment);

@@ -1,5 +1,6 @@
 // What a log is opened with, and what its parts have in common: each is given that and what it needs besides.
 
+import type { RecordRange } from '../base/log-types.ts';
 import type { PartitionTail } from '../cache/tail-cache.ts';
 import type { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
@@ -7,6 +8,7 @@ import type { IndexCompletion } from '../indexes/rebuild.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { SegmentList } from '../segments/segment.ts';
 import type { BackgroundWork } from './background-work.ts';
+import type { LogState } from './log-state.ts';
 
 export interface PartitionLogOptions {
   readonly topic: string;
@@ -18,7 +20,20 @@ export interface PartitionLogOptions {
   readonly directory: string;
 }
 
+/** The members of PartitionLog that its components use. */
+interface PartitionView {
+  readonly logStartOffset: number;
+  readonly highWatermark: number;
+  readonly flushedOffset: number;
+  readonly onStartMoved: (() => void) | undefined;
+  readonly onFailed: (() => void) | undefined;
+  read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
+}
+
+/** State shared by the components of one partition log. */
 export interface LogBody {
+  readonly partition: PartitionView;
+  readonly state: LogState;
   /** For messages: `topic-3`. */
   readonly name: string;
   readonly directory: string;

@@ -4,10 +4,7 @@
 // log without any file takes its end from there.
 //
 // Only closed segments go: neither the one that appends go to, nor one that the committer still writes to.
-import type { Clock, Log } from '../base/environment.ts';
 import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
-import type { FileSystem } from '../files/file-system.ts';
-import type { OpenFiles } from '../files/open-files.ts';
 import type { LogConfig } from '../log-config.ts';
 import {
   type AgedSegment,
@@ -19,39 +16,31 @@ import {
 } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
+import type { StoreParts } from '../store-context.ts';
 import type { LogAppender } from './appender.ts';
 import type { LogBody } from './log-context.ts';
 import type { LogFiles } from './metadata-files.ts';
 
-export interface TrimmedLog extends LogBody {
-  readonly appender: LogAppender;
-  readonly smallFiles: LogFiles;
-  /** Readers see what is below it, and all below the other is on disk. Both bound what may go. */
-  highWatermark(): number;
-  flushedOffset(): number;
-  /** Open, and not failed otherwise than by damage that readers met: a log that has failed writes nothing. */
-  isWritable(): boolean;
-  /** Called when the start has moved. */
-  startMoved(): void;
-}
-
-export interface TrimmerParts {
-  readonly fileSystem: FileSystem;
-  readonly files: OpenFiles;
-  readonly clock: Clock;
-  readonly log: Log;
-}
-
 export class LogTrimmer {
-  readonly #parts: TrimmerParts;
-  readonly #log: TrimmedLog;
+  readonly #parts: StoreParts;
+  readonly #log: LogBody;
+  readonly #appender: LogAppender;
+  readonly #smallFiles: LogFiles;
   #startOffset: number;
   /** Changes of the list and of the files under it, one after the other. Never rejects. */
   #changing: Promise<unknown> = Promise.resolve();
 
-  constructor(parts: TrimmerParts, log: TrimmedLog, startOffset: number) {
+  constructor(
+    parts: StoreParts,
+    log: LogBody,
+    appender: LogAppender,
+    smallFiles: LogFiles,
+    startOffset: number,
+  ) {
     this.#parts = parts;
     this.#log = log;
+    this.#appender = appender;
+    this.#smallFiles = smallFiles;
     this.#startOffset = startOffset;
   }
 
@@ -68,7 +57,7 @@ export class LogTrimmer {
    */
   async deleteRecords(beforeOffset: number): Promise<number> {
     const { name } = this.#log;
-    const highWatermark = this.#log.highWatermark();
+    const highWatermark = this.#log.partition.highWatermark;
     if (beforeOffset > highWatermark || beforeOffset < 0) {
       throw new StorageError(
         'offset-out-of-range',
@@ -77,7 +66,7 @@ export class LogTrimmer {
     }
     this.#moveTo(beforeOffset);
     await this.exclusively(() => this.#settleStart());
-    if (this.#log.smallFiles.startOffset < beforeOffset) {
+    if (this.#smallFiles.startOffset < beforeOffset) {
       throw new StorageError('closed', `${name} closed before the start could be moved durably`);
     }
     return this.#startOffset;
@@ -86,9 +75,9 @@ export class LogTrimmer {
   /** Whether {@link maintain} has anything to do, or to look up. */
   isDue(): boolean {
     const now = momentOf(this.#parts.clock);
-    const { segments, smallFiles } = this.#log;
-    if (this.#isRollDue(now) || smallFiles.isStartBehind) return true;
-    if (this.#log.appender.hasIdleRoom(now.monotonicMs)) return true;
+    const { segments } = this.#log;
+    if (this.#isRollDue(now) || this.#smallFiles.isStartBehind) return true;
+    if (this.#appender.hasIdleRoom(now.monotonicMs)) return true;
     const oldest = segments.at(0);
     if (oldest === undefined || !this.#isClosed(oldest)) return false;
     return oldest.endOffset <= this.#startOffset || this.#mayRetire(oldest, now);
@@ -97,11 +86,10 @@ export class LogTrimmer {
   /** Rolls by age, and lets go of what retention does not ask for. */
   async maintain(): Promise<void> {
     const now = momentOf(this.#parts.clock);
-    const { appender } = this.#log;
-    if (!this.#log.isWritable()) return;
-    if (this.#isRollDue(now)) await appender.sealActive();
-    else await appender.endIdleRoom(now.monotonicMs);
-    if (appender.config.deletes) this.#moveTo(await this.#startAfterRetention(now));
+    if (!this.#log.state.isTrimmable) return;
+    if (this.#isRollDue(now)) await this.#appender.sealActive();
+    else await this.#appender.endIdleRoom(now.monotonicMs);
+    if (this.#appender.config.deletes) this.#moveTo(await this.#startAfterRetention(now));
     await this.exclusively(() => this.#settleStart());
   }
 
@@ -123,12 +111,12 @@ export class LogTrimmer {
   #moveTo(offset: number): void {
     if (offset <= this.#startOffset) return;
     this.#startOffset = offset;
-    this.#log.startMoved();
+    this.#log.partition.onStartMoved?.();
   }
 
   /** What has moved in memory gets to the disk, and what it covers goes. */
   async #settleStart(): Promise<void> {
-    if (!this.#log.isWritable()) return;
+    if (!this.#log.state.isTrimmable) return;
     // It may move on meanwhile, and that is not on the disk yet.
     const startOffset = this.#startOffset;
     try {
@@ -140,22 +128,21 @@ export class LogTrimmer {
   }
 
   async #writeStart(startOffset: number): Promise<void> {
-    const { smallFiles } = this.#log;
     try {
-      await smallFiles.startMoved();
+      await this.#smallFiles.startMoved();
     } catch (error) {
       if (storageErrorOf(error, 'writing the manifest').code !== 'disk-full') throw error;
       // No room for the few bytes that say so. Segments that go durably one by one, oldest first, say it as well.
       await this.#removeCovered(startOffset, true);
-      await smallFiles.startMoved();
+      await this.#smallFiles.startMoved();
     }
   }
 
   async #removeCovered(startOffset: number, oneByOne: boolean): Promise<void> {
-    const { segments, appender, directory } = this.#log;
+    const { segments, directory } = this.#log;
     const { newest } = segments;
     if (!oneByOne && newest !== undefined && newest.endOffset <= startOffset) {
-      await appender.sealActive();
+      await this.#appender.sealActive();
     }
     const covered: Segment[] = [];
     for (const segment of segments) {
@@ -194,17 +181,16 @@ export class LogTrimmer {
 
   /** By age; or all of a quiet log is older than retention asks for, and it only keeps what is closed. */
   #isRollDue({ monotonicMs }: Moment): boolean {
-    const { appender } = this.#log;
-    if (appender.isAged(monotonicMs)) return true;
-    const { active, config } = appender;
+    if (this.#appender.isAged(monotonicMs)) return true;
+    const { active, config } = this.#appender;
     const appendedAtMs = active?.appendedAtMonotonicMs;
     return config.deletes && appendedAtMs !== undefined && monotonicMs - appendedAtMs > config.retentionMs;
   }
 
   /** Whether a look at the oldest segment may end with its going. */
   #mayRetire(oldest: Segment, now: Moment): boolean {
-    const { segments, appender } = this.#log;
-    const { config } = appender;
+    const { segments } = this.#log;
+    const { config } = this.#appender;
     if (!config.deletes) return false;
     if (Number.isFinite(config.retentionBytes)) {
       if (surplusCount([oldest.byteSize], segments.byteSize, config) > 0) return true;
@@ -216,9 +202,9 @@ export class LogTrimmer {
 
   /** Where the log may begin: behind the oldest segments that are too old, or too much; whichever are more. */
   async #startAfterRetention(now: Moment): Promise<number> {
-    const { segments, appender } = this.#log;
-    const { config } = appender;
-    const bound = Math.min(this.#log.highWatermark(), this.#log.flushedOffset());
+    const { segments } = this.#log;
+    const { config } = this.#appender;
+    const bound = Math.min(this.#log.partition.highWatermark, this.#log.partition.flushedOffset);
     const closed: Segment[] = [];
     for (const segment of segments) {
       if (!this.#isClosed(segment) || segment.endOffset > bound) break;
@@ -266,7 +252,7 @@ export class LogTrimmer {
   }
 
   #isClosed(segment: Segment): boolean {
-    return this.#log.appender.isClosed(segment);
+    return this.#appender.isClosed(segment);
   }
 }
 

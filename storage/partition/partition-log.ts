@@ -3,9 +3,9 @@
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
-import { PartitionTail } from '../cache/tail-cache.ts';
-import { StorageError } from '../errors.ts';
-import type { Manifest } from '../files/manifest.ts';
+import { type DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
+import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import { IndexCompletion } from '../indexes/rebuild.ts';
@@ -14,23 +14,22 @@ import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
 import type { LogFailure, RecoveredLog } from '../recovery/recovery.ts';
 import { endOfEpoch } from '../segments/leader-epochs.ts';
-import { SegmentList } from '../segments/segment.ts';
+import { type Segment, SegmentList } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';
-import { Committer } from '../write/flusher.ts';
+import type { Flushed } from '../write/flush-policy.ts';
+import { type CommitHost, Committer } from '../write/flusher.ts';
 import type { Append, Commit } from '../write/write-group.ts';
 import { LogAppender, type TransactionEnd } from './appender.ts';
 import { BackgroundWork } from './background-work.ts';
 import type { CompactedLog } from './compacted-log.ts';
-import { abandonLog, type ClosingLog, closeLog } from './log-closing.ts';
-import { type CommittedLog, LogCommits } from './log-commits.ts';
 import type { LogBody, PartitionLogOptions } from './log-context.ts';
-import { LogTrimmer, type TrimmedLog } from './log-retention.ts';
+import { LogTrimmer } from './log-retention.ts';
 import { LogState } from './log-state.ts';
 import { LogFiles } from './metadata-files.ts';
 import { LogReads } from './reads.ts';
 
-export class PartitionLog {
+export class PartitionLog implements CommitHost {
   readonly topic: string;
   readonly partition: number;
   readonly leaderEpoch: number;
@@ -51,7 +50,6 @@ export class PartitionLog {
   readonly #state: LogState;
   /** Made for the first reader. */
   #readsMade: LogReads | undefined;
-  readonly #commits: LogCommits;
   readonly #committer: Committer;
   readonly #appender: LogAppender;
   readonly #files: LogFiles;
@@ -59,6 +57,8 @@ export class PartitionLog {
   /** Made for the first compaction. */
   #compacted: CompactedLog | undefined;
   #highWatermark: number;
+  #flushedOffset: number;
+  #recoveredSegment: Segment | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(parts: StoreParts, options: PartitionLogOptions, recovered: RecoveredLog) {
@@ -70,10 +70,14 @@ export class PartitionLog {
     this.#state = new LogState(parts, this.name, options, recovered.corrupt);
     const segments = new SegmentList(recovered.segments);
     this.#highWatermark = recovered.logEndOffset;
+    this.#flushedOffset = recovered.logEndOffset;
+    this.#recoveredSegment = segments.newest;
     const tail = new PartitionTail(parts.cache, (chunk) => this.#appender.forget(chunk));
     const index = new OffsetIndex(parts.index, options.logId, parts.indexCache);
     const completion = new IndexCompletion(parts, index);
     this.#body = {
+      partition: this,
+      state: this.#state,
       name: this.name,
       directory: options.directory,
       leaderEpoch: options.leaderEpoch,
@@ -84,25 +88,20 @@ export class PartitionLog {
       aborted: new AbortedTransactions(segments, index, completion),
       background: new BackgroundWork(this.name, parts.log),
     };
-    this.#commits = new LogCommits(parts, this.#committedLog(), recovered.logEndOffset);
-    this.#committer = new Committer(this.#commits, parts, this.name, options.config);
-    this.#appender = new LogAppender(parts, {
-      directory: options.directory,
-      leaderEpoch: options.leaderEpoch,
-      segments,
-      tail,
-      committer: this.#committer,
-      logEndOffset: recovered.logEndOffset,
-      config: withinBounds(options.config),
-      name: this.name,
-      producers: recovered.producers,
-    });
+    this.#committer = new Committer(this, parts, this.name, options.config);
+    this.#appender = new LogAppender(
+      parts,
+      this.#body,
+      this.#committer,
+      withinBounds(options.config),
+      recovered,
+    );
     this.#files = new LogFiles(parts, options.directory, this.#body.background, recovered, {
       manifest: () => this.#manifest,
       producers: () => this.#appender.producerImage,
       flush: () => this.#committer.flush(),
     });
-    this.#trimmer = new LogTrimmer(parts, this.#trimmedLog(), recovered.logStartOffset);
+    this.#trimmer = new LogTrimmer(parts, this.#body, this.#appender, this.#files, recovered.logStartOffset);
     // What a damaged log had once is in its manifest: it stays as it is.
     if (recovered.corrupt === undefined) this.#files.opened();
   }
@@ -124,7 +123,7 @@ export class PartitionLog {
 
   /** All below it is on disk. */
   get flushedOffset(): number {
-    return this.#commits.flushedOffset;
+    return this.#flushedOffset;
   }
 
   /** Readers see what is below it. After opening it is the flushed offset. */
@@ -284,7 +283,7 @@ export class PartitionLog {
 
   /** Flushes, and leaves nothing to scan for the next opening. Idempotent. @throws StorageError io */
   close(): Promise<void> {
-    this.#closing ??= closeLog(this.#ending);
+    this.#closing ??= this.#close();
     return this.#closing;
   }
 
@@ -296,8 +295,11 @@ export class PartitionLog {
   }
 
   /** Lets go of everything; it has been marked as deleted. */
-  abandon(): Promise<void> {
-    return abandonLog(this.#ending);
+  async abandon(): Promise<void> {
+    await this.#committer.idle();
+    await this.#trimmer.settled();
+    this.#appender.failed();
+    await this.#release();
   }
 
   /** What a reopening in this process has to know; undefined when the log has not failed. */
@@ -313,6 +315,7 @@ export class PartitionLog {
 
   /** The log as its compaction sees it. */
   get compacted(): CompactedLog {
+    // Keep the spread last: properties after it give each object its own hidden class (about 0.5 KiB).
     this.#compacted ??= {
       config: () => this.config,
       isWritable: () => this.#state.isWritable,
@@ -327,41 +330,97 @@ export class PartitionLog {
   }
 
   get reads(): LogReads {
-    this.#readsMade ??= new LogReads(this.#parts, {
-      logStartOffset: () => this.logStartOffset,
-      foundCorrupt: (error, segment) => this.#state.foundCorrupt(error, segment, this.onFailed),
-      read: (offset, maxBytes, upTo) => this.read(offset, maxBytes, upTo),
-      ...this.#body,
-    });
+    this.#readsMade ??= new LogReads(this.#parts, this.#body);
     return this.#readsMade;
   }
 
-  // Functions first: behind a spread each object would get a hidden class of its own, half a KiB of it.
+  // FlusherHost methods. Only the flusher calls these.
 
-  #committedLog(): CommittedLog {
-    return {
-      appender: () => this.#appender,
-      smallFiles: () => this.#files,
-      committed: (offset) => this.onCommitted?.(offset),
-      failed: (error) => {
-        this.#appender.failed();
-        this.#state.commitFailed(error, this.flushedOffset);
-        this.onFailed?.();
-      },
-      ...this.#body,
-    };
+  sealShared(): void {
+    this.#appender.sealShared();
   }
 
-  #trimmedLog(): TrimmedLog {
-    return {
-      appender: this.#appender,
-      smallFiles: this.#files,
-      highWatermark: () => this.#highWatermark,
-      flushedOffset: () => this.flushedOffset,
-      isWritable: () => this.#state.isTrimmable,
-      startMoved: () => this.onStartMoved?.(),
-      ...this.#body,
-    };
+  takeDirty(): DirtyRange[] {
+    return this.#body.tail.takeDirty();
+  }
+
+  segmentBytes(): number {
+    return this.#appender.config.segmentBytes;
+  }
+
+  async flushRecoveredSegment(): Promise<void> {
+    const segment = this.#recoveredSegment;
+    this.#recoveredSegment = undefined;
+    if (segment === undefined || segment.gone) return;
+    const { files } = this.#parts;
+    try {
+      await files.with(segment.path, (file) => file.datasync());
+    } catch (error) {
+      // Retention or compaction may have removed the file in the meantime.
+      if (errorCodeOf(error) !== 'ENOENT') throw error;
+    } finally {
+      files.drop(segment.path);
+    }
+  }
+
+  async createSegment(segment: Segment, synchronous: boolean): Promise<void> {
+    const { files, fileSystem } = this.#parts;
+    await files.create(segment.path, synchronous);
+    await fileSystem.syncDirectory(this.#body.directory);
+    this.#files.segmentCreated(this.#body.segments);
+  }
+
+  segmentClosed(segment: Segment): void {
+    this.#body.background.add('indexing', this.#body.completion.closeSegment(segment));
+    // Closed without a successor: a quiet log, which may not flush again for long.
+    if (segment === this.#body.segments.newest) this.#files.sealed(this.#checkpointOf(segment));
+  }
+
+  bytesFlushed(ranges: readonly DirtyRange[]): void {
+    this.#appender.flushed(ranges);
+  }
+
+  flushed({ endOffset, batches, bytes }: Flushed, tookMs: number): void {
+    const { counters, cache } = this.#parts;
+    const { background, index } = this.#body;
+    this.#flushedOffset = endOffset;
+    counters.flushes++;
+    counters.flushedBatches += batches;
+    counters.flushSeconds.observe(tookMs / 1000);
+    counters.flushBatches.observe(batches);
+    cache.trim();
+    const { active } = this.#appender;
+    if (active?.index?.hasFullRuns) {
+      background.add('indexing', index.store(active, active.index, endOffset, false));
+    }
+    if (active !== undefined) this.#files.flushed(bytes, this.#checkpointOf(active));
+  }
+
+  committed(offset: number): void {
+    try {
+      this.onCommitted?.(offset);
+    } catch (error) {
+      // The owner's fault must not reach a commit that went well.
+      this.#parts.log.error('log.commit-listener-failed', { log: this.name, error });
+    }
+  }
+
+  flushFailed(error: StorageError): void {
+    try {
+      this.#appender.failed();
+      this.#state.commitFailed(error, this.#flushedOffset);
+      this.onFailed?.();
+    } catch (fault) {
+      this.#parts.log.error('log.failure-listener-failed', { log: this.name, error: fault });
+    }
+  }
+
+  unflushedBytes(): number {
+    return this.#parts.counters.unflushedBytes;
+  }
+
+  memoryIsShort(): boolean {
+    return this.#parts.cache.isOverfull;
   }
 
   get #manifest(): Manifest {
@@ -373,18 +432,43 @@ export class PartitionLog {
     };
   }
 
-  /** The log as its end sees it. */
-  get #ending(): ClosingLog {
-    return {
-      ...this.#body,
-      state: this.#state,
-      committer: this.#committer,
-      commits: this.#commits,
-      appender: this.#appender,
-      trimmer: this.#trimmer,
-      smallFiles: this.#files,
-      reads: () => this.#readsMade,
-      openFiles: this.#parts.files,
-    };
+  /** The flushed end of a segment is always a batch boundary, because write groups are flushed whole. */
+  #checkpointOf({ baseOffset, flushedBytes }: Segment): RecoveryCheckpoint {
+    return { segmentBase: baseOffset, bytePosition: flushedBytes, logEndOffset: this.#flushedOffset };
+  }
+
+  async #close(): Promise<void> {
+    if (!this.#state.isOpen) return;
+    this.#state.closed();
+    await this.#committer.flush();
+    await this.#committer.idle();
+    await this.#committer.endRoom();
+    await this.#trimmer.settled();
+    try {
+      // The contents of a failed log's files are unknown. Write no checkpoint, so that recovery scans them.
+      if (this.failed !== undefined) return;
+      const { background, completion, segments } = this.#body;
+      const { active } = this.#appender;
+      if (active !== undefined) background.add('indexing', completion.closeSegment(active));
+      await completion.settled();
+      await this.#files.close(segments.newest && this.#checkpointOf(segments.newest));
+    } catch (error) {
+      throw storageErrorOf(error, `closing ${this.name}`);
+    } finally {
+      await this.#release();
+    }
+  }
+
+  async #release(): Promise<void> {
+    const { background, completion, segments, tail } = this.#body;
+    // Must come first: a queued metadata write could otherwise overwrite the files of a reopened log.
+    this.#files.abandon();
+    await this.#readsMade?.byOffset.close();
+    await completion.settled();
+    await background.settled();
+    this.#committer.close();
+    this.producers?.release();
+    tail.release();
+    for (const segment of segments) this.#parts.files.drop(segment.path);
   }
 }

@@ -2,10 +2,9 @@
 // there takes no memory.
 
 import { basename } from 'node:path';
-import type { BatchPosition, RecordRange, SegmentView } from '../base/log-types.ts';
+import type { BatchPosition, SegmentView } from '../base/log-types.ts';
 import { FileRange } from '../cache/file-block.ts';
 import { ChunkRange } from '../cache/tail-cache.ts';
-import type { StorageError } from '../errors.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import { LogReader } from '../read/log-reader.ts';
 import { TimeLookup } from '../read/time-lookup.ts';
@@ -13,28 +12,22 @@ import type { Segment } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 import type { LogBody } from './log-context.ts';
 
-export interface ReadLog extends LogBody {
-  logStartOffset(): number;
-  foundCorrupt(error: StorageError, segment: Segment): void;
-  read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
-}
-
 export class LogReads {
   readonly byOffset: LogReader;
-  readonly #log: ReadLog;
+  readonly #log: LogBody;
   #byTime: TimeLookup | undefined;
 
-  constructor(parts: StoreParts, log: ReadLog) {
-    const { segments, tail, index, aborted, completion, background } = log;
+  constructor(parts: StoreParts, log: LogBody) {
+    const { segments, tail, index, aborted, completion, background, partition, state } = log;
     this.#log = log;
     this.byOffset = new LogReader(parts, {
       segments,
       tail,
       index,
       aborted,
-      logStartOffset: () => log.logStartOffset(),
+      logStartOffset: () => partition.logStartOffset,
       onIndexUnfit: (segment, wrong) => background.add('indexing', completion.mend(segment, wrong)),
-      onCorrupt: (error, segment) => log.foundCorrupt(error, segment),
+      onCorrupt: (error, segment) => state.foundCorrupt(error, segment, partition.onFailed),
     });
   }
 
@@ -51,7 +44,7 @@ export class LogReads {
    * @throws as PartitionLog.read
    */
   async positionOf(offset: number, upTo: number): Promise<BatchPosition | undefined> {
-    const range = await this.#log.read(offset, 1, upTo);
+    const range = await this.#log.partition.read(offset, 1, upTo);
     const isPlaced = range instanceof ChunkRange || range instanceof FileRange;
     const place = isPlaced && range.end > range.start ? range.place : undefined;
     if (place === undefined) return undefined;

@@ -13,8 +13,10 @@ export interface TimeLookupOptions {
   readonly segments: SegmentList;
   readonly index: OffsetIndex;
   readonly completion: IndexCompletion;
-  logStartOffset(): number;
-  read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
+  readonly partition: {
+    readonly logStartOffset: number;
+    read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
+  };
 }
 
 const LOOKUP_READ_BYTES = 64 * 1024;
@@ -44,7 +46,7 @@ export class TimeLookup {
   ): Promise<Result> {
     const { segments, completion } = this.#options;
     for (;;) {
-      const logStart = this.#options.logStartOffset();
+      const logStart = this.#options.partition.logStartOffset;
       const { all } = segments;
       try {
         await completion.loadTimes(all);
@@ -52,7 +54,7 @@ export class TimeLookup {
         const result = await look(all);
         if (result !== 'gone') return result;
       } catch (error) {
-        if (logStart === this.#options.logStartOffset() && segments.all === all) throw error;
+        if (logStart === this.#options.partition.logStartOffset && segments.all === all) throw error;
       }
     }
   }
@@ -63,7 +65,7 @@ export class TimeLookup {
     upTo: number,
   ): Promise<TimestampedOffset | undefined | 'gone'> {
     const { segments, completion } = this.#options;
-    const logStart = this.#options.logStartOffset();
+    const logStart = this.#options.partition.logStartOffset;
     const first = Math.max(segments.floorIndex(logStart), this.#maximaOf(all).countBelow(timestampMs));
     for (let index = first; index < all.length; index++) {
       const segment = all[index]!; // index is below the length
@@ -82,7 +84,7 @@ export class TimeLookup {
 
   async #maxTimestamp(all: readonly Segment[], upTo: number): Promise<number | undefined | 'gone'> {
     const { segments, completion } = this.#options;
-    const logStart = this.#options.logStartOffset();
+    const logStart = this.#options.partition.logStartOffset;
     let maxTimestampMs: number | undefined;
     for (let index = segments.floorIndex(logStart); index < all.length; index++) {
       const segment = all[index]!; // index is below the length
@@ -116,7 +118,7 @@ export class TimeLookup {
   async #firstFrom(from: number, upTo: number, timestampMs: number): Promise<TimestampedOffset | undefined> {
     const cursor = new BatchCursor();
     for (let offset = from; offset < upTo; ) {
-      const range = await this.#options.read(offset, LOOKUP_READ_BYTES, upTo);
+      const range = await this.#options.partition.read(offset, LOOKUP_READ_BYTES, upTo);
       if (range.end === range.start) return undefined;
       cursor.reset(range);
       while (cursor.nextBatch()) {
@@ -156,7 +158,7 @@ export class TimeLookup {
     }
     const cursor = new BatchCursor();
     while (start < end) {
-      const range = await this.#options.read(start, LOOKUP_READ_BYTES, end);
+      const range = await this.#options.partition.read(start, LOOKUP_READ_BYTES, end);
       if (range.end === range.start) break;
       cursor.reset(range);
       while (cursor.nextBatch()) {

@@ -10,16 +10,45 @@
 // happened before the first one has.
 
 import type { Clock } from '../base/environment.ts';
+import type { DirtyRange } from '../cache/tail-cache.ts';
 import { StorageError, storageErrorOf } from '../errors.ts';
 import { SHARED_BATCH_BYTES_MAX, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
 import type { RoomParts } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
 import { CommitFile } from './active-file.ts';
-import { FlushDial, type FlushPolicy } from './flush-policy.ts';
+import { FlushDial, type Flushed, type FlushPolicy } from './flush-policy.ts';
 import type { CommitScheduler } from './flush-scheduler.ts';
 import { CommitWatchdog } from './flush-watchdog.ts';
-import type { CommitHost } from './flusher-host.ts';
 import type { CommitGroup, Outcome, RunningCommit } from './write-group.ts';
+
+/** The operations that a flusher needs from its log. */
+export interface CommitHost {
+  /** Finishes the shared batch, so that it goes with the group that starts now. */
+  sealShared(): void;
+  takeDirty(): DirtyRange[];
+  /** A segment has a successor from this size on. */
+  segmentBytes(): number;
+  /**
+   * Flushes the newest segment found at recovery, once, before it gets a successor. A killed process may have truncated
+   * it without flushing, and a power loss would then restore a tail that recovery no longer checks.
+   */
+  flushRecoveredSegment(): Promise<void>;
+  /** Makes the file of a segment, durably named. */
+  createSegment(segment: Segment, synchronous: boolean): Promise<void>;
+  /** The segment is whole and on disk, and its successor begins. */
+  segmentClosed(segment: Segment): void;
+  /** These bytes are on disk. */
+  bytesFlushed(ranges: readonly DirtyRange[]): void;
+  /** All that was written is on disk. Called after `bytesFlushed`, before the promises that say so resolve. */
+  flushed(flushed: Flushed, tookMs: number): void;
+  /** All below the offset may be seen. Called before the promises that say so resolve, and after `flushed` if that comes too. */
+  committed(endOffset: number): void;
+  flushFailed(error: StorageError): void;
+  /** Finished bytes of all partitions that are not on disk. */
+  unflushedBytes(): number;
+  /** What is not on disk cannot leave the memory. */
+  memoryIsShort(): boolean;
+}
 
 /** What committers share. */
 export interface CommitterParts extends RoomParts {
@@ -358,7 +387,7 @@ export class Committer {
     this.#open = undefined;
     void this.#file.stopRoom();
     this.#roomEnded?.();
-    this.#host.failed(error);
+    this.#host.flushFailed(error);
     this.#tellIdle();
   }
 
