@@ -1,12 +1,15 @@
 // producer-state.snapshot is what FORMAT.md says: the example on that page is written and read byte by byte.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { crc32c } from '@node-rs/crc32';
 import { Unpackr } from 'msgpackr';
 import { expect, it } from 'vitest';
+import { viewOf, writeInt64 } from '../../../storage/format/frame.ts';
+import { writeArrayPrefix } from '../../../storage/format/message-pack.ts';
 import { ProducerBudget } from '../../../storage/producers/budget.ts';
 import { ProducerStates } from '../../../storage/producers/producer-states.ts';
 import { producerImage, readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
-import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
+import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 
 const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
 const example = exampleBehind('### producer-state.snapshot');
@@ -21,7 +24,7 @@ const batch = { baseSequence: 42, recordCount: 3, baseOffset: 7, maxTimestampMs:
 function noStates(): ProducerStates {
   // Of the store's counters the budget has the one.
   const counters = { evictedProducers: 0 } as never;
-  return new ProducerStates('t-0', new ProducerBudget({ producersMax: 10, expirationMs: 1000, counters }));
+  return new ProducerStates('t-0', new ProducerBudget({ producersMax: 1000, expirationMs: 1000, counters }));
 }
 
 async function read(bytes: Buffer) {
@@ -76,4 +79,68 @@ it('a changed bit, a missing end or one byte more is no snapshot', async () => {
     expect(await read(example.subarray(0, length))).toBeUndefined();
   }
   expect(await read(Buffer.concat([example, Buffer.of(0)]))).toBeUndefined();
+});
+
+type Value = number | Value[];
+
+/** Encodes a snapshot file with the record format's own primitives, independently of msgpackr. */
+function referenceFile(root: Value): Buffer {
+  const bytes = Buffer.alloc(128 * 1024);
+  const view = viewOf(bytes);
+  const write = (at: number, value: Value): number => {
+    if (Array.isArray(value)) return value.reduce(write, writeArrayPrefix(bytes, view, at, value.length));
+    bytes[at] = 0xd3;
+    writeInt64(view, at + 1, value);
+    return at + 9;
+  };
+  const end = write(4, root);
+  bytes.writeUInt32BE(crc32c(bytes.subarray(4, end)));
+  return bytes.subarray(0, end);
+}
+
+it('round-trips random snapshots to the bytes of the reference encoder', async () => {
+  const random = seededRandom(1);
+  const bits = (max: number): number => Math.floor(2 ** (random() * max)) - 1;
+  for (let run = 0; run < 200; run++) {
+    const producers = Array.from({ length: bits(8) }, (_, index) => {
+      const batches = Array.from({ length: Math.floor(random() * 6) }, () => [
+        bits(31),
+        bits(31) + 1,
+        bits(53),
+        bits(53) - bits(53),
+      ]);
+      const usedAtMs = 1_764_000_000_000 + index;
+      return [
+        bits(45) * 256 + index,
+        bits(15),
+        usedAtMs,
+        bits(31) - 1,
+        bits(53),
+        bits(53) - 1,
+        bits(31) - 1,
+        bits(53) - 1,
+        batches,
+      ];
+    });
+    // restore() orders producers by the start of their transaction.
+    producers.sort((a, b) => Number(a[5]) - Number(b[5]));
+    const file = referenceFile([2, bits(32), bits(53), producers]);
+    const snapshot = (await read(file))!;
+    const states = noStates();
+    states.restore(snapshot.producers, 0);
+    expect(producerImage(states, snapshot.leaderEpoch, snapshot.logEndOffset).bytes.toString('hex')).toBe(
+      file.toString('hex'),
+    );
+  }
+});
+
+it('reads version 1', async () => {
+  const snapshot = await read(referenceFile([1, 2, 10, [[1000, 3, 5, 44, 3, 7, [Object.values(batch)]]]]));
+  expect(snapshot?.producers).toMatchObject([{ coordinatorEpoch: -1, controlOffset: -1, batches: [batch] }]);
+});
+
+it('rejects invalid contents under a valid checksum', async () => {
+  for (const value of [2, [3, 2, 10, []], [2, -1, 10, []], [2, [], 10, []], [2, 2, 10, [[1]]]]) {
+    expect(await read(referenceFile(value))).toBeUndefined();
+  }
 });
