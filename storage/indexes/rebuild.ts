@@ -31,6 +31,7 @@ export class IndexCompletion {
   readonly #index: OffsetIndex;
   /** Only while there is any: thousands of logs have none. */
   #running: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
+  #released: 'closed' | 'deleted' | undefined;
 
   constructor(parts: StoreParts, index: OffsetIndex) {
     this.#parts = parts;
@@ -90,6 +91,10 @@ export class IndexCompletion {
   complete(segment: Segment): Promise<SegmentTimes | undefined> {
     let running = this.#running?.get(segment);
     if (running === undefined) {
+      if (this.#released)
+        return Promise.reject(
+          new StorageError(this.#released, `cannot index ${segment.path}: the log is ${this.#released}`),
+        );
       running = this.#parts.scans
         .pass(() => this.#completeFile(segment))
         .catch((error: unknown) => {
@@ -118,6 +123,11 @@ export class IndexCompletion {
   /** Resolves when nothing is under way. */
   async settled(): Promise<void> {
     await Promise.allSettled(this.#running?.values() ?? []);
+  }
+
+  /** Rejects further scans, which would reopen files that the log has released. */
+  release(reason: 'closed' | 'deleted'): void {
+    this.#released = reason;
   }
 
   #begun(segment: Segment, work: Promise<SegmentTimes | undefined>): void {

@@ -299,7 +299,7 @@ export class PartitionLog implements CommitHost {
     await this.#committer.idle();
     await this.#trimmer.settled();
     this.#appender.failed();
-    await this.#release();
+    await this.#release('deleted');
   }
 
   /** What a reopening in this process has to know; undefined when the log has not failed. */
@@ -455,17 +455,18 @@ export class PartitionLog implements CommitHost {
     } catch (error) {
       throw storageErrorOf(error, `closing ${this.name}`);
     } finally {
-      await this.#release();
+      await this.#release('closed');
     }
   }
 
-  async #release(): Promise<void> {
+  async #release(reason: 'closed' | 'deleted'): Promise<void> {
     const { background, completion, segments, tail } = this.#body;
     // Must come first: a queued metadata write could otherwise overwrite the files of a reopened log.
     this.#files.abandon();
     await this.#readsMade?.byOffset.close();
     await completion.settled();
     await background.settled();
+    completion.release(reason);
     this.#committer.close();
     this.producers?.release();
     tail.release();

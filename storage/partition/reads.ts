@@ -26,7 +26,10 @@ export class LogReads {
       index,
       aborted,
       logStartOffset: () => partition.logStartOffset,
-      onIndexUnfit: (segment, wrong) => background.add('indexing', completion.mend(segment, wrong)),
+      onIndexUnfit: (segment, wrong) => {
+        if (state.isOpen) background.add('indexing', completion.mend(segment, wrong));
+      },
+      ensureOpen: () => state.refuseUnlessOpen(),
       onCorrupt: (error, segment) => state.foundCorrupt(error, segment, partition.onFailed),
     });
   }

@@ -33,6 +33,8 @@ export interface LogReaderOptions {
   readonly index: OffsetIndex;
   readonly aborted: AbortedTransactions;
   logStartOffset(): number;
+  /** @throws StorageError closed, deleted */
+  ensureOpen(): void;
   /** An index entry led nowhere (`wrong`), or there is none where there should be. */
   onIndexUnfit(segment: Segment, wrong: boolean): void;
   /** Bytes of a file do not match their checksum. */
@@ -301,6 +303,8 @@ export class LogReader {
       block.hold();
       return Promise.resolve(block);
     }
+    // A descriptor opened after the log has released its files would stay cached.
+    this.#options.ensureOpen();
     const { files, pool } = this.#parts;
     return files.with(segment.path, (file) =>
       FileBlock.load(pool, file, segment, position, byteLength, BATCH_BYTES_MAX),

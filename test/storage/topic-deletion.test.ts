@@ -1,8 +1,9 @@
 // A deleted topic: nothing of it is left, whatever crashes, the one that is made again is another, and thousands that go
 // at once leave the file system to the others.
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
+import { OffsetIndex } from '../../storage/indexes/offset-index.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
@@ -45,6 +46,29 @@ async function openTopic(store: LogStore, topicId: string, logId: number): Promi
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 describe('a topic that is deleted', () => {
+  it.each(['present', 'missing'])('is not reopened by a read in flight (index entry %s)', async (entry) => {
+    const machine = new Machine();
+    const first = await machine.open();
+    const [written] = await openTopic(first, 'old', 1);
+    await append(written!, [record(LARGE.repeat(100)), record(LARGE)]).flushed;
+    await first.close();
+    const fileSystem = machine.files.process();
+    const store = await machine.open(fileSystem);
+    const [log] = await openTopic(store, 'old', 1);
+    const open = vi.spyOn(fileSystem, 'open');
+    vi.spyOn(OffsetIndex.prototype, 'floor').mockImplementationOnce(async () => {
+      await store.deleteTopic('events', 'old');
+      open.mockClear();
+      return entry === 'present' ? ({ offset: 0, position: 0, nextPosition: 1 } as never) : undefined;
+    });
+    const code = await codeOf(() => log!.read(1, 1000, 2));
+    await log!.compacted.background.settled();
+    // A descriptor opened now would stay cached, keeping the deleted file's disk space in use.
+    expect(open.mock.calls).toEqual([]);
+    expect(code).toBe('deleted');
+    await store.close();
+  });
+
   it('and made again has nothing of the old one: no record, no producer, no index entry', async () => {
     const machine = new Machine();
     const store = await machine.open();

@@ -287,6 +287,7 @@ describe('a segment that leaves the log while a reader waits for its file', () =
       index: new OffsetIndex(new MemoryIndex(), 1),
       aborted: {} as AbortedTransactions, // nobody asks
       logStartOffset: () => 0,
+      ensureOpen: () => {},
       onIndexUnfit: () => {},
       onCorrupt: (error) => damage.push(error),
     });
