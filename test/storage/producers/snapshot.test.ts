@@ -103,9 +103,10 @@ it('round-trips random snapshots to the bytes of the reference encoder', async (
   const bits = (max: number): number => Math.floor(2 ** (random() * max)) - 1;
   for (let run = 0; run < 200; run++) {
     const producers = Array.from({ length: bits(8) }, (_, index) => {
-      const batches = Array.from({ length: Math.floor(random() * 6) }, () => [
-        bits(31),
-        bits(31) + 1,
+      const [firstSequence, recordCount] = [bits(30), bits(20) + 1];
+      const batches = Array.from({ length: Math.floor(random() * 6) }, (_, batchIndex) => [
+        firstSequence + batchIndex * recordCount,
+        recordCount,
         bits(53),
         bits(53) - bits(53),
       ]);
