@@ -1,7 +1,5 @@
-// The composition root: the protocols that this hub speaks, and a broker made of them. A third protocol is a folder
-// under protocols/ and one line here.
-//
-// The front ends are imported while the stores wait for the disk: half of the program's files are theirs.
+// The composition root: registers the protocol front ends and starts a broker. The front ends are half of the code, so
+// they are imported while the stores wait for the disk.
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { Log } from '../protocols/port/index.ts';
@@ -35,12 +33,12 @@ const frontEnds = ({ mqttHooks = {} }: StartOptions): readonly FrontEndFactory[]
 const importKafka = () => import('../protocols/kafka/front-end.ts');
 const importMqtt = () => import('../protocols/mqtt/front-end.ts');
 
-/** Throws StorageError, HubError or BrokerError with a sentence for the user; nothing is left open then. */
+/** @throws StorageError, HubError or BrokerError with a user-facing message, after closing everything it opened */
 export function startBroker(config: BrokerConfig, log: Log, options: StartOptions = {}): Promise<Broker> {
   const starting = runBroker(config, log, frontEnds(options), options);
   const hasListener = (...protocols: string[]) =>
     config.listeners.some(({ protocol }) => protocols.includes(protocol));
-  void importInTurns([
+  void preload([
     ...(hasListener('kafka') ? [importKafka] : []),
     ...(hasListener('mqtt', 'mqtt-ws') ? [importMqtt] : []),
     ...(options.imports ?? []),
@@ -48,13 +46,13 @@ export function startBroker(config: BrokerConfig, log: Log, options: StartOption
   return starting;
 }
 
-/** Enough for the disk to be given its first long work, and for what it has done meanwhile to be gone on with. */
+/** Imports block the event loop. This pause lets the stores handle completed I/O and issue more. */
 const BETWEEN_IMPORTS_MS = 2;
 
-async function importInTurns(imports: readonly (() => Promise<unknown>)[]): Promise<void> {
+async function preload(imports: readonly (() => Promise<unknown>)[]): Promise<void> {
   for (const load of imports) {
     await new Promise((resolve) => setTimeout(resolve, BETWEEN_IMPORTS_MS));
-    // Should it fail, whoever needs it tells.
+    // A failure is reported where the module is used.
     await load().catch(() => {});
   }
 }

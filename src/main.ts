@@ -1,34 +1,34 @@
 #!/usr/bin/env node
-// argv → command → exit code.
+// The CLI entry point: connects the commands to the process's arguments, streams and exit code.
 import { isatty } from 'node:tty';
 import { runCommandLine } from './cli/program.ts';
 import { EXIT } from './cli/terminal/cli-io.ts';
 import { StreamOutput } from './cli/terminal/stream-output.ts';
 
 const argv = process.argv.slice(2);
-/** The hub does not end, or fail, because its words cannot be written. */
+/** A broken stdout must not stop the broker or change its exit code. */
 const isHub = argv[0] === 'start';
 let isOutputLost = false;
-let isInputTaken = false;
+let isStdinUsed = false;
 let isProgressShown = false;
 let interrupt: AbortController | undefined;
 
 const output = new StreamOutput(process.stdout, (error) => {
-  tell(`polylog: the output cannot be written: ${error.message}\n`);
+  writeError(`polylog: cannot write to stdout: ${error.message}\n`);
   if (isHub) return;
   isOutputLost = true;
   process.exitCode = EXIT.failed;
 });
-// Whoever reads what is told may go away like any other reader.
+// The reader of stderr may close the pipe.
 process.stderr.on('error', () => {});
 
-function tell(text: string): void {
-  if (isProgressShown) show('');
+function writeError(text: string): void {
+  if (isProgressShown) showProgress('');
   process.stderr.write(text);
 }
 
-/** The cursor goes to the line's beginning, and what stands there is erased (ECMA-48 EL). */
-function show(text: string): void {
+/** Overwrites the current terminal line (ECMA-48 EL). */
+function showProgress(text: string): void {
   process.stderr.write(`\r\x1b[K${text}`);
   isProgressShown = text !== '';
 }
@@ -44,22 +44,22 @@ function interrupted(): AbortSignal {
 
 /** Node exits with 0 when its event loop empties, even if the command still awaits a reply. */
 function failUnfinished(): void {
-  tell('polylog: the command ended before its work was confirmed\n');
+  writeError('polylog: the command ended before its work was confirmed\n');
   process.exitCode = EXIT.failed;
 }
 process.once('beforeExit', failUnfinished);
 
-// Not awaited here: the built program is a script (esbuild.config.mjs). What is thrown ends the process all the same.
+// No top-level await, because the bundle is a script (esbuild.config.mjs). A rejection still ends the process.
 void runCommandLine(argv, {
   out: (text) => output.put(text),
   outMuch: (text) => output.write(text),
   taken: () => output.taken(),
-  err: tell,
+  err: writeError,
   ...(process.stdout.isTTY ? { columns: process.stdout.columns } : {}),
-  ...(process.stderr.isTTY ? { progress: show } : {}),
+  ...(process.stderr.isTTY ? { progress: showProgress } : {}),
   isTyped: isatty(0),
   get input() {
-    isInputTaken = true;
+    isStdinUsed = true;
     return process.stdin;
   },
   get interrupted() {
@@ -70,6 +70,6 @@ void runCommandLine(argv, {
 }).then((exitCode) => {
   process.off('beforeExit', failUnfinished);
   process.exitCode = isOutputLost ? EXIT.failed : exitCode;
-  // A command that was interrupted waits for no more of it.
-  if (isInputTaken) process.stdin.destroy();
+  // An open stdin would keep an interrupted command alive.
+  if (isStdinUsed) process.stdin.destroy();
 });

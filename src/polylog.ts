@@ -1,5 +1,4 @@
-// `import { startPolylog } from 'polylog'`: a hub in the application's own process, with the configuration that the file
-// would have, as an object.
+// The package entry point. `startPolylog` runs a hub inside the application's process.
 import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
@@ -31,14 +30,14 @@ export type {
   SubscribeOptions,
 } from './embedded/types.ts';
 
-/** Sections and keys of `polylog.toml` (config/README.md): `{ server: { data_dir: 'data' }, listener: [{ … }] }`. */
+/** The contents of `polylog.toml` as an object, such as `{ server: { data_dir: 'data' } }` (docs/configuration.md). */
 export type PolylogConfig = z.input<typeof configSchema>;
 
 export interface PolylogOptions {
   readonly config?: PolylogConfig;
-  /** What relative paths start from; the process's working directory if absent. */
+  /** Base for relative paths. Defaults to `process.cwd()`. */
   readonly workingDirectory?: string;
-  /** Where events go; nowhere if absent. */
+  /** Receives log events. By default they are discarded. */
   readonly log?: Log;
   /** Authenticate and authorize clients of the MQTT listeners. They do not apply to Kafka, HTTP or in-process calls. */
   readonly mqttHooks?: Hooks;
@@ -46,19 +45,19 @@ export interface PolylogOptions {
 
 export interface Polylog extends PolylogClient {
   readonly hub: Hub;
-  /** Clients, sessions, retained messages and publishing, whether or not a listener speaks MQTT. */
+  /** MQTT clients, sessions, retained messages and publishing. Available even without an MQTT listener. */
   readonly messaging: MessagingDirectory;
-  /** In the order of the configuration, with the ports that were really taken. */
+  /** Listeners in configuration order, with their bound ports. */
   listeners(): readonly ListenerView[];
-  /** `host:port` of a listener. Throws when there is none of that name. */
+  /** The `host:port` of a listener. Throws RangeError if it does not exist. */
   address(listener: string): string;
-  /** Why it does not serve everything, a phrase each; empty when it does. */
+  /** Reasons why the hub is not ready; empty if it is. */
   ready(): readonly string[];
-  /** Clients are told goodbye, and all is on disk when it resolves: in less than 5 s. */
+  /** Disconnects clients gracefully and flushes all data. Resolves within 5 s. */
   close(): Promise<void>;
 }
 
-/** What is wrong with the configuration, a line each. */
+/** An invalid configuration. The message has one line per issue. */
 export class PolylogConfigError extends Error {
   readonly code = 'config';
   readonly issues: readonly ConfigIssue[];
@@ -71,8 +70,8 @@ export class PolylogConfigError extends Error {
 }
 
 /**
- * Resolves when its listeners are bound and its logs recovered. Without a listener in the configuration it opens no port.
- * @throws PolylogConfigError, or what says why it cannot start: another process has the data, a port is taken
+ * Resolves when the logs are recovered and the listeners are bound. Opens no port unless a listener is configured.
+ * @throws PolylogConfigError, or a startup error such as a locked data directory or an address already in use
  */
 export async function startPolylog(options: PolylogOptions = {}): Promise<Polylog> {
   const { config = {}, workingDirectory = process.cwd(), log = SILENT, mqttHooks = {} } = options;
@@ -81,7 +80,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
     import('./config/load.ts'),
     import('./config/configuration.ts'),
   ]);
-  // The same way as a file's, so that the same is refused, in the same words.
+  // Going through TOML gives the same validation and messages as a configuration file.
   const loading = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
   const read = readConfig(stringify(withoutUndefined(config)), loading);
   if (read.config === undefined) throw new PolylogConfigError(read.issues);
@@ -93,7 +92,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
     options: loading,
     log,
     apply: async () => {
-      throw new Error('the options of a hub are those that it was started with');
+      throw new Error('an embedded hub cannot reload its configuration');
     },
   });
   const { startBroker } = await import('./broker.ts');
@@ -107,7 +106,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
         listeners,
         log,
         version: packageVersion(),
-        // The log is the application's, and so are its levels.
+        // The application owns the logger, so the admin API cannot change log levels.
         operations: { configuration },
       });
     },
@@ -158,7 +157,7 @@ async function polylogOf(broker: Broker): Promise<Polylog> {
     listeners: () => broker.listeners(),
     address: (listener) => {
       const view = broker.listeners().find(({ name }) => name === listener);
-      if (view === undefined) throw new RangeError(`there is no listener "${listener}"`);
+      if (view === undefined) throw new RangeError(`listener "${listener}" does not exist`);
       return view.host.includes(':') ? `[${view.host}]:${view.port}` : `${view.host}:${view.port}`;
     },
     ready: () => broker.ready(),
@@ -169,9 +168,8 @@ async function polylogOf(broker: Broker): Promise<Polylog> {
   };
 }
 
-/** TOML has no such thing; to JavaScript an absent key and an undefined one are alike. */
+/** TOML cannot represent `undefined`. */
 function withoutUndefined(config: PolylogConfig): PolylogConfig {
-  // What comes of JSON is what went into it.
   return JSON.parse(JSON.stringify(config)) as PolylogConfig;
 }
 

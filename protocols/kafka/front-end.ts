@@ -1,4 +1,4 @@
-// The Kafka front end: listeners, the connections on them, and what they share. Made by the composition root.
+// The Kafka front end: its listeners, connections and coordinators.
 
 import type { Socket } from 'node:net';
 import { AddressCounts } from '../net/address-counts.ts';
@@ -40,15 +40,15 @@ import { type TransactionStatistics, transactionStatistics } from './transaction
 import { transactionDirectory } from './transactions/transaction-admin.ts';
 import { WireWriter } from './wire/writer.ts';
 
-/** How often idle connections are looked for, as a part of the time they may be idle. */
+/** Number of idle checks per idle timeout. */
 const IDLE_CHECKS = 4;
 
-/** Resolves when the state of groups and transactions is read; listeners come after. */
+/** Resolves once group and transaction state is loaded. No listener is open yet. */
 export async function createKafkaFrontEnd(hub: Hub, options: KafkaOptions = {}): Promise<KafkaFrontEnd> {
   return new KafkaFrontEnd(await openKafkaContext(hub, options));
 }
 
-/** What handlers work with, without anybody who asks them. */
+/** Creates the state that request handlers share. */
 export async function openKafkaContext(
   hub: Hub,
   options: KafkaOptions,
@@ -76,7 +76,7 @@ export async function openKafkaContext(
   };
 }
 
-/** Connections of a listener that is closed alone have so long to be answered. */
+/** Time that in-flight requests get to finish when their listener is removed. */
 const LISTENER_DRAIN_MS = 2_000;
 
 export class KafkaFrontEnd implements FrontEnd {
@@ -88,7 +88,6 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #apis: ApiIndex;
   readonly #writer = new WireWriter();
   readonly #memory: ConnectionMemory;
-  /** Of all listeners. */
   readonly #addresses: AddressCounts;
   readonly #listeners = new Map<string, Listener>();
   /** Includes removed listeners that are still draining. */
@@ -111,7 +110,7 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#scheduleIdleCheck();
   }
 
-  /** Other settings, from now on; what is said at the beginning of a connection counts for new ones. */
+  /** Applies new settings. Settings read at connect time affect new connections only. */
   reconfigure(options: KafkaOptions): void {
     changeSettings(this.#kafka.settings, kafkaSettings(options));
     this.#kafka.transactions.settingsChanged();
@@ -187,7 +186,7 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#kafka.offsets.close();
     this.#kafka.groups.close();
     this.#kafka.transactions.close();
-    for (const connection of this.#connections()) connection.abort('the hub stops');
+    for (const connection of this.#connections()) connection.abort('broker shutting down');
     this.#kafka.fetchSessions.close();
     this.#kafka.stretches.close();
     await this.#stopListeners();

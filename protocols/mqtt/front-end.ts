@@ -1,4 +1,4 @@
-// The MQTT front end: listeners, what their connections share, and stopping.
+// The MQTT front end: its listeners, connections and shared broker state.
 import { isDeepStrictEqual } from 'node:util';
 import { AddressCounts } from '../net/address-counts.ts';
 import type {
@@ -40,23 +40,21 @@ import type { Incoming } from './transports/listener.ts';
 import { MqttListener } from './transports/listener.ts';
 
 export interface MqttFrontEnd extends FrontEnd {
-  /** Other options, from now on; what a client is told when it connects counts for those that connect from now on. */
+  /** Applies new options. Values announced in CONNACK affect new connections only. */
   reconfigure(options: Partial<MqttOptions>): void;
   changeListener(options: ListenerOptions): void;
   closeListener(name: string): Promise<void>;
-  /** Live: each number is read when it is looked at. */
   readonly counters: Readonly<MqttCounters>;
   readonly retained: RetainedView;
 }
 
-/** Retained messages: how many, what they take in the log, and what their index takes in memory, about. */
+/** Retained message statistics: count, bytes in the log and estimated index memory. */
 export interface RetainedView {
   readonly count: number;
   readonly byteLength: number;
   readonly heldBytes: number;
 }
 
-/** @param hooks a policy; without one everything is allowed. */
 export function createMqttFrontEnd(
   hub: Hub,
   options: Partial<MqttOptions> = {},
@@ -73,7 +71,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly transports = ['mqtt-ws'];
   readonly counters = newCounters();
   readonly #hub: Hub;
-  /** Everyone looks here when it matters: it changes in place. */
+  /** Shared by reference and updated in place on reload. */
   readonly #options: MqttOptions;
   readonly #hooks: Hooks;
   readonly #addresses: AddressCounts;
@@ -82,11 +80,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #retained: RetainedMessages | undefined;
   #messaging: MessagingDirectory | undefined;
   readonly #buffers = new OutputBuffers();
-  // After everything that this turn of the event loop has read and resolved: one write per client.
+  // Flushing after the event loop's I/O phase coalesces output into one write per client.
   readonly #flushQueue = new FlushQueue((flush) => setImmediate(flush));
   readonly #listeners: MqttListener[] = [];
-  /** By listeners that are gone. */
-  #bytesSentBefore = 0;
+  #removedListenerBytesSent = 0;
   readonly #connections = new Set<Connection>();
   #wills: Wills | undefined;
 
@@ -98,10 +95,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   async open(): Promise<void> {
-    await this.#opened();
+    await this.#ensureOpen();
   }
 
-  async #opened(): Promise<Context> {
+  async #ensureOpen(): Promise<Context> {
     this.#opening ??= this.#openContext(this.#hub, this.#options);
     const context = await this.#opening;
     this.#context = context;
@@ -110,7 +107,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   async listen(options: ListenerOptions): Promise<ListenerView> {
-    const context = await this.#opened();
+    const context = await this.#ensureOpen();
     const listener = new MqttListener(options, {
       log: this.#hub.log,
       clock: this.#hub.clock,
@@ -128,7 +125,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const { mappings } = this.#options;
     const next = { ...DEFAULT_OPTIONS, ...options };
     if (!isDeepStrictEqual(next.mappings, mappings)) this.#context?.mappings.replace(next.mappings);
-    // Nobody else may write to them, which is what their type says.
     Object.assign(this.#options, next);
     this.#context?.sys.intervalChanged();
     for (const listener of this.#listeners) listener.optionsChanged();
@@ -146,7 +142,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const stopped = listener.stopAccepting();
     for (const connection of connections) connection.drain();
     await Promise.all([stopped, ...connections.map(({ closed }) => closed)]);
-    this.#bytesSentBefore += listener.tcp.bytesSent;
+    this.#removedListenerBytesSent += listener.tcp.bytesSent;
   }
 
   /** Subscribers inside the process are trusted and send no PINGREQ, so hooks and the keep-alive limit do not apply. */
@@ -194,7 +190,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   async close(): Promise<void> {
     await this.#stop((connection) => connection.destroy());
     this.#listeners.length = 0;
-    // Never opened, or not to be opened: then there is nothing to close.
+    // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
     context?.sys.close();
     await context?.shared.close();
@@ -204,10 +200,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   #bytesSent(): number {
-    return this.#listeners.reduce((sum, { tcp }) => sum + tcp.bytesSent, this.#bytesSentBefore);
+    return this.#listeners.reduce((sum, { tcp }) => sum + tcp.bytesSent, this.#removedListenerBytesSent);
   }
 
-  /** Resolves when all connections are gone and what they left behind is published. */
+  /** Resolves when all connections are closed and their wills are published. */
   async #stop(end: (connection: Connection) => void): Promise<void> {
     const stopped = this.#listeners.map((listener) => listener.stopAccepting());
     const connections = [...this.#connections];
@@ -216,7 +212,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     await this.#wills?.settled();
   }
 
-  /** Resolves when the state that outlives connections is there. */
+  /** Loads retained messages and persistent sessions. */
   async #openContext(hub: Hub, options: MqttOptions): Promise<Context> {
     const { counters } = this;
     const tree = new SubscriptionTree<SessionSubscription>();

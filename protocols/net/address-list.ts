@@ -1,18 +1,18 @@
-// A list of addresses and networks, as "10.0.0.0/8" or "::1".
+// Matches IP addresses against addresses and CIDR ranges, such as "::1" and "10.0.0.0/8".
 import { BlockList, isIP } from 'node:net';
 
 export interface AddressList {
   has(address: string | undefined): boolean;
 }
 
-/** @throws RangeError when a text is no address and no network. */
+/** @throws RangeError if an entry is invalid */
 export function addressList(texts: readonly string[]): AddressList {
   const list = new BlockList();
   for (const text of texts) {
     const [address = '', prefix, ...more] = text.split('/');
     const family = familyOf(address);
     if (family === undefined || more.length > 0)
-      throw new RangeError(`"${text}" is no address and no network`);
+      throw new RangeError(`"${text}" is not an IP address or CIDR range`);
     if (prefix === undefined) list.addAddress(address, family);
     else list.addSubnet(address, prefixOf(text, prefix, family), family);
   }
@@ -25,14 +25,15 @@ export function addressList(texts: readonly string[]): AddressList {
   };
 }
 
-/** IPv4 is the same whether or not it came through a socket of IPv6. */
+/** Converts an IPv4-mapped IPv6 address (`::ffff:1.2.3.4`) to plain IPv4, which every client can use. */
 export function plainAddress(address = ''): string {
   return address.replace(/^::ffff:(?=[0-9.]+$)/i, '');
 }
 
 function prefixOf(text: string, prefix: string, family: 'ipv4' | 'ipv6'): number {
   const bits = /^[0-9]{1,3}$/.test(prefix) ? Number(prefix) : Number.NaN;
-  if (!(bits <= (family === 'ipv4' ? 32 : 128))) throw new RangeError(`"${text}" is no network`);
+  if (!(bits <= (family === 'ipv4' ? 32 : 128)))
+    throw new RangeError(`"${text}" has an invalid CIDR prefix length`);
   return bits;
 }
 

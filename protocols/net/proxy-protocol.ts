@@ -1,33 +1,33 @@
-// The PROXY protocol, versions 1 and 2 (haproxy.org, proxy-protocol.txt): what a load balancer says in front of a
-// connection about where it came from. Pure; bytes are judged as they come, and a header has a largest length.
+// Parses PROXY protocol headers, versions 1 and 2 (haproxy.org, proxy-protocol.txt), in which a load balancer passes on
+// the client's address.
 import { isIP } from 'node:net';
 
 export type ProxyHeader =
   | { readonly kind: 'need-more' }
   | { readonly kind: 'malformed'; readonly reason: string }
-  /** @property address undefined = the balancer speaks for itself, or does not tell. */
+  /** `address` is undefined for the proxy's own connections and for unknown sources. */
   | { readonly kind: 'complete'; readonly length: number; readonly address: string | undefined };
 
-/** Of version 1, by its text. */
+/** Maximum length of a version 1 header, from the specification. */
 const LINE_BYTES_MAX = 107;
 const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
-/** Version and command, family, length. */
+/** Version 2: signature, version and command, address family, length. */
 const FIXED_BYTES = SIGNATURE.length + 4;
-/** Addresses and whatever balancers add to them; the protocol would allow 65,535. */
+/** Limit for version 2 addresses and TLVs. The protocol allows 65,535. */
 const VARIABLE_BYTES_MAX = 4096;
 
 const NEED_MORE: ProxyHeader = { kind: 'need-more' };
 
 export function readProxyHeader(bytes: Buffer): ProxyHeader {
-  if (startsLike(bytes, SIGNATURE)) return bytes.length < FIXED_BYTES ? NEED_MORE : readBinary(bytes);
-  if (startsLike(bytes, LINE_START)) return readLine(bytes);
-  return malformed('there is no PROXY header');
+  if (matchesPrefix(bytes, SIGNATURE)) return bytes.length < FIXED_BYTES ? NEED_MORE : readBinary(bytes);
+  if (matchesPrefix(bytes, LINE_START)) return readLine(bytes);
+  return malformed('missing PROXY header');
 }
 
 const LINE_START = Buffer.from('PROXY ');
 
-/** As far as both go. */
-function startsLike(bytes: Buffer, start: Buffer): boolean {
+/** Compares up to the length of the shorter buffer. */
+function matchesPrefix(bytes: Buffer, start: Buffer): boolean {
   const length = Math.min(bytes.length, start.length);
   return bytes.compare(start, 0, length, 0, length) === 0;
 }
@@ -39,16 +39,16 @@ function malformed(reason: string): ProxyHeader {
 function readLine(bytes: Buffer): ProxyHeader {
   const end = bytes.subarray(0, LINE_BYTES_MAX).indexOf('\r\n');
   if (end < 0) {
-    return bytes.length < LINE_BYTES_MAX ? NEED_MORE : malformed('the PROXY line does not end');
+    return bytes.length < LINE_BYTES_MAX ? NEED_MORE : malformed('PROXY v1 header is too long');
   }
   const words = bytes.toString('latin1', 0, end).split(' ');
   const length = end + 2;
   if (words[1] === 'UNKNOWN') return { kind: 'complete', length, address: undefined };
   const [, family, source = '', destination = '', ...ports] = words;
   const version = family === 'TCP4' ? 4 : family === 'TCP6' ? 6 : -1;
-  const isLegal =
+  const isValid =
     isIP(source) === version && isIP(destination) === version && ports.length === 2 && ports.every(isPort);
-  return isLegal ? { kind: 'complete', length, address: source } : malformed('the PROXY line is none');
+  return isValid ? { kind: 'complete', length, address: source } : malformed('invalid PROXY v1 header');
 }
 
 function isPort(text: string): boolean {
@@ -68,13 +68,13 @@ function readBinary(bytes: Buffer): ProxyHeader {
   const command = bytes[SIGNATURE.length]!;
   const family = bytes[SIGNATURE.length + 1]!;
   const variable = bytes.readUInt16BE(SIGNATURE.length + 2);
-  if (command !== COMMAND.LOCAL && command !== COMMAND.PROXY) return malformed('no command of version 2');
-  if (variable > VARIABLE_BYTES_MAX) return malformed(`a header of ${variable} bytes`);
+  if (command !== COMMAND.LOCAL && command !== COMMAND.PROXY) return malformed('invalid PROXY v2 command');
+  if (variable > VARIABLE_BYTES_MAX) return malformed(`PROXY v2 header is too long (${variable} bytes)`);
   const length = FIXED_BYTES + variable;
   if (bytes.length < length) return NEED_MORE;
   if (command === COMMAND.LOCAL) return { kind: 'complete', length, address: undefined };
   const addressBytes = ADDRESS_BYTES.get(family);
-  if (addressBytes === undefined || variable < addressBytes) return malformed('no addresses of a stream');
+  if (addressBytes === undefined || variable < addressBytes) return malformed('invalid PROXY v2 address');
   return { kind: 'complete', length, address: sourceOf(family, bytes.subarray(FIXED_BYTES)) };
 }
 

@@ -14,13 +14,13 @@ export interface Cluster {
   readonly clusterId: string;
   readonly nodeId: number;
   nodes(): readonly Node[];
-  /** Node that leads the partition; −1 = none now. */
+  /** Node ID of the partition's leader, or -1 if it has none. */
   leaderOf(topic: string, partition: number): number;
   replicasOf(topic: string, partition: number): readonly number[];
   controller(): number;
   coordinatorOf(kind: 'group' | 'transaction' | 'session', id: string): number;
-  /** Address of a node on a listener: the advertised one, or undefined = the address that the client reached. */
+  /** A node's advertised address on a listener. If undefined, use the address that the client connected to. */
   endpoint(nodeId: number, listener: string): Endpoint | undefined;
-  /** Producer ids never come back: blocks are taken from the MetaStore. */
+  /** Returns a producer ID that is never reused, even after a crash. */
   allocateProducerId(): Promise<number>;
 }

@@ -5,19 +5,18 @@ import type { MetricSink } from './metrics.ts';
 import type { MessagingDirectory } from './mqtt-admin.ts';
 
 export interface ListenerOptions {
-  /** Which of the front end's transports is spoken; absent = the protocol itself. */
+  /** One of {@link FrontEnd.transports}. Defaults to the front end's protocol over TCP. */
   readonly protocol?: string;
-  /** Addresses and networks ("10.0.0.0/8") of proxies that say with a PROXY header where a client is; nobody else is let in. */
+  /** Addresses or CIDR ranges of proxies. If set, only they may connect, and they must send a PROXY header. */
   readonly proxyTrusted?: readonly string[];
-  /** Origins of web pages that may connect, "*" = any. */
+  /** Origins of the web pages that may connect; "*" allows any. */
   readonly origins?: readonly string[];
-  /** Unique name from the configuration. */
   readonly name: string;
   readonly host: string;
-  /** 0 = any free port. */
+  /** 0 selects a free port. */
   readonly port: number;
   readonly connectionsMax: number;
-  /** Connections a second; one above is told to come back later. Absent = any number. */
+  /** New connections per second. Unlimited by default. */
   readonly connectRateMax?: number;
 }
 
@@ -31,27 +30,23 @@ export interface ListenerView {
 
 export interface FrontEnd {
   readonly protocol: string;
-  /** More names by which listeners ask for it: other transports of the protocol. */
+  /** Additional listener protocols that the front end serves, such as `mqtt-ws`. */
   readonly transports?: readonly string[];
   listen(options: ListenerOptions): Promise<ListenerView>;
   listeners(): readonly ListenerView[];
-  /** Makes `messaging` be there without a listener. */
+  /** Makes `messaging` available without a listener. */
   open?(): Promise<void>;
-  /**
-   * One listener takes other limits and rules, for connections made from now on; its address and transport stay.
-   * Front ends without it have to be started again for that, and for the next.
-   */
+  /** Applies a listener's new limits to new connections. Its address and transport cannot change. */
   changeListener?(options: ListenerOptions): void;
-  /** One listener stops accepting at once; its connections are treated as by `drain`. Resolves when they are gone. */
+  /** Drains one listener and resolves when its connections are closed. */
   closeListener?(name: string): Promise<void>;
-  /** Gives what it has counted. */
   collect?(sink: MetricSink): void;
   readonly groups?: GroupDirectory;
   readonly transactions?: TransactionDirectory;
-  /** Undefined until it listens, or is opened. */
+  /** Undefined until `listen` or `open` has completed. */
   readonly messaging?: MessagingDirectory | undefined;
-  /** Stops accepting and says goodbye as the protocol does; requests in flight are answered. */
+  /** Stops accepting, finishes in-flight requests and disconnects clients gracefully. */
   drain(): Promise<void>;
-  /** Closes what is left. Idempotent. */
+  /** Closes all remaining connections and resources. Idempotent. */
   close(): Promise<void>;
 }

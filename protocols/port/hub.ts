@@ -11,17 +11,15 @@ import type { StateTable, StateTableOptions } from './state.ts';
 import type { Topics } from './topics.ts';
 
 export interface Random extends BaseRandom {
-  /** Uniform in [0, bound). */
+  /** A uniformly distributed integer in [0, bound). */
   below(bound: number): number;
 }
 
-/** What whoever asks for the configuration of the hub is told. */
 export interface HubSettings {
   readonly dataDirectory: string;
-  /** Partitions of a topic that is made without saying how many. */
   readonly defaultPartitions: number;
   readonly autoCreate: boolean;
-  /** Of each internal topic. */
+  /** Partition count of each internal topic. */
   readonly statePartitions: number;
 }
 
@@ -41,48 +39,47 @@ export interface Hub {
 
   cursor(): RecordCursor;
 
-  /** Of durations in seconds, for what is measured all the time: a few additions each. */
+  /** Creates a histogram of durations in seconds, cheap enough for hot paths. */
   histogram(): Histogram;
 
   /**
-   * Says that the caller keeps so many bytes of records more, or less (below 0), because they are likely to be asked for
-   * soon. The newest records, in the store's memory, make way for them, down to a quarter of what those may take.
+   * Reports that the caller's record cache grew by `bytes` (shrank, if negative). The store's tail cache shrinks to
+   * compensate, down to a quarter of its limit.
    */
   keepElsewhere(bytes: number): void;
 
-  /** Of the file system that the data is on; undefined when it does not tell. Never rejects. */
+  /** Space on the data directory's file system, or undefined if unknown. Never rejects. */
   diskSpace(): Promise<DiskSpace | undefined>;
 
-  /** The partition of a key among so many: murmur2, as Kafka's default partitioner does it for a key that is not null. */
+  /** The partition that Kafka's default partitioner (murmur2) selects for a non-null key. */
   partitionFor(key: Uint8Array, partitions: number): number;
 
   /**
-   * Appends one record to a topic's partition, acknowledged as 'flushed' is when the promise resolves. `fill` is called
-   * before `publish` returns and writes exactly one record; if it throws, nothing is appended and `publish`
-   * throws the same error. Records published in one tick to one
-   * partition share a batch, and callers whose records share a flush get **the same promise object**, so that
-   * a connection can acknowledge them together. Never rejects.
+   * Appends one record and resolves as with `acks: 'flushed'`. `fill` runs synchronously and must write exactly one
+   * record; if it throws, nothing is appended and the error is rethrown. Records published to a partition in one tick
+   * share a batch. Callers that share a flush get the same promise object, so a connection can acknowledge them
+   * together. Never rejects.
    */
   publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | Refused>;
 
   /**
-   * Hands over committed records of a partition from `fromOffset` on (default: what it reads up to, now), range
-   * by range, in order. The next range is read after `onRange` has returned (or its promise resolved). When
-   * retention overtakes the follower it goes on at the log start and says so through `onSkip`.
+   * Tails a partition from `fromOffset` (default: the current end), delivering committed records in order. The next
+   * range is read after `onRange` completes. If the position falls below the log start offset, the tailer calls
+   * `onSkip` and resumes there.
    */
   follow(
     partition: Partition,
     options: {
       readonly fromOffset?: number;
       readonly maxBytes?: number;
-      /** How far it reads; 'lastStable' if absent. Either way the ranges are `committedOnly`. */
+      /** Upper bound of reads; 'lastStable' by default. Ranges are always `committedOnly`. */
       readonly visibility?: 'lastStable' | 'highWatermark';
       onRange(range: RecordRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
-      onError?(refusal: ReadRefusal, message: string): void;
+      onError?(rejection: ReadRefusal, message: string): void;
     },
   ): Followed;
 
-  /** Opens (creating it when missing) an internal topic as a state table and replays it. */
+  /** Opens an internal topic as a state table and replays it. Creates the topic if needed. */
   stateTable(options: StateTableOptions): Promise<StateTable>;
 }

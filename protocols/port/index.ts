@@ -1,9 +1,8 @@
-// What a protocol front end gets from the hub, and what it gives back. Types only: a front end imports this
-// file and nothing else of ours, so a third protocol is a new folder beside `kafka` and `mqtt` and one line in
-// the composition root (src/broker.ts).
+// The interface between the hub and the protocol front ends; types only. A new protocol is a folder beside `kafka` and
+// `mqtt`, registered in src/broker.ts.
 //
-// Two pairs of verbs. `append` and `read` act on a partition that this node leads (Kafka). `publish` and
-// `follow` act on a topic from anywhere and leave finding the leader to the hub (MQTT, HTTP).
+// `append` and `read` require this node to lead the partition (Kafka). `publish` and `follow` leave leader lookup to
+// the hub (MQTT, HTTP).
 
 export type { Clock, Log, Timer } from '../../storage/base/environment.ts';
 export type {

@@ -1,15 +1,14 @@
 // Consumer group and transaction administration, implemented by the Kafka front end.
 
-/** What the admin API shows of consumer groups, and does to them; given by the front end that coordinates them. */
 export interface GroupDirectory {
   list(): readonly GroupView[];
   get(groupId: string): GroupView | undefined;
   offsets(groupId: string): readonly GroupOffset[] | undefined;
-  /** The group is gone, with its offsets, when it resolves. */
+  /** Deletes the group and its offsets. */
   delete(groupId: string): Promise<undefined | GroupError>;
-  /** Offsets are gone when it resolves: those of what no member is subscribed to. */
-  deleteOffsets(groupId: string, places: readonly GroupPlace[]): Promise<undefined | GroupError>;
-  /** Offsets of a group without members are committed when it resolves; a group that is not there is made. */
+  /** Deletes committed offsets. No member may be subscribed to their topics. */
+  deleteOffsets(groupId: string, partitions: readonly GroupPlace[]): Promise<undefined | GroupError>;
+  /** Commits offsets for an empty group, creating the group if needed. */
   commitOffsets(
     groupId: string,
     offsets: readonly (GroupPlace & { readonly offset: number })[],
@@ -28,7 +27,7 @@ export interface GroupError {
 
 export interface GroupView {
   readonly groupId: string;
-  /** A group of the classic protocol prepares and completes rounds, one of the consumer protocol assigns and reconciles. */
+  /** The rebalance states belong to the classic protocol; `assigning` and `reconciling` to the consumer protocol. */
   readonly state:
     | 'empty'
     | 'preparing-rebalance'
@@ -60,11 +59,10 @@ export interface GroupOffset {
   readonly committedAtMs: number;
 }
 
-/** What the admin API shows of transactions; given by the front end that coordinates them. */
 export interface TransactionDirectory {
   list(): readonly TransactionView[];
   get(transactionalId: string): TransactionView | undefined;
-  /** Aborts what is open, and fences its producer: done when it resolves. */
+  /** Aborts the open transaction and fences its producer. */
   abort(transactionalId: string): Promise<undefined | TransactionError>;
 }
 
@@ -86,10 +84,10 @@ export interface TransactionView {
     | 'complete-abort'
     | 'dead';
   readonly timeoutMs: number;
-  /** −1 = none is open. */
+  /** -1 if no transaction is open. */
   readonly startedAtMs: number;
   readonly updatedAtMs: number;
   readonly partitions: readonly { readonly topic: string; readonly partition: number }[];
-  /** Consumer groups whose offsets are part of it. */
+  /** Consumer groups with offsets in the transaction. */
   readonly groups: readonly string[];
 }

@@ -1,18 +1,17 @@
 // Metric collection.
 
-/** How often a number was how large. */
 export interface Histogram {
-  /** Ascending: each is the largest number that its range takes. */
+  /** Inclusive upper bounds of the buckets, ascending. */
   readonly bounds: readonly number[];
-  /** One more than there are bounds: the last is of numbers above all of them. */
+  /** Observations per bucket, followed by the count above the last bound. */
   readonly counts: ArrayLike<number>;
   readonly sum: number;
   observe(value: number): void;
 }
 
-/** Takes what somebody has counted when an operator asks; src/metrics/ says which names there are, and their labels. */
+/** Receives samples during a scrape. Names and labels are defined in src/metrics/. */
 export interface MetricSink {
-  /** Numbers of one name and the same labels are added up. */
+  /** Values with the same name and labels are summed. */
   add(name: string, value: number, labels?: MetricLabels): void;
   addHistogram(name: string, histogram: Histogram, labels?: MetricLabels): void;
 }

@@ -2,10 +2,7 @@
 import type { Refused } from './partition.ts';
 import type { Principal } from './security.ts';
 
-/**
- * What the admin API shows of clients that publish to topics and subscribe to filters, and does for operators; given by
- * the front end that they speak to. A message's topic is the protocol's own name of it, not the hub's topic that has it.
- */
+/** MQTT operations for the admin API and embedding applications. A message's `topic` is its MQTT topic. */
 export interface MessagingDirectory {
   readonly clients: ClientDirectory;
   readonly sessions: SessionDirectory;
@@ -50,11 +47,11 @@ export interface ReceivedMessage {
   readonly expirySeconds: number | undefined;
 }
 
-/** A page of names, in code unit order. */
+/** Requests a page of names in UTF-16 code unit order. */
 export interface NameQuery {
-  /** The last name of the page before. */
+  /** The last name of the previous page. */
   readonly after?: string | undefined;
-  /** Only those that contain it, upper and lower case alike. */
+  /** Case-insensitive substring filter. */
   readonly search?: string | undefined;
   readonly limit: number;
 }
@@ -64,14 +61,14 @@ export interface NamePage {
   readonly hasMore: boolean;
 }
 
-/** Clients that are connected. */
+/** Connected clients. */
 export interface ClientDirectory {
   readonly count: number;
-  /** Names alone: with very many clients only those that are shown are worth a view. */
+  /** Returns IDs only, so that views are built just for the requested page. */
   ids(query: NameQuery): NamePage;
   get(clientId: string): ClientView | undefined;
   subscriptions(clientId: string): readonly SubscriptionView[];
-  /** Tells the client to go. Resolves when what it leaves behind is on disk; false = it is not connected. */
+  /** Disconnects the client and resolves once its state is on disk. False if it is not connected. */
   disconnect(clientId: string): Promise<boolean>;
 }
 
@@ -81,39 +78,37 @@ export interface ClientView {
   readonly remoteAddress: string;
   readonly protocolVersion: string;
   readonly connectedAtMs: number;
-  /** 0 = it may be silent for ever. */
+  /** 0 if keep alive is disabled. */
   readonly keepaliveSeconds: number;
-  /** It asked for nothing of what an earlier connection had left. */
   readonly cleanStart: boolean;
-  /** What its session outlives the connection by; 0 = not at all, Infinity = it does not expire. */
+  /** Session expiry interval: 0 ends the session on disconnect, Infinity never expires. */
   readonly expirySeconds: number;
   readonly subscriptions: number;
-  /** Messages on their way to it that it has not acknowledged. */
+  /** Messages sent to the client and not yet acknowledged. */
   readonly inflight: number;
-  /** Partitions of which it has missed something that it has still to get. */
+  /** Number of partitions on which the client is catching up. */
   readonly partitionsBehind: number;
-  /** Bytes that wait for its socket. */
+  /** Bytes waiting to be written to the socket. */
   readonly pendingBytes: number;
 }
 
-/** Sessions that outlive their connections. */
+/** Persistent sessions. */
 export interface SessionDirectory {
   readonly count: number;
   ids(query: NameQuery): NamePage;
-  /** From memory. */
   get(clientId: string): SessionView | undefined;
-  /** What is kept of a client that is away is read from the log: rejects when that cannot be read. */
+  /** Reads an offline session's details from the log. Rejects if the read fails. */
   read(clientId: string): Promise<SessionDetail | undefined>;
-  /** The client is told to go, and what is kept of it is gone when it resolves; false = there is no such session. */
+  /** Disconnects the client and deletes its session. False if the session does not exist. */
   end(clientId: string): Promise<boolean | Refused>;
 }
 
 export interface SessionView {
   readonly clientId: string;
   readonly connected: boolean;
-  /** Infinity = never. */
+  /** Infinity if the session never expires. */
   readonly expirySeconds: number;
-  /** Infinity = never, or not while its client is connected. */
+  /** Infinity if the session never expires or its client is connected. */
   readonly expiresAtMs: number;
   readonly subscriptions: number;
   readonly inflight: number;
@@ -121,7 +116,7 @@ export interface SessionView {
 
 export interface SessionDetail extends SessionView {
   readonly filters: readonly SubscriptionView[];
-  /** Next offset that goes to the client, per partition; none while it is subscribed to nothing. */
+  /** Next offset to deliver, per partition. Empty without subscriptions. */
   readonly cursors: readonly {
     readonly topic: string;
     readonly partition: number;
@@ -130,12 +125,12 @@ export interface SessionDetail extends SessionView {
 }
 
 export interface SubscriptionDirectory {
-  /** By client, then by filter. Rejects when the log cannot be read. */
+  /** Sorted by client ID, then filter. Rejects if the log cannot be read. */
   find(query: SubscriptionQuery): Promise<SubscriptionPage>;
 }
 
 export interface SubscriptionQuery {
-  /** Only subscriptions that get messages of this topic; absent = all. */
+  /** Returns only the subscriptions that match this MQTT topic. */
   readonly topic?: string | undefined;
   readonly after?: SubscriptionKey | undefined;
   readonly limit: number;
@@ -146,41 +141,39 @@ export interface SubscriptionKey {
   readonly filter: string;
 }
 
-/** May have fewer items than were asked for, or none, and go on all the same: looking is bounded too. */
+/** The scan per page is bounded, so a short or empty page is not necessarily the last. */
 export interface SubscriptionPage {
   readonly items: readonly SubscriptionView[];
-  /** Undefined = that was all. */
+  /** Undefined on the last page. */
   readonly next: SubscriptionKey | undefined;
 }
 
 export interface SubscriptionView extends SubscriptionKey {
   readonly connected: boolean;
   readonly qos: number;
-  /** Not for what the client itself publishes. */
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
-  /** 0 = none. */
+  /** Subscription identifier, or 0 if there is none. */
   readonly identifier: number;
-  /** Name of the group of a shared subscription, of which one member gets each message. */
+  /** Share name of a shared subscription. */
   readonly share: string | undefined;
 }
 
-/** Messages that are kept for those who subscribe later. */
 export interface RetainedDirectory {
   readonly count: number;
-  /** What they take in the log. */
+  /** Total size of the retained messages in the log. */
   readonly byteLength: number;
-  /** By topic, in code unit order. Rejects when the log cannot be read. */
+  /** Sorted by topic in UTF-16 code unit order. Rejects if the log cannot be read. */
   find(query: RetainedQuery): Promise<RetainedPage>;
-  /** Forgets the messages of all topics that match; on disk when it resolves, with how many. */
+  /** Durably deletes the retained messages that match, and returns their count. */
   clear(filter: string): Promise<number | Refused>;
-  /** Undefined when topics can be held against it, else why not. */
+  /** Returns why a topic filter is invalid, or undefined if it is valid. */
   illegalFilter(filter: string): string | undefined;
 }
 
 export interface RetainedQuery extends NameQuery {
   readonly filter: string;
-  /** Of payloads: the page ends with the message that reaches it. */
+  /** Payload limit. The page ends with the message that reaches it. */
   readonly bytesMax: number;
 }
 
@@ -194,22 +187,22 @@ export interface RetainedMessageView {
   readonly qos: number;
   readonly payload: Buffer;
   readonly timestampMs: number;
-  /** Infinity = never. */
+  /** Infinity if the message never expires. */
   readonly expiresAtMs: number;
-  /** Undefined when none of its clients has published it. */
+  /** Undefined if the publisher was not an MQTT client. */
   readonly clientId: string | undefined;
 }
 
 export interface MessagePublisher {
   /**
-   * On disk when it resolves, and kept where that was asked for. Never rejects. Messages of one topic keep the order of the
-   * calls.
-   * @param onAppended is told where it will be, before any reader can see it there
+   * Resolves once the message is on disk and, if requested, retained. Messages to one topic keep the call order. Never
+   * rejects.
+   * @param onAppended receives the record's position before any reader can see the record
    */
   publish(
     principal: Principal,
     message: MessageToPublish,
-    onAppended?: (place: MessagePublished) => void,
+    onAppended?: (position: MessagePublished) => void,
   ): Promise<MessagePublished | MessageNotPublished>;
 }
 
@@ -218,41 +211,41 @@ export interface MessageToPublish {
   readonly payload: Buffer;
   readonly qos: 0 | 1 | 2;
   readonly retain: boolean;
-  /** In their order; a name may come twice. */
+  /** Ordered; names may repeat. */
   readonly userProperties: readonly (readonly [name: string, value: string])[];
   readonly contentType?: string | undefined;
   readonly responseTopic?: string | undefined;
   readonly correlationData?: Buffer | undefined;
   readonly expirySeconds?: number | undefined;
-  /** The payload is said to be text. */
+  /** Payload Format Indicator: the payload is UTF-8 text. */
   readonly isText?: boolean | undefined;
-  /** Whose message it is; absent = an operator's. */
+  /** The publishing client; absent for an operator's message. */
   readonly clientId?: string | undefined;
 }
 
 export interface MessagePublished {
   readonly refused?: undefined;
-  /** The hub's. */
+  /** The Kafka topic. */
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
 }
 
 export interface MessageNotPublished {
-  /** `invalid`: no client may send such a message; `limit`: there is no room for it. */
+  /** `invalid`: the message breaks a protocol rule. `limit`: a quota is exhausted. */
   readonly refused: 'invalid' | 'forbidden' | 'limit' | 'too-large' | 'storage';
   readonly message: string;
 }
 
-/** Which of the hub's topics has which messages. */
+/** Explains the mapping between MQTT topics and Kafka topics. */
 export interface MappingDirectory {
-  /** Rules, in the order in which they count. */
+  /** Mapping rules in order of precedence. */
   list(): readonly MappingView[];
-  /** A text says why it is none. */
+  /** Returns an error message if the topic is invalid. */
   ofTopic(topic: string, clientId: string): TopicMapping | string;
   ofFilter(filter: string): FilterMapping | string;
-  /** @param key null = the record has none. @param named what the record itself says that its topic is. */
-  ofRecord(topic: string, key: Buffer | null, named: Buffer | undefined): RecordMapping;
+  /** @param topicHeader the MQTT topic stored in the record, if any */
+  ofRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping;
 }
 
 export interface MappingView {
@@ -265,45 +258,43 @@ export interface MappingView {
   readonly direction: 'both' | 'in' | 'out';
   readonly isolation: 'read_committed' | 'read_uncommitted';
   readonly replay: boolean;
-  /** Where the configuration says so, `file:line`. */
+  /** The rule's `file:line` in the configuration. */
   readonly declaredAt: string | undefined;
 }
 
-/** Where a message of a topic is stored. */
+/** The destination of messages published to an MQTT topic. */
 export interface TopicMapping {
-  /** Position in the list; −1 = no rule is for it. */
+  /** Index of the matching rule, or -1. */
   readonly rule: number;
-  /** The hub's topic; undefined = the rule makes no legal name. */
+  /** The Kafka topic; undefined if the rule produces an invalid name. */
   readonly topic: string | undefined;
-  /** −1 = there is no such topic yet. */
+  /** -1 if the Kafka topic does not exist yet. */
   readonly partition: number;
   readonly key: string;
-  /** Whether clients may publish to it. */
+  /** Whether clients may publish to the MQTT topic. */
   readonly publishes: boolean;
-  /** Whether those who subscribe get it. */
+  /** Whether subscribers receive its messages. */
   readonly delivers: boolean;
 }
 
-/**
- * Where messages that match are stored. A record of any topic may name any topic as its own, so nothing else is excluded.
- */
+/** The Kafka topics that a filter maps to. Not exhaustive: a header can give any record a matching MQTT topic. */
 export interface FilterMapping {
   readonly topics: readonly {
     readonly topic: string;
-    /** Rules by which it has such messages, in their order; −1 = it has some that no rule is for. */
+    /** Indexes of the rules that map to this topic, in order; -1 stands for the default mapping. */
     readonly rules: readonly number[];
     readonly partitions: readonly number[];
   }[];
 }
 
-/** The message that a record is. */
+/** The MQTT message that a record is delivered as. */
 export interface RecordMapping {
   readonly messageTopic: string;
-  /** By what: what the record itself says, a rule, its key, or the name of the hub's topic. */
+  /** The source of `messageTopic`: a record header, a rule, the record key or the Kafka topic name. */
   readonly by: 'header' | 'rule' | 'key' | 'name';
-  /** That decides about its delivery; −1 = none. */
+  /** Index of the rule that controls delivery, or -1. */
   readonly rule: number;
   readonly delivers: boolean;
-  /** At most. */
+  /** Maximum QoS of the delivery. */
   readonly qos: number;
 }

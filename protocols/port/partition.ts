@@ -16,11 +16,11 @@ export interface BatchOptions extends BaseBatchOptions {
 }
 
 /**
- * Why the log did not take what it was given. Each front end has one table from these to its wire codes.
- * Of producers: `fenced-producer`, a higher epoch has written; `fenced-coordinator`, a later coordinator has ended a
- * transaction of it; `gap`, a sequence is missing before this one;
- * `duplicate`, it was appended so long ago that nobody knows where (a recent one is answered, see {@link Appended});
- * `invalid-transaction`, it has a transaction open here that this batch is not part of.
+ * The reason an append was rejected. Each front end maps these to its wire codes.
+ * - `fenced-producer`, `fenced-coordinator`: the log has seen a higher producer or coordinator epoch.
+ * - `gap`: the sequence number is out of order.
+ * - `duplicate`: a retry so old that its offset is unknown. For recent retries see {@link Appended.duplicate}.
+ * - `invalid-transaction`: the batch is not part of the producer's open transaction.
  */
 export type Refusal =
   | 'not-leader'
@@ -48,19 +48,16 @@ export interface Appended {
   readonly refused?: undefined;
   readonly baseOffset: number;
   readonly logStartOffset: number;
-  /** The hub's time when the batch was appended with `logAppendTime`, else −1. */
+  /** The append time if `logAppendTime` was set, otherwise -1. */
   readonly logAppendTimeMs: number;
-  /**
-   * Set when the batch lies in the log already, by an earlier append of its producer: `fill` was not called, the offset
-   * and the time are those of then, and it is acknowledged when that one is as safe as `acks` asks.
-   */
+  /** Set for an idempotent retry: `fill` was not called, and the other fields refer to the original batch. */
   readonly duplicate?: true;
   /**
-   * Resolves when the batch is as safe as `acks` asks, or with why it never will be. Appends that share a group
-   * commit get **the same promise object**, so that a connection can answer them together. Never rejects.
+   * Resolves when the batch satisfies `acks` or has failed. Appends that share a flush get the same promise object, so
+   * a connection can respond to them together. Never rejects.
    */
   readonly acknowledged: Promise<Published | Refused>;
-  /** With acks 'written' alone: resolves when readers see the batch, or never will. Never rejects. */
+  /** Only with `acks: 'written'`: resolves when the batch is visible to readers or has failed. Never rejects. */
   readonly settled?: Promise<unknown>;
 }
 
@@ -68,21 +65,21 @@ export interface Published {
   readonly refused?: undefined;
 }
 
-/** How a producer's transaction ends in one partition. */
+/** A transaction marker for one partition. */
 export interface TransactionEnd {
   readonly producerId: number;
-  /** What the producer has from now on: an epoch that is new begins its sequence at 0. */
+  /** The producer's epoch after the marker. A new epoch restarts the sequence at 0. */
   readonly producerEpoch: number;
   readonly outcome: 'commit' | 'abort';
   readonly coordinatorEpoch: number;
 }
 
-/** Which records a reader may see. `logEnd` is for replication and tests only. */
+/** The upper bound of a read. `logEnd` is for replication and tests only. */
 export type Visibility = 'logEnd' | 'highWatermark' | 'lastStable';
 
 export interface ReadOptions {
   readonly offset: number;
-  /** Stored bytes to return at most; the first batch comes back whole, however large. */
+  /** Limit in stored bytes. The first batch is returned whole even if it is larger. */
   readonly maxBytes: number;
   readonly upTo: Visibility;
 }
@@ -101,12 +98,11 @@ export interface ReadRefused {
   readonly message: string;
 }
 
-/** A batch and where it lies. */
 export interface BatchPosition extends BaseBatchPosition {
   readonly refused?: undefined;
 }
 
-/** One partition that this node leads. A handle is dead (`deleted`) once its topic is deleted. */
+/** A partition that this node leads. The handle becomes unusable once its topic is deleted. */
 export interface Partition {
   readonly topic: string;
   readonly topicId: string;
@@ -117,8 +113,8 @@ export interface Partition {
   readonly highWatermark: number;
   readonly lastStableOffset: number;
   /**
-   * From here on no record has headers, or attributes that their writer has marked: whoever looks for some of those need not
-   * read. Nothing is known of what was in the log when it was opened: it may all be marked.
+   * No record at or after this offset has headers or is marked ({@link RecordWriter.isMarked}), so searches for such
+   * records can stop here. Records that existed when the log was opened count as marked.
    */
   readonly markedEnd: number;
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
@@ -128,54 +124,54 @@ export interface Partition {
   readonly openError?: string | undefined;
 
   /**
-   * Appends one batch. `fill` is called before `append` returns, once, and must not await; if it throws,
-   * nothing is appended and `append` throws the same error. Batches of several calls keep the order of the calls.
-   * Offsets are final when it returns. The batch is acknowledged as `acks` says: 'flushed' after the flush that
-   * covers it (after the write, if the topic's `flush.messages` is above 1), 'written' after the write, 'none' at once.
-   * An internal topic takes no appends and no publishes (`unknown-topic`): its state is written through its table.
+   * Appends one batch, in call order; its offsets are final on return. `fill` runs once, synchronously. If it throws,
+   * nothing is appended and the error is rethrown. Internal topics reject appends with `unknown-topic`.
+   *
+   * `acks` selects when the batch is acknowledged: 'none' at once, 'written' after the write, and 'flushed' after the
+   * flush (after the write if `flush.messages` is above 1).
    */
   append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | Refused;
 
   /**
-   * Ends the producer's transaction with a control batch: on disk when it resolves. With no transaction open here it is
-   * written all the same, and raises the epoch; an epoch below the one that the log knows is `fenced-producer`, one of a
-   * coordinator `fenced-coordinator`. Refused for an internal topic. Never rejects.
+   * Writes and flushes a transaction marker. The marker is written, and raises the epoch, even if no transaction is
+   * open. Fails for an internal topic or a stale producer or coordinator epoch. Never rejects.
    */
   endTransaction(end: TransactionEnd): Promise<Published | Refused>;
-  /** First offset of the producer's open transaction; −1 = none is open, or none of the epoch that is asked for. */
+  /** First offset of the producer's open transaction (in that epoch, if given), or -1. */
   transactionStart(producerId: number, producerEpoch?: number): number;
 
-  /** Offset below the log start or above the bound's end is `offset-out-of-range`; the end itself is an empty range. */
+  /**
+   * An offset below the log start or past the bound is `offset-out-of-range`. Reading at the end returns no records.
+   */
   read(options: ReadOptions): Promise<ReadResult>;
 
   /**
-   * The log starts at `beforeOffset` from now on, unless it does already or later: durable when it resolves. Above the
-   * high watermark, or below 0, is `offset-out-of-range`. An internal topic keeps what it has (`unknown-topic`).
+   * Durably advances the log start offset to `beforeOffset`. Fails with `offset-out-of-range` below 0 or above the high
+   * watermark, and with `unknown-topic` for an internal topic.
    */
   deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRefused>;
 
   /** First record with timestamp ≥ `timestampMs`, below the bound. Rejects when the log cannot be read. */
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined>;
-  /** First record among those with the largest timestamp, below the bound (KIP-734). Rejects as above. */
+  /** First record with the largest timestamp below the bound (KIP-734). Rejects when the log cannot be read. */
   offsetOfMaxTimestamp(upTo: Visibility): Promise<TimestampedOffset | undefined>;
 
-  /** `listener` is called in the tick in which the high watermark or the log start moved, or the topic was deleted. Returns its removal. */
+  /**
+   * Calls `listener` synchronously when the high watermark or log start offset moves, or the topic is deleted. Returns
+   * a function that unsubscribes.
+   */
   onAdvance(listener: () => void): () => void;
 
-  /**
-   * The newest leader epoch at or below `leaderEpoch`, and where it ends: at the start of the next one, or at the log's
-   * end (KIP-101, KIP-279). Undefined when the log has newer ones only.
-   */
+  /** The largest epoch up to `leaderEpoch` and its end offset (KIP-101, KIP-279). Undefined if all are larger. */
   endOfEpoch(leaderEpoch: number): EpochEnd | undefined;
-  /** Producers that the log remembers. */
   producers(): readonly ProducerView[];
 
-  /** Its files, oldest first. Reads no log. Rejects when the index cannot be read. */
+  /** Segments, oldest first. Reads only the index, and rejects if that fails. */
   segments(): Promise<readonly SegmentView[]>;
-  /** Where the batch lies that covers the offset, in a hole the next one below the high watermark. */
+  /** Locates the batch that contains the offset or, in a compaction gap, the next batch below the high watermark. */
   positionOf(offset: number): Promise<BatchPosition | ReadRefused>;
 
-  /** Bytes on disk and number of segments. */
+  /** Size on disk. */
   readonly byteSize: number;
   readonly segmentCount: number;
 }
@@ -183,12 +179,12 @@ export interface Partition {
 export interface ProducerView {
   readonly producerId: number;
   readonly producerEpoch: number;
-  /** −1 = none. */
+  /** -1 if the epoch has no records yet. */
   readonly lastSequence: number;
   readonly lastTimestampMs: number;
-  /** First offset of its open transaction; −1 = none. */
+  /** First offset of the open transaction, or -1. */
   readonly transactionStartOffset: number;
-  /** Of the coordinator that ended a transaction of it last; −1 = none is known. */
+  /** Coordinator epoch of the last transaction marker, or -1. */
   readonly coordinatorEpoch: number;
 }
 

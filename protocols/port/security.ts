@@ -10,7 +10,7 @@ export type Operation = 'read' | 'write' | 'create' | 'delete' | 'alter' | 'desc
 
 export type ResourceKind = 'topic' | 'group' | 'cluster' | 'transactional-id';
 
-/** One access rule binds every door. This build has the allow-all policy only. */
+/** The authorization policy that all protocols share. The only implementation allows everything. */
 export interface Access {
   allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean;
 }

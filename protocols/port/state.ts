@@ -4,34 +4,30 @@ import type { Refused } from './partition.ts';
 
 export interface StateRecord {
   readonly key: Buffer;
-  /** null = tombstone. */
+  /** Null for a tombstone. */
   readonly value: Buffer | null;
 }
 
-/**
- * Keyed state on a compacted internal topic: decide → record → apply. `apply` runs for each record once it is
- * committed, in offset order, by the same path at start-up and live.
- */
+/** Keyed state on a compacted topic. `apply` runs for each committed record in offset order, on replay and live. */
 export interface StateTable {
   readonly topic: string;
   readonly partitions: number;
-  /** murmur2 of the key, as Kafka's default partitioner. */
+  /** Hashes the ID with murmur2, like Kafka's default partitioner. */
   partitionOf(id: string): number;
   stateOf(partition: number): StatePartitionState;
-  /** Resolves after the records are flushed *and* applied. All go out in one batch, so all or none survive a crash. */
+  /** Resolves after the records are flushed and applied. They form one batch, so all or none survive a crash. */
   write(partition: number, records: readonly StateRecord[]): Promise<undefined | Refused>;
   /**
-   * The record at an offset that `apply` was given: so that what is large, or seldom wanted, stays in the log. Undefined
-   * when it is gone, because a later record of its key has taken its place; then `apply` knows a later offset.
-   * Rejects when the log cannot be read, or the partition is not serving.
+   * Reads the record at an offset passed to `apply`, so that large or rarely used values need not stay in memory.
+   * Undefined if it was compacted away, in which case `apply` has seen a later offset for the key. Rejects if the log
+   * cannot be read or the partition is not serving.
    */
   read(partition: number, offset: number): Promise<StateRecord | undefined>;
   /**
-   * Hands over the records of a stretch of the partition's log, in their order, also those that later ones have taken the
-   * place of. `onRecord` must not await; key and value are views of memory that is used again when it has returned.
-   * @param maxBytes of the stretch; one batch comes whole
-   * @returns where to read on: the end of what is committed when there is nothing more. Rejects as {@link read} does, and
-   * with what `onRecord` throws.
+   * Visits records in offset order, including superseded ones. `onRecord` must be synchronous, and its buffers are
+   * valid only during the call. Rejects like {@link read}, or with the error that `onRecord` throws.
+   * @param maxBytes read limit; the first batch is always read whole
+   * @returns the offset to continue from, which is the high watermark when the scan is complete
    */
   scan(
     partition: number,
@@ -44,6 +40,6 @@ export interface StateTable {
 export interface StateTableOptions {
   readonly topic: string;
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
-  /** The partition has been replayed (serving) or is leaving (gone): its state must be dropped. */
+  /** Called when a partition has been replayed (`serving`), or is unloaded and its state must be dropped (`gone`). */
   onState?(partition: number, state: StatePartitionState): void;
 }

@@ -9,12 +9,12 @@ export interface TopicView {
   readonly config: TopicConfig;
 }
 
-/** Effective configuration of a topic, Kafka's names in camel case. Only what has an effect. */
+/** The effective topic configs that front ends need, under Kafka's names in camel case. */
 export interface TopicConfig {
   readonly cleanupPolicy: 'delete' | 'compact' | 'compact,delete' | 'none';
   readonly maxMessageBytes: number;
   readonly messageTimestampType: 'CreateTime' | 'LogAppendTime';
-  /** How far the timestamps that producers give may be from the clock; Infinity = however far. */
+  /** Allowed difference between a record's timestamp and the broker's clock; Infinity if unlimited. */
   readonly messageTimestampBeforeMaxMs: number;
   readonly messageTimestampAfterMaxMs: number;
   /** `min.insync.replicas`, capped at the replica count as in Kafka. */
@@ -38,54 +38,46 @@ export type TopicErrorCode =
 export interface TopicError {
   readonly error: TopicErrorCode;
   readonly message: string;
-  /** Of `declared`: where the configuration says otherwise, `file:line`. */
+  /** For `declared`: the `file:line` of the conflicting declaration. */
   readonly declaredAt?: string;
 }
 
 export interface CreateTopicRequest {
   readonly name: string;
-  /** −1 = the configured default. */
+  /** -1 selects the configured default. */
   readonly partitions: number;
-  /** −1 = the default, which is 1; anything else than 1 is refused. */
+  /** Must be 1, or -1 for the default. */
   readonly replicationFactor: number;
-  /** Kafka's names and values; unknown names and values that would not be honoured are refused. */
+  /** Kafka topic configs. Unknown names and invalid values are rejected. */
   readonly config: Readonly<Record<string, string>>;
   readonly validateOnly?: boolean;
 }
 
-/** One entry. `append` and `subtract` change the items of a list; the value of `delete` is not looked at. */
+/** `append` and `subtract` apply to list configs. `delete` ignores `value`. */
 export interface TopicConfigChange {
   readonly name: string;
   readonly operation: 'set' | 'delete' | 'append' | 'subtract';
   readonly value: string;
 }
 
-/** What happened to a topic: `extended`, it has more partitions; `configured`, its configuration is another one. */
+/** `extended` means that partitions were added. */
 export type TopicChangeKind = 'created' | 'extended' | 'configured' | 'deleted';
 
-/**
- * A view does not change: after a change `get` returns another one, with the same handles of the partitions that there
- * were before. Whoever keeps a view compares it.
- */
+/** Views are immutable. After a change, `get` returns a new view that shares the existing partition handles. */
 export interface Topics {
-  /** Synchronous: what exists now. */
   get(name: string): TopicView | undefined;
   getById(topicId: string): TopicView | undefined;
-  /** Sorted by name; internal ones included. */
+  /** All topics, including internal ones, sorted by name. */
   list(): readonly TopicView[];
   partition(name: string, partition: number): Partition | undefined;
   create(request: CreateTopicRequest): Promise<TopicView | TopicError>;
   delete(name: string): Promise<undefined | TopicError>;
-  /**
-   * The topic, made with the defaults if missing and the configuration allows it. Concurrent calls share one
-   * creation. For those who want to write: an internal topic is refused.
-   */
+  /** Returns a writable (not internal) topic, auto-creating it if allowed. Concurrent calls share one creation. */
   ensure(name: string): Promise<TopicView | TopicError>;
   /**
-   * Changes entries of the topic's configuration, all or none, in effect when it resolves. Of an internal topic it is
-   * refused.
-   * @param options.others what becomes of the entries that are not named: `kept`, or `reset` to what they are by default
-   * @param options.expected the topic as the caller knows it: once it has become another one, it is a `conflict`
+   * Atomically changes a topic's configs. Fails for internal topics.
+   * @param options.others whether configs not named in `changes` are kept or reset to their defaults
+   * @param options.expected fails with `conflict` unless this is still the current view
    */
   alterConfig(
     name: string,
@@ -96,41 +88,40 @@ export interface Topics {
       readonly expected?: TopicView;
     },
   ): Promise<undefined | TopicError>;
-  /** The topic has `total` partitions when it resolves, more than before. Refused for an internal topic. */
+  /** Increases the partition count to `total`. Fails for internal topics. */
   addPartitions(
     name: string,
     total: number,
     options?: { readonly validateOnly?: boolean },
   ): Promise<undefined | TopicError>;
-  /** Every configuration entry that Kafka knows, by name, with what is in effect; undefined = no such topic. */
+  /** The effective value of every Kafka topic config, sorted by name. Undefined if the topic does not exist. */
   describeConfig(name: string): readonly TopicConfigEntry[] | undefined;
-  /** The same of a topic that would be made with these entries. */
-  describeNewConfig(own: Readonly<Record<string, string>>): readonly TopicConfigEntry[];
-  /** Called after the change; returns its removal. */
+  /** Like {@link describeConfig}, for a topic that would be created with these overrides. */
+  describeNewConfig(overrides: Readonly<Record<string, string>>): readonly TopicConfigEntry[];
+  /** Calls `listener` after each change. Returns a function that unsubscribes. */
   onChange(
     listener: (change: { readonly kind: TopicChangeKind; readonly topic: TopicView }) => void,
   ): () => void;
   /**
-   * Where the hub's configuration declares the topic, `file:line`; undefined = nowhere. What is declared is changed there
-   * alone: other ways to change it, and to delete the topic, are refused as `declared`.
+   * The `file:line` at which the configuration declares the topic, if it does. Deleting such a topic or changing its
+   * declared settings fails with `declared`.
    */
   declaredAt(name: string): string | undefined;
-  /** Undefined when legal, else why not. Kafka's rule: `[A-Za-z0-9._-]{1,249}`, not `.` or `..`. */
+  /** Returns why a name is invalid, or undefined. Kafka's rule: `[A-Za-z0-9._-]{1,249}`, except `.` and `..`. */
   illegalName(name: string): string | undefined;
 }
 
 export interface TopicConfigEntry {
   readonly name: string;
-  /** In effect. */
+  /** The effective value. */
   readonly value: string;
-  /** Who said so: the topic, the hub's configuration for all topics, or nobody. */
+  /** The origin of `value`: a topic override, the hub's configuration or the built-in default. */
   readonly source: 'topic' | 'hub' | 'default';
   readonly type: 'boolean' | 'string' | 'int' | 'long' | 'double' | 'list';
   readonly documentation: string;
   /** False if the value is stored but does not change the hub's behaviour. */
   readonly hasEffect: boolean;
-  /** What the hub's configuration says, when that is not the default. */
+  /** The value in the hub's configuration, if it differs from the built-in default. */
   readonly hubValue: string | undefined;
-  /** What counts where nobody says anything. */
   readonly defaultValue: string;
 }

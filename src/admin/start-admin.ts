@@ -1,11 +1,11 @@
-// Opens the admin API's listeners and closes them. The HTTP server is imported when the first one opens: a hub
-// without an admin API never pays for it.
+// Opens and closes the admin API's listeners. The HTTP server is imported lazily, so a hub without an admin listener
+// never loads it.
 import { lookup } from 'node:dns/promises';
 import { Listener } from '../../protocols/net/listener.ts';
 import type { Log } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK } from '../hub/clock.ts';
-import { type AdminServer, BrokerError } from '../lifecycle/front-ends.ts';
+import { type AdminServer, listenError } from '../lifecycle/front-ends.ts';
 import type { Authorize } from './http/access.ts';
 import { HttpCounters } from './http/counters.ts';
 import { isOwnHost } from './http/host-allowlist.ts';
@@ -20,9 +20,9 @@ export interface AdminOptions {
   readonly listeners: readonly ListenerConfig[];
   readonly version: string;
   readonly log: Log;
-  /** Default: everyone may do everything. */
+  /** Allows every request by default. */
   readonly authorize?: Authorize;
-  /** Absent = the process has no file and no log of its own. */
+  /** Configuration reload and log levels, if the process supports them. */
   readonly operations?: Operations;
 }
 
@@ -32,10 +32,10 @@ interface OpenListener {
   close(): Promise<unknown>;
 }
 
-/** How long requests in flight may take to end when the hub stops. */
+/** Time that in-flight requests get to finish when a listener closes. */
 const DRAIN_MS = 300;
 
-/** @throws BrokerError `listen`; nothing is left open then. */
+/** @throws BrokerError `listen`, after closing the listeners already opened */
 export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const open: OpenListener[] = [];
   const { target, version, operations } = options;
@@ -95,8 +95,7 @@ async function openListener(
     await tcp.bind();
   } catch (error) {
     await server.close();
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new BrokerError('listen', `listener "${name}" cannot listen on ${host}:${port}: ${reason}`, error);
+    throw listenError(listener, error);
   }
   if (host === 'localhost') {
     // Clients resolve localhost to IPv4 or IPv6, so also bind whichever of its addresses are still available.

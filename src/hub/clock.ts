@@ -1,9 +1,8 @@
-// The real clock and the real randomness. Everything below takes them as arguments, so that a simulation can
-// put its own in their place.
+// The system clock and random source. Other modules take them as arguments, so tests can replace them.
 import { randomInt, randomUUID } from 'node:crypto';
 import type { Clock, Random, Timer } from '../../protocols/port/index.ts';
 
-/** Node fires a longer timer at once, so a longer delay is waited for in pieces of this length. */
+/** Node fires longer timers immediately, so longer delays are split. */
 const TIMER_DELAY_MAX_MS = 2 ** 31 - 1;
 
 export const SYSTEM_CLOCK: Clock = {
@@ -17,7 +16,7 @@ export const SYSTEM_RANDOM: Random = {
   below: (bound) => randomInt(bound),
 };
 
-/** A timer that keeps no process alive. */
+/** A timer that does not keep the process alive. */
 class SystemTimer implements Timer {
   #handle: NodeJS.Timeout | undefined;
   #remainingMs: number;
@@ -35,11 +34,11 @@ class SystemTimer implements Timer {
   }
 
   #arm(): void {
-    const pieceMs = Math.min(this.#remainingMs, TIMER_DELAY_MAX_MS);
-    this.#remainingMs -= pieceMs;
+    const stepMs = Math.min(this.#remainingMs, TIMER_DELAY_MAX_MS);
+    this.#remainingMs -= stepMs;
     this.#handle = setTimeout(() => {
       if (this.#remainingMs > 0) this.#arm();
       else this.#callback();
-    }, pieceMs).unref();
+    }, stepMs).unref();
   }
 }

@@ -1,11 +1,10 @@
-// Who does what in the cluster. There is one node, yet everyone asks here: when there are several, the answers
-// change and the questions do not.
+// Cluster metadata for a single node.
 import type { Cluster, Endpoint, Node } from '../../protocols/port/index.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { NumberBlocks } from './number-blocks.ts';
 import type { HubTopics } from './topics/topics.ts';
 
-/** Whoever leads the partition of an id in this topic coordinates it. */
+/** The coordinator of an ID is the leader of its partition in these topics. */
 const COORDINATION_TOPICS = {
   group: '__consumer_offsets',
   transaction: '__transaction_state',
@@ -14,13 +13,12 @@ const COORDINATION_TOPICS = {
 
 const NO_NODE = -1;
 
-export interface ClusterOptions {
+interface ClusterOptions {
   readonly clusterId: string;
   readonly nodeId: number;
   readonly rack: string | undefined;
   readonly topics: HubTopics;
   readonly producerIds: NumberBlocks;
-  /** What this node's clients are told to connect to; undefined = what they reached. */
   readonly advertised: (listener: string) => Endpoint | undefined;
 }
 

@@ -1,5 +1,4 @@
-// The hub: what front ends get, over the store. It puts the parts of this folder together and owns what has to be
-// closed again: followers and state tables. The stores under it belong to the composition root.
+// Implements the port's `Hub` on the local stores. It owns the tailers and state tables; the broker owns the stores.
 import type {
   Access,
   Clock,
@@ -42,14 +41,14 @@ export interface HubOptions {
   readonly rack: string | undefined;
   readonly topics: TopicDefaults;
   readonly declaredTopics: readonly DeclaredTopic[];
-  /** Listener name → the address that clients are told. */
+  /** Advertised address by listener name. */
   readonly advertised: ReadonlyMap<string, Endpoint>;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
 }
 
-/** Why a hub could not be opened, in a sentence for whoever configures it. */
+/** A topic configuration error, with a user-facing message. */
 export class HubError extends Error {
   readonly code: 'topic-config' | 'declared-topic';
 
@@ -60,20 +59,20 @@ export class HubError extends Error {
   }
 }
 
-/** What a running hub takes anew. */
-export interface HubChanges {
+/** The settings that can change on reload. */
+interface HubChanges {
   readonly topics: TopicDefaults;
   readonly declaredTopics: readonly DeclaredTopic[];
   readonly advertised: ReadonlyMap<string, Endpoint>;
 }
 
-/** Loads the topics, opens their logs, and gives the declared ones what is declared. Throws HubError, StorageError. */
+/** Loads the topics, opens their logs and applies the topic declarations. Throws HubError or StorageError. */
 export async function openHub(options: HubOptions): Promise<LocalHub> {
   const { clock, random, log, metaStore, store, nodeId } = options;
-  const live: Live = { defaults: options.topics, advertised: options.advertised };
+  const live: LiveSettings = { defaults: options.topics, advertised: options.advertised };
   const declared = new DeclaredTopics(options.declaredTopics);
   checkDefaults(live.defaults);
-  const onLogFailed = (partition: HubPartition): void => reopening.failed(partition);
+  const onLogFailed = (partition: HubPartition): void => reopener.failed(partition);
   const topicStore = new TopicStore({
     metaStore,
     store,
@@ -103,7 +102,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     },
     loaded,
   );
-  const reopening = new Reopening({ topics, store, clock, log });
+  const reopener = new Reopening({ topics, store, clock, log });
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
   const cluster = new OneNodeCluster({
     clusterId: store.identity.clusterId,
@@ -113,11 +112,11 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     producerIds: new NumberBlocks(metaStore, 'producer-id', PRODUCER_ID_BLOCK),
     advertised: (listener) => live.advertised.get(listener),
   });
-  return new LocalHub({ topics, declared, cluster, live, store, reopening, clock, random, log });
+  return new LocalHub({ topics, declared, cluster, live, store, reopener, clock, random, log });
 }
 
-/** What changes while the hub runs: everyone looks here, at each use. */
-interface Live {
+/** Shared by reference and updated in place on reload. */
+interface LiveSettings {
   defaults: TopicDefaults;
   advertised: ReadonlyMap<string, Endpoint>;
 }
@@ -131,19 +130,19 @@ export class LocalHub implements Hub {
   readonly random: Random;
   readonly log: Log;
   readonly #declared: DeclaredTopics;
-  readonly #live: Live;
+  readonly #live: LiveSettings;
   readonly #store: LogStore;
-  readonly #reopening: Reopening;
-  readonly #followers = new Set<Follower>();
+  readonly #reopener: Reopening;
+  readonly #tailers = new Set<Follower>();
   readonly #tables: HubStateTable[] = [];
 
   constructor(options: {
     readonly topics: HubTopics;
     readonly declared: DeclaredTopics;
     readonly cluster: OneNodeCluster;
-    readonly live: Live;
+    readonly live: LiveSettings;
     readonly store: LogStore;
-    readonly reopening: Reopening;
+    readonly reopener: Reopening;
     readonly clock: Clock;
     readonly random: Random;
     readonly log: Log;
@@ -154,7 +153,7 @@ export class LocalHub implements Hub {
     this.#declared = options.declared;
     this.#live = options.live;
     this.#store = options.store;
-    this.#reopening = options.reopening;
+    this.#reopener = options.reopener;
     this.clock = options.clock;
     this.random = options.random;
     this.log = options.log;
@@ -181,17 +180,17 @@ export class LocalHub implements Hub {
   }
 
   publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
-    return ours(partition).publish(fill);
+    return asHubPartition(partition).publish(fill);
   }
 
   follow(partition: Partition, options: FollowOptions): Followed {
-    const follower = new Follower(ours(partition), options, {
+    const tailer = new Follower(asHubPartition(partition), options, {
       clock: this.clock,
       log: this.log,
-      onClosed: (closed) => this.#followers.delete(closed),
+      onClosed: (closed) => this.#tailers.delete(closed),
     });
-    this.#followers.add(follower);
-    return follower;
+    this.#tailers.add(tailer);
+    return tailer;
   }
 
   async stateTable(options: StateTableOptions): Promise<StateTable> {
@@ -203,19 +202,15 @@ export class LocalHub implements Hub {
     return table;
   }
 
-  /**
-   * Opens a partition again whose log failed; after a full disk that happens by itself. Resolves with whether it takes
-   * appends.
-   */
+  /** Reopens a failed partition and returns whether it accepts appends. This is automatic after a full disk. */
   reopen(partition: Partition): Promise<boolean> {
-    return this.#reopening.reopen(ours(partition));
+    return this.#reopener.reopen(asHubPartition(partition));
   }
 
   /**
-   * Takes other defaults, declared topics and addresses, in effect when it resolves. Throws HubError when a topic cannot
-   * be what is declared; the defaults and declarations are then as before, and so are the topics, unless it is a
-   * PartlyAppliedError: then the disk has failed on the way, and what was made of some topics is not taken back, for
-   * there may be records in it.
+   * Applies new topic defaults, declarations and advertised addresses. On failure the previous settings remain.
+   * @throws HubError if a declaration cannot be applied; no topic has changed
+   * @throws PartlyAppliedError if storage failed midway; changed topics may hold records, so they are not rolled back
    */
   async reconfigure({ topics, declaredTopics, advertised }: HubChanges): Promise<void> {
     checkDefaults(topics);
@@ -241,33 +236,32 @@ export class LocalHub implements Hub {
     this.topics.applyDefaults();
   }
 
-  /** What keeps the hub from serving all that it holds, a phrase each; empty when nothing does. */
+  /** Reasons why the hub is not ready; empty if it is. */
   faults(): readonly string[] {
-    const faults: string[] = [];
-    if (this.#store.isDiskShort)
-      faults.push('appends are refused: less is free on the disk than its reserve');
+    const problems: string[] = [];
+    if (this.#store.isDiskShort) problems.push('appends are rejected: free disk space is below the reserve');
     for (const { partitions } of this.topics.list()) {
       for (const { name, log } of partitions) {
-        if (log === undefined) faults.push(`partition ${name} could not be opened`);
+        if (log === undefined) problems.push(`partition ${name} could not be opened`);
         else if (log.failed !== undefined) {
-          faults.push(`partition ${name} takes no appends: ${log.failed.message}`);
+          problems.push(`partition ${name} rejects appends: ${log.failed.message}`);
         }
       }
     }
     const notServing = this.#tables.flatMap((table) => table.notServing());
-    return [...faults, ...notServing.map((name) => `the state in ${name} is not served`)];
+    return [...problems, ...notServing.map((name) => `state partition ${name} is not loaded`)];
   }
 
-  /** Followers hear nothing more, state tables refuse writes. The stores stay open. Idempotent. */
+  /** Closes the tailers and state tables, but not the stores. Idempotent. */
   close(): void {
-    this.#reopening.close();
-    for (const follower of this.#followers) follower.close();
+    this.#reopener.close();
+    for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();
     this.#tables.length = 0;
   }
 }
 
-function settingsOf(live: Live, store: LogStore): HubSettings {
+function settingsOf(live: LiveSettings, store: LogStore): HubSettings {
   const { statePartitions } = live.defaults;
   return {
     dataDirectory: store.directory,
@@ -288,7 +282,7 @@ function checkDefaults({ config }: TopicDefaults): void {
 
 function partlyApplied(changed: readonly string[], cause: unknown): PartlyAppliedError {
   const reason = cause instanceof Error ? cause.message : String(cause);
-  const message = `${reason}; topics that were changed before that stay so: ${changed.join(', ')}`;
+  const message = `${reason}; changes to these topics were already applied: ${changed.join(', ')}`;
   return new PartlyAppliedError(
     message,
     changed.map((name) => `topic.${name}`),
@@ -305,14 +299,13 @@ async function declareTopic(
   const { name, partitions } = declared;
   const error = await topics.declare(declared, validateOnly);
   if (error !== undefined) throw new HubError('declared-topic', `[[topic]] "${name}": ${error.message}`);
-  const found = topics.get(name)?.partitions.length ?? 0;
-  // Partitions do not become fewer: their records would be gone.
-  if (partitions !== -1 && found > partitions && !validateOnly)
-    log.warn('declared-topic-differs', { topic: name, declaredPartitions: partitions, partitions: found });
+  const actual = topics.get(name)?.partitions.length ?? 0;
+  // Partitions are never removed, because that would delete records.
+  if (partitions !== -1 && actual > partitions && !validateOnly)
+    log.warn('declared-topic-differs', { topic: name, declaredPartitions: partitions, partitions: actual });
 }
 
-/** Every partition comes from this hub's `topics`; the port only hides what it is. */
-function ours(partition: Partition): HubPartition {
+function asHubPartition(partition: Partition): HubPartition {
   if (partition instanceof HubPartition) return partition;
   throw new Error(`${partition.topic}-${partition.partition} is not a partition of this hub`);
 }

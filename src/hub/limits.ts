@@ -1,31 +1,29 @@
-// The hub's bounds: each number has its unit and its reason here.
-
-/** One batch at most, as it is stored. Far above what front ends take, far below what the store can hold. */
+/** Maximum stored size of a batch: far above the front ends' limits and far below the store's. */
 export const BATCH_BYTES_MAX = 256 * 1024 * 1024;
 
-/** Partitions of all topics together: each costs a handle, an entry in the MetaStore and a folder. */
+/** Maximum partitions across all topics. Each costs a handle, metadata and a directory. */
 export const PARTITIONS_MAX = 200_000;
 
-/** Partitions that are opened at the same time: enough to keep the disk busy, few enough to keep memory small. */
+/** Partitions opened concurrently: enough to keep the disk busy while bounding memory. */
 export const OPENING_MAX = 32;
 
-/** Numbers taken from the MetaStore at a time. Log ids are u32, which lasts for 16 million restarts of these. */
+/** IDs reserved in the MetaStore at a time. Log IDs are u32, enough for 16 million blocks. */
 export const PRODUCER_ID_BLOCK = 1000;
 export const LOG_ID_BLOCK = 256;
 
-/** Stored bytes that a follower is handed at once unless it asks for less or more. */
+/** Default size of a tailer's read, in stored bytes. */
 export const FOLLOW_BYTES = 1024 * 1024;
 
-/** Ranges that a follower handles before others get their turn: reads from memory would never pause. */
+/** Ranges that a tailer handles before it yields to the event loop. Cached reads would otherwise never yield. */
 export const FOLLOW_RANGES_PER_TURN = 16;
 
-/** A follower whose read failed tries again after the first delay, then twice as long, up to the last. */
+/** Exponential backoff after a tailer's read fails. */
 export const FOLLOW_RETRY_DELAY_MIN_MS = 1000;
 export const FOLLOW_RETRY_DELAY_MAX_MS = 30_000;
 
-/** A partition whose log met a full disk is opened again when this is free, which is enough for it to open … */
+/** Free space required to reopen a partition that failed on a full disk. */
 export const REOPENING_FREE_BYTES = 8 * 1024 * 1024;
 
-/** … and is tried after the first delay, then, when it does not open, twice as long after that, up to the last. */
+/** Exponential backoff between attempts to reopen a partition. */
 export const REOPENING_DELAY_MIN_MS = 1000;
 export const REOPENING_DELAY_MAX_MS = 60_000;

@@ -1,5 +1,5 @@
-// Numbers that are never given twice, whatever crashes: producer ids, the log ids of partitions. They are taken
-// from a counter of the MetaStore in blocks, so that most of them cost nothing; a restart loses what is left of one.
+// Allocates producer IDs and log IDs that stay unique across crashes. IDs are reserved from a MetaStore counter in
+// blocks, so most allocations need no I/O. A restart skips the rest of the block.
 import type { MetaStore } from '../../storage/index.ts';
 
 export class NumberBlocks {
@@ -16,7 +16,7 @@ export class NumberBlocks {
     this.#blockSize = blockSize;
   }
 
-  /** Rejects with StorageError when no block can be had. */
+  /** Rejects with StorageError if a block cannot be reserved. */
   async allocate(): Promise<number> {
     while (this.#next === this.#end) {
       this.#refilling ??= this.#refill().finally(() => {
@@ -27,11 +27,11 @@ export class NumberBlocks {
     return this.#next++;
   }
 
-  /** As many numbers, in no order that means anything. */
+  /** The IDs are not necessarily consecutive. */
   async allocateMany(count: number): Promise<readonly number[]> {
-    const numbers: number[] = [];
-    while (numbers.length < count) numbers.push(await this.allocate());
-    return numbers;
+    const ids: number[] = [];
+    while (ids.length < count) ids.push(await this.allocate());
+    return ids;
   }
 
   async #refill(): Promise<void> {

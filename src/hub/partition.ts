@@ -1,6 +1,6 @@
-// A partition as front ends see it: the store's log, with the high watermark, the wake-ups and the refusals that
-// are the hub's to decide. While there is one copy of a log, what its log calls committed is: what is flushed, or, by the
-// topic's `flush.messages`, what is written.
+// Implements the port's `Partition` on a storage log: maintains the high watermark, notifies readers and maps errors.
+// With a single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above
+// 1.
 import type {
   Acks,
   Appended,
@@ -32,7 +32,7 @@ import { WakeUps } from './wake-ups.ts';
 
 type Outcome = Promise<StorageError | undefined>;
 
-/** Why there is no log behind the handle, as appends and as reads are answered. */
+/** The result of appends and reads while the partition has no usable log. */
 interface NoLog {
   readonly refused: ReadRefusal & Refusal;
   readonly message: string;
@@ -49,15 +49,15 @@ export class HubPartition implements Partition {
   readonly #clock: Clock;
   readonly #internal: boolean;
   #log: PartitionLog | undefined;
-  /** The same for those who append: the logs of internal topics are written by the hub alone. */
+  /** Same as `#log`, but undefined for internal topics, which only their state table writes to. */
   #writable: PartitionLog | undefined;
   #noLog: NoLog;
   #deleted = false;
   #leaderEpoch: number;
 
-  readonly #wakeUps: WakeUps;
+  readonly #advanceListeners: WakeUps;
   readonly #writes = new SharedOutcome();
-  readonly #commits = new SharedOutcome();
+  readonly #flushes = new SharedOutcome();
   readonly #reopenListeners = new Set<(log: PartitionLog) => void>();
 
   constructor(options: {
@@ -75,13 +75,12 @@ export class HubPartition implements Partition {
     this.#leaderEpoch = options.leaderEpoch;
     this.#internal = options.internal;
     this.#clock = options.clock;
-    this.#wakeUps = new WakeUps((error) =>
+    this.#advanceListeners = new WakeUps((error) =>
       options.log.error('listener-failed', { partition: this.name, error }),
     );
     this.#noLog = { refused: 'not-leader', message: `${this.name} is not open` };
   }
 
-  /** For messages: `topic-3`. */
   get name(): string {
     return `${this.topic}-${this.partition}`;
   }
@@ -96,25 +95,26 @@ export class HubPartition implements Partition {
   }
 
   /**
-   * Gives the handle its log, or another one when the first has failed. Until then what failed answers: it refuses
-   * appends, and once it is closed reads too, as a partition whose leader is being found.
-   * @param onFailed called when the log takes no appends any more
+   * Attaches a log, or replaces a failed one. Until it is replaced, a failed log rejects appends and, once closed,
+   * rejects reads with `not-leader`.
+   * @param onFailed called when the log stops accepting appends
    */
   open(log: PartitionLog, onFailed?: () => void): void {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = log;
     this.#leaderEpoch = log.leaderEpoch;
-    if (this.#internal) this.#noLog = { refused: 'unknown-topic', message: `${this.topic} is the hub's own` };
+    if (this.#internal)
+      this.#noLog = { refused: 'unknown-topic', message: `${this.topic} is an internal topic` };
     else this.#writable = log;
     log.onCommitted = (offset) => this.#advanceTo(log, offset);
     log.onFailed = onFailed;
-    // Who waits below the start waits for nothing.
-    log.onStartMoved = () => this.#wakeUps.call();
+    // Wake readers whose position is now below the log start offset.
+    log.onStartMoved = () => this.#advanceListeners.call();
     for (const listener of this.#reopenListeners) listener(log);
-    this.#wakeUps.call();
+    this.#advanceListeners.call();
   }
 
-  /** The log could not be opened: appends and reads say so from now on. */
+  /** Makes appends and reads report that the log could not be opened. */
   failToOpen(error: StorageError): void {
     this.#noLog = { refused: 'storage', message: `${this.name} could not be opened: ${error.message}` };
   }
@@ -124,8 +124,8 @@ export class HubPartition implements Partition {
     this.#log = undefined;
     this.#writable = undefined;
     this.#deleted = true;
-    this.#noLog = { refused: 'unknown-topic', message: `topic ${this.topic} was deleted` };
-    this.#wakeUps.call();
+    this.#noLog = { refused: 'unknown-topic', message: `topic "${this.topic}" was deleted` };
+    this.#advanceListeners.call();
   }
 
   get openError(): string | undefined {
@@ -172,17 +172,17 @@ export class HubPartition implements Partition {
     const log = this.#writable;
     if (log === undefined) return this.#noLog;
     if (options.byteLengthHint !== undefined && options.byteLengthHint > BATCH_BYTES_MAX) {
-      const message = `a batch has at most ${BATCH_BYTES_MAX} bytes, not ${options.byteLengthHint}`;
+      const message = `batch of ${options.byteLengthHint} bytes exceeds the limit of ${BATCH_BYTES_MAX} bytes`;
       return { refused: 'too-large', message };
     }
     const logAppendTimeMs = options.logAppendTime === true ? this.#clock.now() : -1;
     try {
       const append = log.append(options, fill);
       if (append.repeats === undefined) return this.#appended(log, append, options.acks, logAppendTimeMs);
-      const thenMs = options.logAppendTime === true ? append.repeats.maxTimestampMs : -1;
-      return { ...this.#appended(log, append, options.acks, thenMs), duplicate: true };
+      const originalTimeMs = options.logAppendTime === true ? append.repeats.maxTimestampMs : -1;
+      return { ...this.#appended(log, append, options.acks, originalTimeMs), duplicate: true };
     } catch (error) {
-      return refusalOfThrown(error);
+      return toRejectionOrThrow(error);
     }
   }
 
@@ -192,21 +192,21 @@ export class HubPartition implements Partition {
     if (acks === 'none')
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged: ALREADY_PUBLISHED };
     if (acks === 'flushed') {
-      const acknowledged = this.#commits.of(append.committed);
+      const acknowledged = this.#flushes.of(append.committed);
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged };
     }
     const acknowledged = this.#writes.of(append.written);
     return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged, settled: append.committed };
   }
 
-  /** See {@link Hub.publish}: one promise for each group commit. */
+  /** See {@link Hub.publish}. */
   publish(fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
     const log = this.#writable;
     if (log === undefined) return Promise.resolve(this.#noLog);
     try {
-      return this.#commits.of(log.join(fill).committed);
+      return this.#flushes.of(log.join(fill).committed);
     } catch (error) {
-      return Promise.resolve(refusalOfThrown(error));
+      return Promise.resolve(toRejectionOrThrow(error));
     }
   }
 
@@ -217,11 +217,11 @@ export class HubPartition implements Partition {
     try {
       const aborts = outcome === 'abort';
       const append = log.endTransaction({ producerId, producerEpoch, aborts, coordinatorEpoch });
-      // Whoever decided it forgets it then, so it must be on disk even where records need not be.
+      // The coordinator discards the transaction afterwards, so flush the marker regardless of `flush.messages`.
       const [error, failure] = await Promise.all([append.committed, log.flush()]);
-      return publishedOrRefused(error ?? failure);
+      return toAppendResult(error ?? failure);
     } catch (error) {
-      return refusalOfThrown(error);
+      return toRejectionOrThrow(error);
     }
   }
 
@@ -235,10 +235,10 @@ export class HubPartition implements Partition {
     const { offset, maxBytes } = options;
     const end = endOf(log, options.upTo);
     const isolation = options.upTo === 'lastStable' ? 'committed' : 'all';
-    // What is not stable yet is nothing to read, and no fault.
+    // An offset between the last stable offset and the high watermark is valid, but returns no records.
     const bound = options.upTo === 'lastStable' ? log.highWatermark : end;
     if (offset < log.logStartOffset || offset > bound) {
-      const message = `offset ${offset} of ${this.name} is not within ${log.logStartOffset} to ${bound}`;
+      const message = `offset ${offset} is out of range for ${this.name} (${log.logStartOffset} to ${bound})`;
       return { refused: 'offset-out-of-range', message };
     }
     if (offset >= end) return { bytes: NO_BYTES, start: 0, end: 0, nextOffset: offset };
@@ -285,7 +285,7 @@ export class HubPartition implements Partition {
     try {
       const found = await log.reads.positionOf(offset, log.highWatermark);
       if (found !== undefined) return found;
-      const message = `${this.name} has nothing from offset ${offset} to ${log.highWatermark}`;
+      const message = `${this.name} has no records between offsets ${offset} and ${log.highWatermark}`;
       return { refused: 'offset-out-of-range', message };
     } catch (error) {
       if (error instanceof StorageError) return readRefusalOf(error);
@@ -296,7 +296,7 @@ export class HubPartition implements Partition {
   endOfEpoch(leaderEpoch: number): EpochEnd | undefined {
     const log = this.#log;
     const end = log?.endOfEpoch(leaderEpoch);
-    // Beyond the high watermark a log may still lose what it has: nobody may count on it.
+    // Records above the high watermark can still be lost.
     return end && log && { ...end, endOffset: Math.min(end.endOffset, log.highWatermark) };
   }
 
@@ -306,7 +306,7 @@ export class HubPartition implements Partition {
     return Array.from(producers.all, (state) => ({
       producerId: state.producerId,
       producerEpoch: state.epoch,
-      // An epoch that a control batch began has none yet, whatever is to come next.
+      // An epoch started by a transaction marker has no sequence yet.
       lastSequence: state.covered === 0 ? -1 : state.lastSequence,
       lastTimestampMs: state.usedAtMs,
       transactionStartOffset: producers.transactionStartOf(state.producerId),
@@ -315,10 +315,10 @@ export class HubPartition implements Partition {
   }
 
   onAdvance(listener: () => void): () => void {
-    return this.#wakeUps.add(listener);
+    return this.#advanceListeners.add(listener);
   }
 
-  /** `listener` is called when the log behind the handle has become another one. Returns its removal. */
+  /** Calls `listener` when the log is replaced. Returns a function that unsubscribes. */
   onReopened(listener: (log: PartitionLog) => void): () => void {
     this.#reopenListeners.add(listener);
     return () => this.#reopenListeners.delete(listener);
@@ -326,7 +326,7 @@ export class HubPartition implements Partition {
 
   #advanceTo(log: PartitionLog, committedOffset: number): void {
     log.setHighWatermark(committedOffset);
-    this.#wakeUps.call();
+    this.#advanceListeners.call();
   }
 }
 
@@ -337,11 +337,10 @@ function detach(log: PartitionLog): void {
 }
 
 function lastStableOffsetOf(log: PartitionLog): number {
-  // Of a transaction that is open the beginning may be deleted.
+  // The start of an open transaction may already have been deleted.
   return Math.max(log.logStartOffset, Math.min(log.highWatermark, log.firstUnstableOffset));
 }
 
-/** What a read may see ends here. */
 function endOf(log: PartitionLog, upTo: Visibility): number {
   switch (upTo) {
     case 'logEnd':
@@ -355,27 +354,26 @@ function endOf(log: PartitionLog, upTo: Visibility): number {
   }
 }
 
-/** What those who share a group commit are given: one promise, in the port's words. */
+/** Maps a storage promise to a port promise once, so that appends that share a flush share the result. */
 class SharedOutcome {
-  #store: Outcome | undefined;
+  #source: Outcome | undefined;
   #shared: Promise<Published | Refused> = ALREADY_PUBLISHED;
 
-  /** @param store what the store gave; the same for all of a group. */
-  of(store: Outcome): Promise<Published | Refused> {
-    if (store !== this.#store) {
-      this.#store = store;
-      this.#shared = store.then(publishedOrRefused);
+  of(source: Outcome): Promise<Published | Refused> {
+    if (source !== this.#source) {
+      this.#source = source;
+      this.#shared = source.then(toAppendResult);
     }
     return this.#shared;
   }
 }
 
-function publishedOrRefused(error: StorageError | undefined): Published | Refused {
+function toAppendResult(error: StorageError | undefined): Published | Refused {
   return error === undefined ? PUBLISHED : refusalOf(error);
 }
 
-/** The store's refusals are answers; what `fill` threw is its caller's. */
-function refusalOfThrown(error: unknown): Refused {
+/** Converts a storage error to a result. Any other error comes from the caller's `fill` and is rethrown. */
+function toRejectionOrThrow(error: unknown): Refused {
   if (error instanceof StorageError) return refusalOf(error);
   throw error;
 }

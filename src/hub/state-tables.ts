@@ -1,5 +1,4 @@
-// State tables of the front ends: each on an internal compacted topic, its partitions loaded from their logs and
-// woken when these advance.
+// Implements the port's `StateTable` on an internal compacted topic.
 import type {
   Clock,
   Log,
@@ -16,9 +15,9 @@ import { refusalOf } from './storage-errors.ts';
 import type { HubTopic } from './topics/topic.ts';
 
 /**
- * What makes a start quick: a state topic is read whole then, and compaction leaves alone the segment that is written
- * to. Said here where a default for all topics would harm: a table that loads while its log is compacted must find the
- * tombstones of what it has read.
+ * Small segments keep startup fast: a state topic is replayed in full, and the active segment is never compacted.
+ * Tombstone retention is fixed, because a replay that runs during compaction must still see the tombstones of the keys
+ * it has read.
  */
 export const STATE_TOPIC_CONFIG: Readonly<Record<string, string>> = {
   'cleanup.policy': 'compact',
@@ -27,7 +26,7 @@ export const STATE_TOPIC_CONFIG: Readonly<Record<string, string>> = {
   'delete.retention.ms': String(24 * 3_600_000),
 };
 
-/** A state table over the topic's logs. Resolves when each partition has been replayed, or could not be. */
+/** Resolves when every partition has been replayed or has failed to load. */
 export async function openStateTable(
   topic: HubTopic,
   options: StateTableOptions,
@@ -42,20 +41,20 @@ export async function openStateTable(
     apply,
     ...(onState === undefined ? {} : { onState }),
   });
-  const load = async (each: HubPartition, partitionLog: PartitionLog | undefined): Promise<void> => {
-    if (partitionLog === undefined) return; // said when it could not be opened; its state stays `gone`
+  const load = async (handle: HubPartition, partitionLog: PartitionLog | undefined): Promise<void> => {
+    if (partitionLog === undefined) return; // already logged; the state stays `gone`
     try {
-      await table.load(each.partition, partitionLog);
+      await table.load(handle.partition, partitionLog);
     } catch (error) {
-      // The other partitions serve; this one's clients are told that its coordinator is not here.
-      log.error('state-not-loaded', { table: each.name, error });
+      // The other partitions keep serving. Clients of this one get a coordinator error.
+      log.error('state-not-loaded', { table: handle.name, error });
     }
   };
-  const stopListening = topic.partitions.flatMap((each) => [
-    each.onAdvance(() => table.advance(each.partition)),
-    each.onReopened((reopened) => void load(each, reopened)), // never rejects
+  const stopListening = topic.partitions.flatMap((handle) => [
+    handle.onAdvance(() => table.advance(handle.partition)),
+    handle.onReopened((reopened) => void load(handle, reopened)), // never rejects
   ]);
-  await Promise.all(topic.partitions.map((each) => load(each, each.log)));
+  await Promise.all(topic.partitions.map((handle) => load(handle, handle.log)));
   return new HubStateTable(topic.name, topic.partitions.length, table, stopListening);
 }
 
@@ -98,7 +97,7 @@ export class HubStateTable implements StateTable {
     return this.#table.scan(partition, fromOffset, maxBytes, onRecord);
   }
 
-  /** Names of the partitions that do not serve. */
+  /** Names of the partitions that are not loaded. */
   notServing(): readonly string[] {
     const partitions = Array.from({ length: this.partitions }, (_, partition) => partition);
     return partitions

@@ -1,26 +1,26 @@
-// The one table from the store's errors to what the port says of them.
-import type { ReadRefusal, Refusal, Refused } from '../../protocols/port/index.ts';
+// Maps storage errors to the port's rejection reasons.
+import type { ReadRefusal, ReadRefused, Refusal, Refused } from '../../protocols/port/index.ts';
 import { StorageError, type StorageErrorCode } from '../../storage/index.ts';
 
-interface Meaning {
+interface Rejections {
   readonly append: Refusal;
   readonly read: ReadRefusal;
 }
 
-const MEANINGS: Readonly<Record<StorageErrorCode, Meaning>> = {
+const REJECTIONS: Readonly<Record<StorageErrorCode, Rejections>> = {
   'offset-out-of-range': { append: 'storage', read: 'offset-out-of-range' },
   corrupt: { append: 'storage', read: 'storage' },
   'fenced-epoch': { append: 'fenced-epoch', read: 'storage' },
   'unknown-epoch': { append: 'unknown-epoch', read: 'storage' },
   sticky: { append: 'storage', read: 'storage' },
-  // Nothing was appended: a client that tries again later is served.
+  // Nothing was appended, so the client can retry.
   busy: { append: 'timeout', read: 'storage' },
   io: { append: 'storage', read: 'storage' },
   'disk-full': { append: 'disk-full', read: 'storage' },
   locked: { append: 'storage', read: 'storage' },
   'data-directory': { append: 'storage', read: 'storage' },
   format: { append: 'storage', read: 'storage' },
-  // The log is closed when this node stops leading it, or stops altogether: ask again who leads.
+  // A log closes on loss of leadership or on shutdown, so the client should refresh its metadata.
   closed: { append: 'not-leader', read: 'not-leader' },
   deleted: { append: 'unknown-topic', read: 'unknown-topic' },
   'fenced-producer': { append: 'fenced-producer', read: 'storage' },
@@ -32,18 +32,15 @@ const MEANINGS: Readonly<Record<StorageErrorCode, Meaning>> = {
 };
 
 export function refusalOf(error: StorageError): Refused {
-  return { refused: MEANINGS[reasonOf(error)].append, message: error.message };
+  return { refused: REJECTIONS[reasonOf(error)].append, message: error.message };
 }
 
-/** A log that met a full disk comes back when there is room: it is refused as a disk that is full. */
+/** A log that failed on a full disk recovers once space is free, so it keeps reporting `disk-full`. */
 function reasonOf({ code, cause }: StorageError): StorageErrorCode {
   const isFull = code === 'sticky' && cause instanceof StorageError && cause.code === 'disk-full';
   return isFull ? 'disk-full' : code;
 }
 
-export function readRefusalOf(error: StorageError): {
-  readonly refused: ReadRefusal;
-  readonly message: string;
-} {
-  return { refused: MEANINGS[error.code].read, message: error.message };
+export function readRefusalOf(error: StorageError): ReadRefused {
+  return { refused: REJECTIONS[error.code].read, message: error.message };
 }

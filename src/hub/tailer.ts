@@ -1,10 +1,10 @@
-// Hands over a partition's committed records range by range. It sleeps on the partition's wake-up, so an idle
-// follower costs nothing; it reads the next range when the last one has been dealt with, so a slow one holds one
-// range and no more.
+// Delivers a partition's committed records range by range. An idle tailer waits for a notification instead of polling,
+// and a slow consumer holds only one range.
 
 import type {
   Clock,
   Followed,
+  Hub,
   Log,
   ReadRefusal,
   ReadResult,
@@ -20,14 +20,7 @@ import {
 } from './limits.ts';
 import type { HubPartition } from './partition.ts';
 
-export interface FollowOptions {
-  readonly fromOffset?: number;
-  readonly maxBytes?: number;
-  readonly visibility?: 'lastStable' | 'highWatermark';
-  onRange(range: RecordRange): void | Promise<void>;
-  onSkip?(fromOffset: number, toOffset: number): void;
-  onError?(refusal: ReadRefusal, message: string): void;
-}
+export type FollowOptions = Parameters<Hub['follow']>[1];
 
 export class Follower implements Followed {
   readonly #partition: HubPartition;
@@ -35,7 +28,7 @@ export class Follower implements Followed {
   readonly #visibility: 'lastStable' | 'highWatermark';
   readonly #clock: Clock;
   readonly #log: Log;
-  readonly #onClosed: (follower: Follower) => void;
+  readonly #onClosed: (tailer: Follower) => void;
   readonly #stopListening: () => void;
   #offset: number;
   #running = false;
@@ -46,17 +39,17 @@ export class Follower implements Followed {
   constructor(
     partition: HubPartition,
     options: FollowOptions,
-    surroundings: {
+    context: {
       readonly clock: Clock;
       readonly log: Log;
-      readonly onClosed: (follower: Follower) => void;
+      readonly onClosed: (tailer: Follower) => void;
     },
   ) {
     this.#partition = partition;
     this.#options = options;
-    this.#clock = surroundings.clock;
-    this.#log = surroundings.log;
-    this.#onClosed = surroundings.onClosed;
+    this.#clock = context.clock;
+    this.#log = context.log;
+    this.#onClosed = context.onClosed;
     this.#visibility = options.visibility ?? 'lastStable';
     this.#offset = options.fromOffset ?? this.#end;
     this.#stopListening = partition.onAdvance(() => this.#wake());
@@ -72,14 +65,14 @@ export class Follower implements Followed {
   }
 
   #wake(): void {
-    this.#returnToEnd();
+    this.#clampToLogEnd();
     if (this.#running || this.#closed || this.#retryTimer !== undefined || !this.#hasMore()) return;
     this.#running = true;
     void this.#run(); // never rejects
   }
 
-  /** A log that was not flushed at each batch may have lost its end: what comes in its place is new. */
-  #returnToEnd(): void {
+  /** A reopened log may have lost its unflushed tail. New records reuse those offsets and must be delivered. */
+  #clampToLogEnd(): void {
     const { logEndOffset, name } = this.#partition;
     if (this.#running || this.#partition.deleted || this.#offset <= logEndOffset) return;
     this.#log.warn('follower-beyond-end', { partition: name, offset: this.#offset, logEndOffset });
@@ -90,7 +83,6 @@ export class Follower implements Followed {
     return this.#partition.deleted || this.#offset < this.#end;
   }
 
-  /** What it hands over ends here. */
   get #end(): number {
     return this.#partition[this.#visibility === 'lastStable' ? 'lastStableOffset' : 'highWatermark'];
   }
@@ -103,9 +95,9 @@ export class Follower implements Followed {
         if (result.refused === undefined) result.release?.();
         break;
       }
-      if (result.refused === undefined) await this.#handOver(result);
-      else if (!this.#skipped(result.refused)) {
-        this.#pause(result.refused, result.message);
+      if (result.refused === undefined) await this.#deliver(result);
+      else if (!this.#skipToLogStart(result.refused)) {
+        this.#retryLater(result.refused, result.message);
         break;
       }
       if (ranges % FOLLOW_RANGES_PER_TURN === 0) await nextTurn();
@@ -113,7 +105,7 @@ export class Follower implements Followed {
     this.#running = false;
   }
 
-  /** A fault that nobody expected is a refusal too: it must not end the process. */
+  /** Converts unexpected errors to results, so that they cannot end the process. */
   async #read(maxBytes: number): Promise<ReadResult> {
     try {
       return await this.#partition.read({ offset: this.#offset, maxBytes, upTo: this.#visibility });
@@ -127,37 +119,36 @@ export class Follower implements Followed {
     }
   }
 
-  async #handOver(range: RecordRange): Promise<void> {
+  async #deliver(range: RecordRange): Promise<void> {
     this.#retryDelayMs = FOLLOW_RETRY_DELAY_MIN_MS;
     const fromOffset = this.#offset;
     this.#offset = range.nextOffset;
-    // The range was made for this follower alone.
+    // The range is not shared, so it is safe to modify.
     (range as { committedOnly?: boolean }).committedOnly = true;
     try {
       const handled = this.#options.onRange(range);
       if (handled !== undefined) await handled;
     } catch (error) {
-      // The follower's own fault. Handing the range over again would fail again, and stopping would silence
-      // everything behind it, so it goes on after the range, and says what was lost.
+      // A retry would fail again, and stopping would block all later records, so log the range and skip it.
       const { name } = this.#partition;
       this.#log.error('follower-failed', { partition: name, fromOffset, toOffset: range.nextOffset, error });
     }
   }
 
-  /** When retention overtook the follower: goes on at the log start. */
-  #skipped(refusal: ReadRefusal): boolean {
+  /** Moves a position below the log start offset up to it. Returns whether it moved. */
+  #skipToLogStart(rejection: ReadRefusal): boolean {
     const { logStartOffset } = this.#partition;
-    if (refusal !== 'offset-out-of-range' || this.#offset >= logStartOffset) return false;
+    if (rejection !== 'offset-out-of-range' || this.#offset >= logStartOffset) return false;
     const fromOffset = this.#offset;
     this.#offset = logStartOffset;
     this.#options.onSkip?.(fromOffset, logStartOffset);
     return true;
   }
 
-  /** Reports why nothing can be read; tries again later, unless the topic is gone. */
-  #pause(refusal: ReadRefusal, message: string): void {
-    if (refusal === 'unknown-topic') this.close();
-    this.#options.onError?.(refusal, message);
+  /** Reports a failed read and schedules a retry, unless the topic was deleted. */
+  #retryLater(rejection: ReadRefusal, message: string): void {
+    if (rejection === 'unknown-topic') this.close();
+    this.#options.onError?.(rejection, message);
     if (this.#closed) return;
     this.#retryTimer = this.#clock.setTimer(this.#retryDelayMs, () => {
       this.#retryTimer = undefined;

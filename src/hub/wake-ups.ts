@@ -1,27 +1,26 @@
-// Those who wait for a partition to advance: called in the tick in which it does.
+// The callbacks waiting for a partition to advance. They are called synchronously.
 
 interface Listener {
   call(): void;
-  /** Among all; −1 = removed. */
-  place: number;
+  /** Position in the listener array, or -1 once removed. */
+  index: number;
 }
 
 export class WakeUps {
-  /** A removal leaves a gap; gaps are closed when they are half of all and nothing is being called, so that it costs little. */
+  /** Removal leaves a gap. The array is compacted, outside notification, once half of it is gaps. */
   readonly #listeners: (Listener | undefined)[] = [];
   readonly #onFailure: (error: unknown) => void;
-  #waking = false;
+  #isNotifying = false;
   #gaps = 0;
 
-  /** @param onFailure a listener threw: that must reach neither the others nor the store, which is in the middle of a commit */
+  /** @param onFailure receives a listener's exception, which must not reach the store in the middle of a flush */
   constructor(onFailure: (error: unknown) => void) {
     this.#onFailure = onFailure;
   }
 
-  /** Returns its removal. */
+  /** Returns a function that removes the listener. */
   add(listener: () => void): () => void {
-    // Its own entry, so that one function given twice is removed once.
-    const entry = { call: listener, place: this.#listeners.length };
+    const entry = { call: listener, index: this.#listeners.length };
     this.#listeners.push(entry);
     return () => this.#remove(entry);
   }
@@ -29,10 +28,10 @@ export class WakeUps {
   call(): void {
     // Listeners added by a listener wait for the next advance.
     const count = this.#listeners.length;
-    this.#waking = true;
+    this.#isNotifying = true;
     for (let index = 0; index < count; index++) this.#callOne(index);
-    this.#waking = false;
-    this.#closeGaps();
+    this.#isNotifying = false;
+    this.#compact();
   }
 
   #callOne(index: number): void {
@@ -44,19 +43,19 @@ export class WakeUps {
   }
 
   #remove(entry: Listener): void {
-    if (entry.place < 0) return;
-    this.#listeners[entry.place] = undefined;
-    entry.place = -1;
+    if (entry.index < 0) return;
+    this.#listeners[entry.index] = undefined;
+    entry.index = -1;
     this.#gaps++;
-    if (!this.#waking) this.#closeGaps();
+    if (!this.#isNotifying) this.#compact();
   }
 
-  #closeGaps(): void {
+  #compact(): void {
     if (this.#gaps * 2 < this.#listeners.length) return;
     let kept = 0;
     for (const listener of this.#listeners) {
       if (listener === undefined) continue;
-      listener.place = kept;
+      listener.index = kept;
       this.#listeners[kept++] = listener;
     }
     this.#listeners.length = kept;

@@ -1,5 +1,4 @@
-// The listeners of a running hub and the front ends behind them: opened at the start, each front end at its first
-// listener; opened, changed and closed while the hub runs when its configuration is another one.
+// Opens, changes and closes listeners at startup and on reload. A front end is created for its first listener.
 import type { FrontEnd, Hub, ListenerView, Log } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
@@ -7,37 +6,36 @@ import { listenProblem } from './listen-probe.ts';
 
 export interface OpenFrontEnd {
   readonly frontEnd: FrontEnd;
-  /** Takes other limits and rules; must not throw. Absent = there is nothing that may be another. */
+  /** Applies a reloaded configuration. Must not throw. */
   reconfigure?(config: BrokerConfig): void;
 }
 
 export interface FrontEndFactory {
-  /** As listeners name it. */
   readonly protocol: string;
-  /** Its other names there. */
+  /** See {@link FrontEnd.transports}. */
   readonly transports?: readonly string[];
   create(hub: Hub, config: BrokerConfig): OpenFrontEnd | Promise<OpenFrontEnd>;
 }
 
 export interface AdminServer {
   listeners(): readonly ListenerView[];
-  /** One more. Throws BrokerError `listen`. */
+  /** @throws BrokerError `listen` */
   listen(listener: ListenerConfig): Promise<void>;
-  /** Other limits; the address stays. */
+  /** Applies new limits. The address cannot change. */
   changeListener(listener: ListenerConfig): void;
-  /** Stops accepting at once; resolves when the requests in flight are answered. */
+  /** Stops accepting and resolves when in-flight requests have finished. */
   closeListener(name: string): Promise<void>;
   close(): Promise<void>;
 }
 
-export interface FrontEndsOptions {
+interface FrontEndsOptions {
   readonly factories: readonly FrontEndFactory[];
-  /** Undefined = nobody serves the admin API: its listeners stay closed. */
+  /** If undefined, admin listeners are not opened. */
   readonly startAdmin: ((listeners: readonly ListenerConfig[]) => Promise<AdminServer>) | undefined;
   readonly log: Log;
 }
 
-/** Why a broker did not start, in a sentence for whoever configures it. */
+/** A startup or reload failure, with a user-facing message. */
 export class BrokerError extends Error {
   readonly code: 'listen' | 'protocol' | 'stopping';
 
@@ -50,7 +48,7 @@ export class BrokerError extends Error {
 
 const ADMIN_PROTOCOL = 'http';
 
-/** Clients of a listener that is closed while the hub goes on have so long to be answered. */
+/** How long a reload waits for a removed listener to drain. */
 const CLOSE_LISTENER_MS = 3_000;
 
 export class FrontEnds {
@@ -76,12 +74,12 @@ export class FrontEnds {
   }
 
   /**
-   * Those of clients first, in their order; then the admin API. Throws BrokerError; what is open then stays open.
-   * @param unheard protocols that are opened though no listener may speak them
+   * Opens the client listeners in order, then the admin API. On a BrokerError, the caller must close what is open.
+   * @param alwaysOpen protocols whose front ends are opened even without a listener
    */
-  async start(hub: Hub, config: BrokerConfig, unheard: readonly string[] = []): Promise<void> {
-    for (const protocol of unheard) {
-      const { frontEnd } = await this.#create({ name: 'unheard', protocol }, hub, config);
+  async start(hub: Hub, config: BrokerConfig, alwaysOpen: readonly string[] = []): Promise<void> {
+    for (const protocol of alwaysOpen) {
+      const { frontEnd } = await this.#create({ name: 'embedded', protocol }, hub, config);
       await frontEnd.open?.();
     }
     const admin = config.listeners.filter(({ protocol }) => protocol === ADMIN_PROTOCOL);
@@ -91,23 +89,25 @@ export class FrontEnds {
     if (admin.length > 0) this.#admin = await this.#options.startAdmin?.(admin);
   }
 
-  /** Nothing is opened any more; what is being opened is closed by whoever opens it. */
+  /** Rejects further opens. An open in progress closes its listener when it completes. */
   stopOpening(): void {
     this.#isStopping = true;
   }
 
-  /** Opens what is new in `next`. Throws BrokerError; nothing of it is open then. */
+  /** Opens the listeners added in `next`, all or none. Throws BrokerError. */
   async openNew(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
-    const added = next.listeners.filter(({ name }) => running.listeners.every((each) => each.name !== name));
-    // Before a front end is made for one of them: it would stay, for its state is the hub's.
+    const added = next.listeners.filter(({ name }) =>
+      running.listeners.every((existing) => existing.name !== name),
+    );
+    // Probe the addresses first, because creating a front end cannot be rolled back.
     for (const listener of added) {
       const problem = await listenProblem(listener);
-      if (problem !== undefined) throw cannotListen(listener, problem);
+      if (problem !== undefined) throw listenError(listener, problem);
     }
     const opened: string[] = [];
     try {
       for (const listener of added) {
-        this.#refuseWhileStopping();
+        this.#throwIfStopping();
         if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, next);
         else await this.#listenAdmin(listener);
         opened.push(listener.name);
@@ -119,22 +119,22 @@ export class FrontEnds {
     }
   }
 
-  /** Limits and rules of all front ends, and of listeners that stay. */
+  /** Applies new settings to the front ends and their remaining listeners. */
   change(next: BrokerConfig): void {
     for (const { reconfigure } of this.#open) reconfigure?.(next);
     for (const listener of next.listeners) {
       if (listener.protocol === ADMIN_PROTOCOL) this.#admin?.changeListener(listener);
-      else this.#speaking(listener.protocol)?.frontEnd.changeListener?.(listenerOptions(listener));
+      else this.#frontEndFor(listener.protocol)?.frontEnd.changeListener?.(listenerOptions(listener));
     }
   }
 
-  /** Resolves when their clients are gone, or have had their time. */
+  /** Closes listeners and waits a limited time for them to drain. */
   async close(names: readonly string[]): Promise<void> {
     const { log } = this.#options;
     await Promise.all(
       names.map(async (listener) => {
-        const works = [this.#admin, ...this.all].map((each) => each?.closeListener?.(listener));
-        const outcome = await settledWithin(Promise.all(works), CLOSE_LISTENER_MS);
+        const closing = [this.#admin, ...this.all].map((server) => server?.closeListener?.(listener));
+        const outcome = await settledWithin(Promise.all(closing), CLOSE_LISTENER_MS);
         if (outcome === 'settled') return;
         log.warn(
           'listener-not-closed',
@@ -145,11 +145,11 @@ export class FrontEnds {
   }
 
   async #listen(listener: ListenerConfig, hub: Hub, config: BrokerConfig): Promise<void> {
-    const { frontEnd } = this.#speaking(listener.protocol) ?? (await this.#create(listener, hub, config));
+    const { frontEnd } = this.#frontEndFor(listener.protocol) ?? (await this.#create(listener, hub, config));
     try {
       await frontEnd.listen(listenerOptions(listener));
     } catch (error) {
-      throw cannotListen(listener, error);
+      throw listenError(listener, error);
     }
     await this.#closeWhenStopping(frontEnd);
   }
@@ -160,14 +160,14 @@ export class FrontEnds {
     await this.#closeWhenStopping(this.#admin);
   }
 
-  /** The stop has closed all that was open before it: not what has been opened since. */
+  /** Closes a server that finished opening after shutdown began, which shutdown would miss. */
   async #closeWhenStopping(opened: Pick<FrontEnd, 'close'> | undefined): Promise<void> {
     if (!this.#isStopping) return;
     await opened?.close();
-    this.#refuseWhileStopping();
+    this.#throwIfStopping();
   }
 
-  #refuseWhileStopping(): void {
+  #throwIfStopping(): void {
     if (this.#isStopping) throw new BrokerError('stopping', 'the hub is stopping');
   }
 
@@ -176,21 +176,21 @@ export class FrontEnds {
     hub: Hub,
     config: BrokerConfig,
   ): Promise<OpenFrontEnd> {
-    const factory = this.#options.factories.find((each) => speaks(each, protocol));
+    const factory = this.#options.factories.find((candidate) => serves(candidate, protocol));
     if (factory === undefined)
-      throw new BrokerError('protocol', `listener "${name}": there is no protocol "${protocol}"`);
+      throw new BrokerError('protocol', `listener "${name}": unknown protocol "${protocol}"`);
     const open = await factory.create(hub, config);
     await this.#closeWhenStopping(open.frontEnd);
     this.#open.push(open);
     return open;
   }
 
-  #speaking(protocol: string): OpenFrontEnd | undefined {
-    return this.#open.find(({ frontEnd }) => speaks(frontEnd, protocol));
+  #frontEndFor(protocol: string): OpenFrontEnd | undefined {
+    return this.#open.find(({ frontEnd }) => serves(frontEnd, protocol));
   }
 }
 
-function cannotListen({ name, host, port }: ListenerConfig, error: unknown): BrokerError {
+export function listenError({ name, host, port }: ListenerConfig, error: unknown): BrokerError {
   const reason = error instanceof Error ? error.message : String(error);
   return new BrokerError('listen', `listener "${name}" cannot listen on ${host}:${port}: ${reason}`, error);
 }
@@ -199,6 +199,6 @@ function listenerOptions({ advertised: _, hosts: __, ...options }: ListenerConfi
   return options;
 }
 
-function speaks({ protocol, transports }: FrontEndFactory | FrontEnd, asked: string): boolean {
-  return protocol === asked || transports?.includes(asked) === true;
+function serves({ protocol, transports }: FrontEndFactory | FrontEnd, name: string): boolean {
+  return protocol === name || transports?.includes(name) === true;
 }

@@ -1,14 +1,8 @@
-// Whether an address can be listened on at this moment: asked before anything is made that would have to go again.
 import { createServer } from 'node:net';
+import type { Endpoint } from '../../protocols/port/index.ts';
 
-/** Undefined when it can, else why not. */
-export function listenProblem({
-  host,
-  port,
-}: {
-  readonly host: string;
-  readonly port: number;
-}): Promise<NodeJS.ErrnoException | undefined> {
+/** Binds an address and releases it again. Returns the bind error, if any. */
+export function listenProblem({ host, port }: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
   return new Promise((resolve) => {
     const server = createServer();
     server.once('error', resolve);

@@ -1,6 +1,4 @@
-// What a start has found.
-
-/** What opening the logs took. */
+/** Statistics of log recovery at startup. */
 export interface Recovery {
   readonly durationMs: number;
   readonly partitions: number;

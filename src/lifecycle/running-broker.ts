@@ -1,5 +1,5 @@
-// One broker from start to stop: stores → hub → front ends → admin, and back. A start that fails half way closes
-// what it had opened, by the same path as a stop. Which protocols there are is said in broker.ts.
+// The broker's lifecycle. Opens the stores, the hub, the front ends and the admin API, in that order. A failed start
+// cleans up through the normal shutdown path.
 import path from 'node:path';
 import type {
   Clock,
@@ -39,54 +39,52 @@ export interface Broker {
   readonly clusterId: string;
   readonly startedAtMs: number;
   readonly recovery: Recovery;
-  /** Live: each property is read when it is looked at. */
   readonly storeCounters: Readonly<StoreCounters>;
   readonly groups: GroupDirectory;
   readonly transactions: TransactionDirectory;
-  /** Undefined when no listener has clients that publish and subscribe. */
+  /** Undefined unless the MQTT front end is open. */
   readonly messaging: MessagingDirectory | undefined;
-  /** What the front ends have counted, and what the store keeps in memory. */
+  /** Reports the front ends' metrics and the store's buffer usage. */
   collect(sink: MetricSink): void;
-  /** In the order of the configuration, with the ports that were really taken. */
+  /** Listeners in configuration order, with their bound ports. */
   listeners(): readonly ListenerView[];
-  /** Why it does not serve everything, a phrase each; empty when it does. */
+  /** Reasons why the broker is not ready; empty if it is. */
   ready(): readonly string[];
   /**
-   * Takes another configuration, but for what is fixed by the start: see the key table of config/README.md. Throws
-   * HubError or BrokerError, with a sentence for the user, when that cannot be done; nothing has changed then, or it is a
-   * PartlyAppliedError, which says what has.
+   * Applies the reloadable settings (docs/configuration.md).
+   * @throws HubError or BrokerError if nothing was changed, or PartlyAppliedError, which lists the changes made
    */
   reconfigure(next: BrokerConfig): Promise<void>;
-  /** Resolves in less than 5 s, whatever hangs. Idempotent. */
+  /** Resolves within 5 s, even if a step hangs. Idempotent. */
   stop(): Promise<void>;
 }
 
 export interface BrokerOptions {
   /** Serves the listeners of protocol `http`; without it they stay closed. */
   readonly startAdmin?: (broker: Broker, listeners: readonly ListenerConfig[]) => Promise<AdminServer>;
-  /** Protocols that are at work though no listener speaks them: for who has the hub in his own process. */
+  /** Protocols whose front ends are opened even without a listener, for embedded use. */
   readonly unheard?: readonly string[];
-  /** What will be imported anyway: begun while the stores wait for the disk. */
+  /** Modules to preload while the stores wait for the disk. */
   readonly imports?: readonly (() => Promise<unknown>)[];
   readonly clock?: Clock;
   readonly random?: Random;
   readonly fileSystem?: FileSystem;
 }
 
-/** Clients get this long to be answered and told goodbye … */
+/** Time allowed for graceful client disconnects. */
 const DRAIN_MS = 2000;
-/** … what is left of them this long to be closed … */
+/** Time allowed for closing the remaining connections. */
 const CLOSE_MS = 500;
-/** … and all of it, the stores' last flush included, this long: below the 5 s that a stop may take. */
+/** Time allowed for the whole shutdown, including the final flush. Must stay below 5 s. */
 const STOP_MS = 4500;
 
 const NO_TRANSACTIONS: TransactionDirectory = {
   list: () => [],
   get: () => undefined,
-  abort: async (id) => ({ error: 'unknown-transaction', message: `there is no transactional id ${id}` }),
+  abort: async (id) => ({ error: 'unknown-transaction', message: `transactional ID "${id}" does not exist` }),
 };
 const noGroup = async (id: string): Promise<GroupError> => {
-  return { error: 'unknown-group', message: `there is no group ${id}` };
+  return { error: 'unknown-group', message: `group "${id}" does not exist` };
 };
 const NO_GROUPS: GroupDirectory = {
   list: () => [],
@@ -97,7 +95,7 @@ const NO_GROUPS: GroupDirectory = {
   commitOffsets: noGroup,
 };
 
-/** Throws StorageError, HubError or BrokerError; nothing is left open then. */
+/** @throws StorageError, HubError or BrokerError, after closing everything it opened */
 export async function runBroker(
   config: BrokerConfig,
   log: Log,
@@ -121,10 +119,10 @@ class RunningBroker implements Broker {
   readonly #options: BrokerOptions;
   readonly #clock: Clock;
   readonly #random: Random;
-  /** Of the stores and the hub, in the order in which they were opened. */
-  readonly #closings: { readonly what: string; readonly work: () => Promise<void> }[] = [];
+  /** The stores and the hub, in the order they were opened. */
+  readonly #closeSteps: { readonly name: string; readonly work: () => Promise<void> }[] = [];
   readonly #frontEnds: FrontEnds;
-  /** One after the other; never rejects. */
+  /** Serializes reloads. Never rejects. */
   #reconfiguring: Promise<unknown> = Promise.resolve();
   #state: 'starting' | 'started' | 'stopping' = 'starting';
   #store: LogStore | undefined;
@@ -166,7 +164,7 @@ class RunningBroker implements Broker {
 
   reconfigure(next: BrokerConfig): Promise<void> {
     const done = this.#reconfiguring.then(() => this.#reconfigure(next));
-    this.#reconfiguring = done.catch(() => undefined); // the failure is the caller's
+    this.#reconfiguring = done.catch(() => undefined); // the caller handles the error
     return done;
   }
 
@@ -196,8 +194,8 @@ class RunningBroker implements Broker {
   }
 
   get transactions(): TransactionDirectory {
-    const coordinates = this.#frontEnds.all.find((frontEnd) => frontEnd.transactions !== undefined);
-    return coordinates?.transactions ?? NO_TRANSACTIONS;
+    const coordinator = this.#frontEnds.all.find((frontEnd) => frontEnd.transactions !== undefined);
+    return coordinator?.transactions ?? NO_TRANSACTIONS;
   }
 
   get messaging(): MessagingDirectory | undefined {
@@ -213,15 +211,13 @@ class RunningBroker implements Broker {
   }
 
   listeners(): readonly ListenerView[] {
-    const byName = new Map(this.#frontEnds.listeners().map((each) => [each.name, each]));
+    const byName = new Map(this.#frontEnds.listeners().map((view) => [view.name, view]));
     return this.#config.listeners.flatMap(({ name }) => byName.get(name) ?? []);
   }
 
   ready(): readonly string[] {
     return this.#state === 'started' ? this.#started.hub.faults() : [`the hub is ${this.#state}`];
   }
-
-  // -------------------------------------------------------------------------------------------- starting
 
   get #started(): { readonly store: LogStore; readonly hub: LocalHub; readonly recovery: Recovery } {
     if (this.#store === undefined || this.#hub === undefined || this.#recovery === undefined) {
@@ -232,24 +228,24 @@ class RunningBroker implements Broker {
 
   async #openHub(): Promise<void> {
     const { dataDirectory, nodeId, rack, storage, topics, declaredTopics } = this.#config;
-    const surroundings = { clock: this.#clock, random: this.#random, log: this.#log };
+    const environment = { clock: this.#clock, random: this.#random, log: this.#log };
     const { fileSystem } = this.#options;
     const beganAtMs = this.#clock.monotonic();
-    // The log store first: it holds the lock on the data directory and knows whether it is ours.
+    // The log store opens first, because it locks and validates the data directory.
     const store = await openLogStore({
       directory: dataDirectory,
       onOwned: () => this.#openMetaStore(dataDirectory),
       nodeId,
-      ...surroundings,
+      ...environment,
       ...storage,
       ...(fileSystem === undefined ? {} : { fileSystem }),
     }).catch(async (error: unknown) => {
       await this.#metaStore?.close();
       throw error;
     });
-    this.#closings.push({ what: 'log store', work: () => store.close() });
+    this.#closeSteps.push({ name: 'log store', work: () => store.close() });
     const metaStore = this.#metaStore!; // set by onOwned
-    this.#closings.push({ what: 'meta store', work: () => metaStore.close() });
+    this.#closeSteps.push({ name: 'meta store', work: () => metaStore.close() });
     this.#releaseSmallWrites = store.holdSmallWrites();
     const advertised = advertisedBy(this.#config.listeners);
     const hub = await openHub({
@@ -260,9 +256,9 @@ class RunningBroker implements Broker {
       topics,
       declaredTopics,
       advertised,
-      ...surroundings,
+      ...environment,
     });
-    this.#closings.push({ what: 'hub', work: async () => hub.close() });
+    this.#closeSteps.push({ name: 'hub', work: async () => hub.close() });
     this.#store = store;
     this.#hub = hub;
     this.#recovery = {
@@ -274,7 +270,7 @@ class RunningBroker implements Broker {
     };
   }
 
-  /** Refuses missing or damaged metadata before anything in the data directory is changed. */
+  /** Rejects missing or corrupt metadata before anything in the data directory is changed. */
   async #openMetaStore(dataDirectory: string): Promise<void> {
     const directory = path.join(dataDirectory, 'meta');
     if (!(await levelDatabaseExists(nodeFileSystem, directory))) {
@@ -284,61 +280,61 @@ class RunningBroker implements Broker {
     this.#metaStore = await openMetaStore(directory);
   }
 
-  // ------------------------------------------------------------------------------------------- changing
-
-  /** What may fail comes first and is taken back; then what cannot. */
+  /** Steps that can fail run first, so that they can be rolled back. */
   async #reconfigure(next: BrokerConfig): Promise<void> {
-    this.#refuseUnlessStarted();
+    this.#requireStarted();
     const { hub } = this.#started;
     const running = this.#config;
     const opened = await this.#frontEnds.openNew(hub, running, next);
     try {
       const { topics, declaredTopics, listeners } = next;
       await hub.reconfigure({ topics, declaredTopics, advertised: advertisedBy(listeners) });
-      this.#refuseUnlessStarted();
+      this.#requireStarted();
     } catch (error) {
       await this.#frontEnds.close(opened);
       throw error;
     }
     this.#frontEnds.change(next);
     this.#config = next;
-    const stays = new Set(next.listeners.map(({ name }) => name));
-    const gone = running.listeners.filter(({ name }) => !stays.has(name));
-    const ofAdmin = new Set(this.#frontEnds.admin?.listeners().map(({ name }) => name));
-    // Whoever asked for this may have asked there, and is answered first.
-    void this.#frontEnds.close(gone.flatMap(({ name }) => (ofAdmin.has(name) ? [name] : [])));
-    await this.#frontEnds.close(gone.flatMap(({ name }) => (ofAdmin.has(name) ? [] : [name])));
+    const kept = new Set(next.listeners.map(({ name }) => name));
+    const removed = running.listeners.filter(({ name }) => !kept.has(name));
+    const adminNames = new Set(this.#frontEnds.admin?.listeners().map(({ name }) => name));
+    // Not awaited: the reload request itself may be in flight on a removed admin listener.
+    void this.#frontEnds.close(removed.flatMap(({ name }) => (adminNames.has(name) ? [name] : [])));
+    await this.#frontEnds.close(removed.flatMap(({ name }) => (adminNames.has(name) ? [] : [name])));
   }
 
-  #refuseUnlessStarted(): void {
+  #requireStarted(): void {
     if (this.#state !== 'started') throw new BrokerError('stopping', `the hub is ${this.#state}`);
   }
-
-  // -------------------------------------------------------------------------------------------- stopping
 
   async #stop(): Promise<void> {
     const wasStarted = this.#state === 'started';
     this.#state = 'stopping';
     const beganAtMs = performance.now();
     this.#frontEnds.stopOpening();
-    // What it has opened is to be closed too.
+    // A reload in progress may still open listeners that must be closed.
     await settledWithin(this.#reconfiguring, CLOSE_MS);
-    const close = async (what: string, limitMs: number, work: () => Promise<void>): Promise<void> => {
+    const close = async (step: string, limitMs: number, work: () => Promise<void>): Promise<void> => {
       const remainingMs = Math.max(0, STOP_MS - (performance.now() - beganAtMs));
       const outcome = await settledWithin(work(), Math.min(limitMs, remainingMs));
       if (outcome === 'settled') return;
       this.#log.error(
         'stop-incomplete',
-        outcome === 'deadline' ? { what, limitMs } : { what, error: outcome.error },
+        outcome === 'deadline' ? { what: step, limitMs } : { what: step, error: outcome.error },
       );
     };
     const frontEnds = this.#frontEnds.all;
-    await Promise.all(frontEnds.map((each) => close(`drain ${each.protocol}`, DRAIN_MS, () => each.drain())));
-    await Promise.all(frontEnds.map((each) => close(each.protocol, CLOSE_MS, () => each.close())));
-    // After them, so that whoever asks hears "not ready" until the clients are gone.
+    await Promise.all(
+      frontEnds.map((frontEnd) => close(`drain ${frontEnd.protocol}`, DRAIN_MS, () => frontEnd.drain())),
+    );
+    await Promise.all(
+      frontEnds.map((frontEnd) => close(frontEnd.protocol, CLOSE_MS, () => frontEnd.close())),
+    );
+    // The admin API closes after the front ends, so health checks report "not ready" during the drain.
     const { admin } = this.#frontEnds;
     if (admin !== undefined) await close('admin', CLOSE_MS, () => admin.close());
-    for (const { what, work } of this.#closings.toReversed()) await close(what, STOP_MS, work);
+    for (const { name, work } of this.#closeSteps.toReversed()) await close(name, STOP_MS, work);
     if (wasStarted) this.#log.info('stopped', { durationMs: Math.round(performance.now() - beganAtMs) });
   }
 }

@@ -3,22 +3,22 @@
 import type { Api } from '../api.ts';
 
 export class ApiIndex {
-  /** Key → the values that serve its versions; mostly one. */
+  /** Handlers by API key. Most keys have one handler for all versions. */
   readonly #byKey = new Map<number, Api[]>();
 
   constructor(apis: readonly Api[]) {
     for (const api of apis) this.#byKey.set(api.key, [...(this.#byKey.get(api.key) ?? []), api]);
-    for (const [key, values] of this.#byKey) {
-      const { answerUnserved } = values[0] ?? {};
-      // Looked at last: it takes whatever version no other value serves.
-      if (values[0] !== undefined && answerUnserved !== undefined) {
+    for (const [key, handlers] of this.#byKey) {
+      const { answerUnserved } = handlers[0] ?? {};
+      // The fallback goes last, so it matches only unsupported versions.
+      if (handlers[0] !== undefined && answerUnserved !== undefined) {
         const anyVersion = { min: -0x8000, max: 0x7fff };
-        const unserved: Api = {
-          ...values[0],
+        const fallback: Api = {
+          ...handlers[0],
           ...anyVersion,
           handle: (_reader, call) => answerUnserved(call),
         };
-        this.#byKey.set(key, [...values, unserved]);
+        this.#byKey.set(key, [...handlers, fallback]);
       }
     }
   }

@@ -1,9 +1,9 @@
-// One client's socket: bytes to requests, requests to handlers one after another, answers in the order of the
-// requests. All of a tick's answers go out in one write.
+// One Kafka client connection. Requests are handled in order, and responses are sent in request order, one socket write
+// per tick.
 //
-// A request is taken when everything before it has taken effect; what it may overlap is its API's word (api.ts).
-// Three limits keep a client's memory bounded: requests taken and not answered, answers not read by the peer, and
-// bytes read ahead of what is taken. At each the connection stops taking, then stops reading its socket.
+// A request starts once all earlier requests have taken effect; `Api.overlaps` determines whether it must also wait for
+// their responses. Pending requests, unread responses and read-ahead bytes are bounded. At a limit the connection stops
+// dispatching requests and then pauses the socket.
 
 import type { Socket } from 'node:net';
 import { plainAddress } from '../../net/address-list.ts';
@@ -25,7 +25,7 @@ import type { WireWriter } from '../wire/writer.ts';
 import type { ApiIndex } from './api-index.ts';
 import type { ConnectionMemory } from './connection-memory.ts';
 
-/** Read while nothing can be taken, so that a client that hangs up meanwhile is noticed. */
+/** Bytes still read while dispatch is blocked, so that a disconnect is detected. */
 const READ_AHEAD_BYTES_MAX = 256 * 1024;
 
 export interface ConnectionOptions {
@@ -33,7 +33,7 @@ export interface ConnectionOptions {
   readonly listener: string;
   readonly kafka: KafkaContext;
   readonly apis: ApiIndex;
-  /** Shared by all connections: answers are written and handed over without an await between. */
+  /** Shared by all connections, which is safe because responses are encoded and written synchronously. */
   readonly writer: WireWriter;
   readonly memory: ConnectionMemory;
   onClosed(connection: Connection): void;
@@ -45,28 +45,28 @@ interface Request {
   readonly body: WireReader;
 }
 
-/** The place of one answer in the line. */
-interface Slot {
+/** An entry in the response queue. */
+interface ResponseSlot {
   readonly correlationId: number;
   readonly timings: Histogram;
-  readonly takenAtMs: number;
+  readonly startedAtMs: number;
   /** Undefined until the request has taken effect. */
   write: WriteAnswer | undefined;
   isReady: boolean;
   result: unknown;
-  afterwards: (() => void) | undefined;
+  onSent: (() => void) | undefined;
 }
 
-/** Requests that took effect and wait for the same promises, as those of one group commit do. */
-interface Waiting {
+/** Deferred responses that await the same promises, such as produce requests covered by one flush. */
+interface DeferredGroup {
   readonly api: Api;
   readonly ready: Promise<unknown>;
   readonly settled: Promise<unknown>;
-  readonly slots: Slot[];
+  readonly slots: ResponseSlot[];
   heldBytes: number;
 }
 
-type Hurry = (why: 'gone' | 'stopping') => void;
+type CancelListener = (reason: 'gone' | 'stopping') => void;
 
 export class Connection {
   readonly #socket: Socket;
@@ -74,19 +74,19 @@ export class Connection {
   readonly #hub: Hub;
   readonly #frames: FrameReader;
   readonly #principal: Principal;
-  readonly #reached: { readonly host: string; readonly port: number };
-  readonly #slots: Slot[] = [];
-  /** APIs with requests that took effect and are not answered, and how many. */
+  readonly #localEndpoint: { readonly host: string; readonly port: number };
+  readonly #slots: ResponseSlot[] = [];
+  /** Number of unsettled deferred responses per API. */
   readonly #pending = new Map<Api, number>();
-  /** The latest that may still get company. */
-  #waiting: Waiting | undefined;
-  readonly #hurries = new Set<Hurry>();
-  readonly #onHurry: Call['onHurry'] = (listener) => this.#addHurry(listener);
-  /** Decoded as far as its header, and waiting for what came before it. */
+  /** The newest group of deferred responses. Requests that await the same promises join it. */
+  #newestGroup: DeferredGroup | undefined;
+  readonly #cancelListeners = new Set<CancelListener>();
+  readonly #onCancel: Call['onHurry'] = (listener) => this.#addCancelListener(listener);
+  /** A request whose header is decoded and that waits for earlier requests. */
   #next: Request | undefined;
-  /** To be called when the answers that were written last have left. */
-  #afterwards: (() => void)[] = [];
-  /** What requests that took effect hold until they are answered. */
+  /** Callbacks to run once the socket's write buffer is empty. */
+  #sentCallbacks: (() => void)[] = [];
+  /** Bytes held by deferred responses. */
   #heldBytes = 0;
   #isBusy = false;
   #isPumping = false;
@@ -102,39 +102,39 @@ export class Connection {
     this.#hub = kafka.hub;
     this.#frames = new FrameReader(kafka.settings.requestBytesMax);
     this.#principal = { name: 'ANONYMOUS', listener, remoteAddress: plainAddress(socket.remoteAddress) };
-    this.#reached = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
+    this.#localEndpoint = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
     this.#lastActivityMs = kafka.hub.clock.monotonic();
     socket.on('data', (chunk: Buffer) => {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#frames.push(chunk);
       this.#pump();
-      this.#account();
+      this.#reportMemory();
     });
     socket.on('drain', () => {
-      this.#sent();
-      this.#account();
+      this.#runSentCallbacks();
+      this.#reportMemory();
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#pump();
     });
     socket.on('error', (error) => this.#log('kafka-connection-failed', { reason: error.message }));
-    socket.on('close', () => this.#closed());
+    socket.on('close', () => this.#onClose());
   }
 
-  /** Since when there has been no traffic; undefined while a request is under way. */
+  /** Time of the last activity; undefined while a request is in flight. */
   get idleSinceMs(): number | undefined {
     return this.#slots.length > 0 || this.#isBusy ? undefined : this.#lastActivityMs;
   }
 
-  /** Answers what has been received whole, then closes. */
+  /** Responds to all fully received requests, then closes. */
   drain(): void {
     if (this.#isDraining || this.#isClosed) return;
     this.#isDraining = true;
     this.#socket.pause();
-    this.#hurry('stopping');
+    this.#cancelWaits('stopping');
     this.#pump();
   }
 
-  /** Closes now, whatever is under way. */
+  /** Closes immediately, discarding in-flight requests. */
   abort(reason: string): void {
     this.#log('kafka-connection-closed', { reason });
     this.#isClosed = true;
@@ -142,28 +142,26 @@ export class Connection {
   }
 
   relieve(): void {
-    this.#fail('memory is short: a request that does not end, or answers that are not read');
+    this.#fail('connection memory limit exceeded by incomplete requests or unread responses');
   }
-
-  // ------------------------------------------------------------------------------------------- taking
 
   #pump(): void {
     if (this.#isPumping || this.#isClosed) return;
     this.#isPumping = true;
-    while (!this.#isBusy && this.#hasRoom()) {
+    while (!this.#isBusy && this.#hasCapacity()) {
       this.#next ??= this.#decodeNext();
       if (this.#next === undefined || !this.#mayStart(this.#next.api)) break;
       const request = this.#next;
       this.#next = undefined;
-      this.#take(request);
+      this.#dispatch(request);
     }
     this.#isPumping = false;
     if (this.#isClosed) return;
     if (this.#isDraining) this.#endIfDrained();
-    else this.#pace();
+    else this.#applyBackpressure();
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     const { unansweredRequestsMax, writeBacklogBytesMax, heldBytesMax } = this.#options.kafka.settings;
     return (
       !this.#isClosed &&
@@ -180,22 +178,22 @@ export class Connection {
     return true;
   }
 
-  #pace(): void {
+  #applyBackpressure(): void {
     const isAhead = this.#frames.heldBytes >= READ_AHEAD_BYTES_MAX && (this.#isBlocked() || this.#isBusy);
     if (isAhead && !this.#socket.isPaused()) this.#socket.pause();
     else if (!isAhead && this.#socket.isPaused()) this.#socket.resume();
   }
 
   #isBlocked(): boolean {
-    return this.#next !== undefined || !this.#hasRoom();
+    return this.#next !== undefined || !this.#hasCapacity();
   }
 
-  /** The next request, or undefined when bytes are missing or the connection had to be closed. */
+  /** Returns undefined if the next request is incomplete, or is invalid and closed the connection. */
   #decodeNext(): Request | undefined {
     const frame = this.#frames.next();
     if (frame === undefined) {
       const { fault, pendingLength } = this.#frames;
-      if (fault !== undefined) this.#fail(`a request of ${pendingLength} bytes: ${fault}`);
+      if (fault !== undefined) this.#fail(`invalid request size ${pendingLength}: ${fault}`);
       return undefined;
     }
     const body = new WireReader(frame);
@@ -206,7 +204,7 @@ export class Connection {
       if (api !== undefined) return { header, api, body };
       this.#fail(
         this.#options.apis.has(apiKey)
-          ? `API ${apiKey} has no version ${apiVersion}`
+          ? `unsupported version ${apiVersion} for API key ${apiKey}`
           : `unknown API key ${apiKey}`,
       );
     } catch (error) {
@@ -221,33 +219,33 @@ export class Connection {
       version: header.apiVersion,
       clientId: header.clientId,
       principal: this.#principal,
-      reached: this.#reached,
-      onHurry: this.#onHurry,
+      reached: this.#localEndpoint,
+      onHurry: this.#onCancel,
     };
   }
 
-  #take({ header, api, body }: Request): void {
-    const slot: Slot = {
+  #dispatch({ header, api, body }: Request): void {
+    const slot: ResponseSlot = {
       correlationId: header.correlationId,
       timings: this.#options.kafka.timings.of(api),
-      takenAtMs: this.#hub.clock.monotonic(),
+      startedAtMs: this.#hub.clock.monotonic(),
       write: undefined,
       isReady: false,
       result: undefined,
-      afterwards: undefined,
+      onSent: undefined,
     };
     this.#slots.push(slot);
     try {
       const outcome = api.handle(body, this.#call(header));
       if (!(outcome instanceof Promise)) {
-        this.#took(api, slot, outcome);
+        this.#onHandled(api, slot, outcome);
         return;
       }
       this.#isBusy = true;
       void outcome.then(
-        (done) => {
+        (result) => {
           this.#isBusy = false;
-          this.#took(api, slot, done);
+          this.#onHandled(api, slot, result);
           this.#pump();
         },
         (error: unknown) => this.#failWith(error, api.name),
@@ -257,57 +255,55 @@ export class Connection {
     }
   }
 
-  /** The request took effect; its answer is here or will be. */
-  #took(api: Api, slot: Slot, { write, later }: WrittenOutcome): void {
+  /** Records a handler's immediate or deferred response. */
+  #onHandled(api: Api, slot: ResponseSlot, { write, later }: WrittenOutcome): void {
     slot.write = write;
     if (later === undefined) {
       slot.isReady = true;
       this.#scheduleFlush();
       return;
     }
-    slot.afterwards = later.afterwards;
+    slot.onSent = later.afterwards;
     this.#heldBytes += later.heldBytes;
     this.#pending.set(api, (this.#pending.get(api) ?? 0) + 1);
-    const waiting = this.#waitingFor(api, later);
-    waiting.slots.push(slot);
-    waiting.heldBytes += later.heldBytes;
+    const group = this.#groupFor(api, later);
+    group.slots.push(slot);
+    group.heldBytes += later.heldBytes;
   }
 
-  #waitingFor(api: Api, { ready, settled }: Later<unknown>): Waiting {
-    const latest = this.#waiting;
+  #groupFor(api: Api, { ready, settled }: Later<unknown>): DeferredGroup {
+    const latest = this.#newestGroup;
     if (latest?.ready === ready && latest.settled === settled) return latest;
-    const waiting: Waiting = { api, ready, settled, slots: [], heldBytes: 0 };
-    this.#waiting = waiting;
+    const group: DeferredGroup = { api, ready, settled, slots: [], heldBytes: 0 };
+    this.#newestGroup = group;
     const fail = (error: unknown): void => this.#failWith(error, api.name);
-    ready.then((result) => this.#ready(waiting, result), fail);
-    if (settled !== ready) settled.then(() => this.#settled(waiting), fail);
-    return waiting;
+    ready.then((result) => this.#onReady(group, result), fail);
+    if (settled !== ready) settled.then(() => this.#onSettled(group), fail);
+    return group;
   }
 
-  #ready(waiting: Waiting, result: unknown): void {
-    if (this.#waiting === waiting) this.#waiting = undefined;
-    for (const slot of waiting.slots) {
+  #onReady(group: DeferredGroup, result: unknown): void {
+    if (this.#newestGroup === group) this.#newestGroup = undefined;
+    for (const slot of group.slots) {
       slot.result = result;
       slot.isReady = true;
     }
-    if (waiting.settled === waiting.ready) this.#settled(waiting);
+    if (group.settled === group.ready) this.#onSettled(group);
     else this.#scheduleFlush();
   }
 
-  #settled(waiting: Waiting): void {
-    if (this.#waiting === waiting) this.#waiting = undefined;
-    const { api, slots, heldBytes } = waiting;
+  #onSettled(group: DeferredGroup): void {
+    if (this.#newestGroup === group) this.#newestGroup = undefined;
+    const { api, slots, heldBytes } = group;
     this.#heldBytes -= heldBytes;
-    const left = (this.#pending.get(api) ?? 0) - slots.length;
-    if (left > 0) this.#pending.set(api, left);
+    const remaining = (this.#pending.get(api) ?? 0) - slots.length;
+    if (remaining > 0) this.#pending.set(api, remaining);
     else this.#pending.delete(api);
-    // What waits for it is taken in the same tick as the answer is written.
+    // The flush also dispatches the requests that this group blocked.
     this.#scheduleFlush();
   }
 
-  // ---------------------------------------------------------------------------------------- answering
-
-  /** Answers that come in one tick, as those of one group commit do, leave in one write. */
+  /** Coalesces the responses of one tick into one socket write. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -318,55 +314,53 @@ export class Connection {
     this.#isFlushScheduled = false;
     if (this.#isClosed) return;
     const { writer } = this.#options;
-    let answered = 0;
+    let written = 0;
     let isHangingUp = false;
     try {
       const nowMs = this.#hub.clock.monotonic();
       for (const slot of this.#slots) {
-        const { write, isReady, correlationId, result, timings, takenAtMs } = slot;
+        const { write, isReady, correlationId, result, timings, startedAtMs } = slot;
         if (!isReady || write === undefined) break;
         isHangingUp = write(writer, correlationId, result) === HANG_UP;
         if (isHangingUp) break;
-        timings.observe((nowMs - takenAtMs) / 1000);
-        if (slot.afterwards !== undefined) this.#afterwards.push(slot.afterwards);
-        answered++;
+        timings.observe((nowMs - startedAtMs) / 1000);
+        if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);
+        written++;
       }
     } catch (error) {
       writer.rewind(0);
-      this.#failWith(error, 'answer');
+      this.#failWith(error, 'response');
       return;
     }
-    this.#slots.splice(0, answered);
+    this.#slots.splice(0, written);
     if (writer.length > 0) writer.writeTo(this.#socket);
-    if (this.#afterwards.length > 0 && this.#socket.writableLength === 0) setImmediate(() => this.#sent());
-    this.#account();
+    if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
+      setImmediate(() => this.#runSentCallbacks());
+    this.#reportMemory();
     if (isHangingUp) this.#hangUp();
     this.#pump();
   }
 
-  /** The system has all that was written. */
-  #sent(): void {
-    if (this.#afterwards.length === 0 || this.#socket.writableLength > 0) return;
-    const due = this.#afterwards;
-    this.#afterwards = [];
-    for (const afterwards of due) afterwards();
+  #runSentCallbacks(): void {
+    if (this.#sentCallbacks.length === 0 || this.#socket.writableLength > 0) return;
+    const due = this.#sentCallbacks;
+    this.#sentCallbacks = [];
+    for (const callback of due) callback();
   }
-
-  // ------------------------------------------------------------------------------------------ closing
 
   #endIfDrained(): void {
     const isDone = this.#slots.length === 0 && this.#next === undefined && !this.#isBusy;
     if (!isDone || this.#socket.writableEnded) return;
     this.#socket.end();
-    // What still comes is read and thrown away: closing with unread bytes would reset the connection, and the
-    // peer would lose the last answers.
+    // Discard further input. Closing with unread bytes would reset the connection, and the client would lose the last
+    // responses.
     this.#socket.removeAllListeners('data');
     this.#socket.resume();
   }
 
-  /** What is written already still goes out. */
+  /** Closes after the buffered responses are sent. */
   #hangUp(): void {
-    this.#log('kafka-connection-closed', { reason: 'a request that wants no answer failed' });
+    this.#log('kafka-connection-closed', { reason: 'a produce request with acks=0 failed' });
     this.#isClosed = true;
     this.#socket.destroySoon();
   }
@@ -374,55 +368,56 @@ export class Connection {
   #fail(reason: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#hub.log.warn('kafka-connection-closed', { ...this.#who(), reason });
+    this.#hub.log.warn('kafka-connection-closed', { ...this.#logFields(), reason });
     this.#socket.destroy();
   }
 
-  #failWith(error: unknown, what: string): void {
+  #failWith(error: unknown, operation: string): void {
     if (error instanceof WireError) {
-      this.#fail(`${what}: ${error.message}`);
+      this.#fail(`${operation}: ${error.message}`);
       return;
     }
-    if (!this.#isClosed) this.#hub.log.error('kafka-request-failed', { ...this.#who(), what, error });
+    if (!this.#isClosed)
+      this.#hub.log.error('kafka-request-failed', { ...this.#logFields(), what: operation, error });
     this.#isClosed = true;
     this.#socket.destroy();
   }
 
-  #account(): void {
+  #reportMemory(): void {
     this.#options.memory.set(this, this.#frames.capacityBytes + this.#socket.writableLength);
   }
 
-  #closed(): void {
+  #onClose(): void {
     this.#isClosed = true;
     this.#options.memory.set(this, 0);
-    this.#hurry('gone');
+    this.#cancelWaits('gone');
     this.#slots.length = 0;
-    this.#afterwards = [];
+    this.#sentCallbacks = [];
     this.#next = undefined;
     this.#options.onClosed(this);
   }
 
-  #addHurry(listener: Hurry): () => void {
+  #addCancelListener(listener: CancelListener): () => void {
     if (this.#isClosed || this.#isDraining) {
-      const why = this.#isClosed ? 'gone' : 'stopping';
-      queueMicrotask(() => listener(why));
+      const reason = this.#isClosed ? 'gone' : 'stopping';
+      queueMicrotask(() => listener(reason));
       return () => {};
     }
-    this.#hurries.add(listener);
-    return () => this.#hurries.delete(listener);
+    this.#cancelListeners.add(listener);
+    return () => this.#cancelListeners.delete(listener);
   }
 
-  #hurry(why: 'gone' | 'stopping'): void {
-    const listeners = [...this.#hurries];
-    this.#hurries.clear();
-    for (const listener of listeners) listener(why);
+  #cancelWaits(reason: 'gone' | 'stopping'): void {
+    const listeners = [...this.#cancelListeners];
+    this.#cancelListeners.clear();
+    for (const listener of listeners) listener(reason);
   }
 
   #log(event: string, fields: object): void {
-    this.#hub.log.debug(event, { ...this.#who(), ...fields });
+    this.#hub.log.debug(event, { ...this.#logFields(), ...fields });
   }
 
-  #who(): object {
+  #logFields(): object {
     return { listener: this.#options.listener, remote: this.#principal.remoteAddress };
   }
 }

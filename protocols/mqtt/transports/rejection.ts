@@ -1,16 +1,15 @@
-// Connections that may say CONNECT and hear why they are not let in.
+// CONNACK errors for connections that exceeded a listener limit.
 import type { MqttCounters } from '../counters.ts';
 import { MqttError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 
-/** There are as many of the address as there may be; there are more a second than there may be. */
 export type Unwelcome = 'address-limit' | 'connect-rate';
 
-export function unwelcomeError(why: Unwelcome, counters: MqttCounters): MqttError {
-  if (why === 'connect-rate') {
+export function unwelcomeError(limit: Unwelcome, counters: MqttCounters): MqttError {
+  if (limit === 'connect-rate') {
     counters.connectRateRefused++;
-    return new MqttError(why, REASON.CONNECTION_RATE_EXCEEDED, 'Too many connections a second');
+    return new MqttError(limit, REASON.CONNECTION_RATE_EXCEEDED, 'Connection rate exceeded');
   }
   counters.addressLimitRefused++;
-  return new MqttError(why, REASON.QUOTA_EXCEEDED, 'Too many connections from this address');
+  return new MqttError(limit, REASON.QUOTA_EXCEEDED, 'Too many connections from this address');
 }

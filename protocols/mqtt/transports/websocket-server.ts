@@ -1,5 +1,5 @@
-// From HTTP to WebSocket (RFC 6455): known paths, subprotocols and origins, no compression. Everything else on the
-// port is answered with a status, and soon: a request that does not end costs no more than a CONNECT that does not come.
+// The WebSocket handshake (RFC 6455). Checks the path, subprotocol and origin, and disables compression. Any other HTTP
+// request gets an error status.
 import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
@@ -9,12 +9,12 @@ import { WebSocketServer } from 'ws';
 import { isOriginAllowed, type OriginPolicy } from './websocket-origin.ts';
 
 const PATHS = ['/mqtt', '/'];
-/** In order of preference. MQTT 3.1 clients ask for the second. */
+/** In order of preference. MQTT 3.1 clients request the second. */
 const SUBPROTOCOLS = ['mqtt', 'mqttv3.1'];
 const HEADER_BYTES_MAX = 8 * 1024;
 
-export interface WebSocketUpgradeOptions extends OriginPolicy {
-  /** Of one message: it is put together before it is handed on. */
+interface WebSocketUpgradeOptions extends OriginPolicy {
+  /** Maximum size of a WebSocket message, which is buffered whole. */
   readonly messageBytesMax: number;
   onWebSocket(webSocket: WebSocket, socket: Duplex): void;
   onRejected(reason: string, socket: Duplex): void;
@@ -37,13 +37,13 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
     response.writeHead(status, { Connection: 'close', Upgrade: 'websocket' }).end();
   });
   server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    const refusal = refusalOf(request, options);
-    if (refusal === undefined) {
+    const rejection = checkUpgrade(request, options);
+    if (rejection === undefined) {
       webSockets.handleUpgrade(request, socket, head, (webSocket) => options.onWebSocket(webSocket, socket));
       return;
     }
-    options.onRejected(refusal.reason, socket);
-    socket.end(`HTTP/1.1 ${refusal.status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () =>
+    options.onRejected(rejection.reason, socket);
+    socket.end(`HTTP/1.1 ${rejection.status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () =>
       socket.destroy(),
     );
   });
@@ -51,17 +51,18 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
   return (socket) => server.emit('connection', socket);
 }
 
-interface UpgradeRefusal {
+interface UpgradeRejection {
   readonly status: string;
   readonly reason: string;
 }
 
-function refusalOf(request: IncomingMessage, policy: OriginPolicy): UpgradeRefusal | undefined {
-  if (!PATHS.includes(pathOf(request))) return { status: '404 Not Found', reason: 'another path' };
-  const asked = (request.headers['sec-websocket-protocol'] ?? '').split(',').map((each) => each.trim());
+function checkUpgrade(request: IncomingMessage, policy: OriginPolicy): UpgradeRejection | undefined {
+  if (!PATHS.includes(pathOf(request)))
+    return { status: '404 Not Found', reason: 'unknown path; use /mqtt or /' };
+  const offered = (request.headers['sec-websocket-protocol'] ?? '').split(',').map((name) => name.trim());
   // [MQTT-6.0.0-3]
-  if (!SUBPROTOCOLS.some((name) => asked.includes(name)))
-    return { status: '400 Bad Request', reason: 'without subprotocol mqtt' };
+  if (!SUBPROTOCOLS.some((name) => offered.includes(name)))
+    return { status: '400 Bad Request', reason: 'the client did not offer the "mqtt" subprotocol' };
   if (isOriginAllowed(request.headers, policy)) return undefined;
   const reason = `origin ${request.headers.origin?.slice(0, 100)} is not allowed; add it to the listener's origins`;
   return { status: '403 Forbidden', reason };

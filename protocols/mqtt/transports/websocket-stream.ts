@@ -1,13 +1,13 @@
-// A WebSocket as the stream of bytes that MQTT runs on (section 6): a frame may hold any part of a packet, or several
-// [MQTT-6.0.0-2]. What is written in one turn goes out as one frame.
+// Adapts a WebSocket to an MQTT byte stream (MQTT section 6). Frames need not align with packets [MQTT-6.0.0-2].
+// Buffered writes are sent as one frame.
 import { Duplex } from 'node:stream';
 import type { RawData, WebSocket } from 'ws';
 
 /** Status codes of RFC 6455, section 7.4.1. */
 const CLOSE = { NORMAL: 1000, UNSUPPORTED_DATA: 1003 } as const;
 
-export interface WebSocketStreamOptions {
-  /** Answers to pings that the client does not read, at most. */
+interface WebSocketStreamOptions {
+  /** A ping closes the connection if more output than this is buffered, which bounds unread pongs. */
   readonly unreadBytesMax: number;
 }
 
@@ -22,7 +22,7 @@ export class WebSocketStream extends Duplex {
       if (webSocket.bufferedAmount > unreadBytesMax) this.destroy();
     });
     webSocket.on('error', (error) => this.destroy(error));
-    // What has come is read first.
+    // Deliver buffered input before destroying the stream.
     webSocket.on('close', () => this.push(null));
     this.on('end', () => this.destroy());
   }
@@ -30,10 +30,10 @@ export class WebSocketStream extends Duplex {
   #receive(data: RawData, isBinary: boolean): void {
     // [MQTT-6.0.0-1]
     if (!isBinary) {
-      this.#webSocket.close(CLOSE.UNSUPPORTED_DATA, 'MQTT is binary');
+      this.#webSocket.close(CLOSE.UNSUPPORTED_DATA, 'MQTT requires binary frames');
       return;
     }
-    // A WebSocket whose binaryType is not set gives one Buffer.
+    // With the default binaryType, a message is a single Buffer.
     if (!this.push(data as Buffer)) this.#webSocket.pause();
   }
 

@@ -1,28 +1,28 @@
-// Every topic config that Kafka 4.4 knows: type, default, range, whether it has an effect here, and what it says. A
-// config without effect is still validated and stored, because applications set such configs when they start.
+// The topic configs of Kafka 4.4. A config that has no effect here is still validated and stored, because applications
+// set such configs at startup.
 import type { TopicConfigEntry } from '../../../protocols/port/index.ts';
 
 export interface ConfigDefinition {
   readonly name: string;
   readonly type: TopicConfigEntry['type'];
   readonly default: string;
-  /** Undefined when the value is one of the type, else what it should have been. */
+  /** Returns undefined for a valid value, otherwise a description of the expected values. */
   readonly check: (value: string) => string | undefined;
   /** False if the value is stored but does not change the hub's behaviour. */
   readonly honoured: boolean;
-  /** Values besides the default that say what happens anyway. */
-  readonly alsoTrue: readonly string[];
+  /** Values other than the default that also match the hub's actual behaviour. */
+  readonly equivalentValues: readonly string[];
   readonly documentation: string;
 }
 
 const INT_MAX = 2n ** 31n - 1n;
 const LONG_MAX = 2n ** 63n - 1n;
-/** Kafka's largest long, which says that there is no limit. */
+/** Long.MAX_VALUE, which Kafka uses for "unlimited". */
 export const LONG_MAX_NUMBER = Number(LONG_MAX);
-/** The largest array that Kafka's virtual machine makes. */
+/** The maximum array length on the JVM. */
 const JVM_ARRAY_MAX = INT_MAX - 8n;
 
-/** Small enough for tests and for the impatient, large enough that a file holds more than a few batches. */
+/** Small enough for tests, large enough for a segment to hold several batches. */
 const SEGMENT_BYTES_MIN = 1024n;
 
 const COMPRESSIONS = ['uncompressed', 'zstd', 'lz4', 'snappy', 'gzip', 'producer'] as const;
@@ -30,111 +30,103 @@ const COMPRESSIONS = ['uncompressed', 'zstd', 'lz4', 'snappy', 'gzip', 'producer
 /** Sorted by name. */
 export const DEFINITIONS: readonly ConfigDefinition[] = [
   honoured('cleanup.policy', list('compact', 'delete'), 'delete', [
-    'What becomes of old records: "delete" removes whole segments by age and size, "compact" keeps the latest record of',
-    'each key, both do both, and an empty list keeps everything.',
+    'Retention policy: "delete" removes old segments by age and size, and "compact" keeps the latest record of',
+    'each key. They can be combined. An empty list keeps all records.',
   ]),
-  ignored('compression.gzip.level', gzipLevel(), '-1', ['How hard gzip tries.']),
-  ignored('compression.lz4.level', int(1n, 17n), '9', ['How hard lz4 tries.']),
+  ignored('compression.gzip.level', gzipLevel(), '-1', ['Compression level for gzip.']),
+  ignored('compression.lz4.level', int(1n, 17n), '9', ['Compression level for lz4.']),
   ignored(
     'compression.type',
     oneOf(...COMPRESSIONS),
     'producer',
-    ['How batches are stored. There is one stored form, uncompressed, whatever producers send.'],
+    ['Compression of stored batches. Batches are always stored uncompressed.'],
     'uncompressed',
   ),
-  ignored('compression.zstd.level', int(-131072n, 22n), '3', ['How hard zstd tries.']),
+  ignored('compression.zstd.level', int(-131072n, 22n), '3', ['Compression level for zstd.']),
   honoured('delete.retention.ms', long(0n, LONG_MAX), '86400000', [
-    'How long a tombstone of a compacted topic is kept, so that readers from the start see it.',
+    'How long a compacted topic keeps tombstones.',
   ]),
   ignored('errors.deadletterqueue.group.enable', boolean(), 'false', [
-    'Whether share groups may use the topic for records that nobody could process. There are no share groups.',
+    'Whether share groups may use the topic as a dead-letter queue.',
   ]),
   ignored(
     'file.delete.delay.ms',
     long(0n, LONG_MAX),
     '60000',
-    ['How long a file is kept after its segment is gone. Files go at once, and readers of them are told.'],
+    ["Delay before a deleted segment's files are removed."],
     '0',
   ),
-  // Kafka leaves flushing to the system and relies on copies; here every acknowledged batch is on disk by default.
+  // Kafka leaves flushing to the OS and relies on replicas. Here, acknowledged batches are on disk by default.
   honoured('flush.messages', long(1n, LONG_MAX), '1', [
-    'After how many records they are flushed to the disk. With 1 a record is acknowledged and seen when it is on disk.',
+    'Number of records between flushes. With 1, a record is on disk before it is acknowledged or visible.',
   ]),
   honoured('flush.ms', long(0n, LONG_MAX), '1000', [
-    'How long a record waits for its flush at most, where flush.messages lets it wait.',
+    'Maximum time before a record is flushed when flush.messages is above 1.',
   ]),
   ignored('follower.replication.throttled.replicas', replicaList(), '', [
-    'Replicas whose copying is throttled.',
+    'Replicas throttled on the follower side.',
   ]),
   ignored('index.interval.bytes', int(0n, INT_MAX), '4096', [
-    'Log bytes between two entries of the offset index. The hub has one setting for all topics.',
+    'Log bytes between offset index entries. The hub uses one setting for all topics.',
   ]),
   ignored('leader.replication.throttled.replicas', replicaList(), '', [
-    'Replicas whose copying is throttled.',
+    'Replicas throttled on the leader side.',
   ]),
-  ignored('local.retention.bytes', long(-2n, LONG_MAX), '-2', [
-    'Bytes kept locally of a log with tiered storage, which there is not.',
-  ]),
-  ignored('local.retention.ms', long(-2n, LONG_MAX), '-2', [
-    'Time for which a log with tiered storage is kept locally. There is no tiered storage.',
-  ]),
+  ignored('local.retention.bytes', long(-2n, LONG_MAX), '-2', ['Local size limit with tiered storage.']),
+  ignored('local.retention.ms', long(-2n, LONG_MAX), '-2', ['Local retention time with tiered storage.']),
   honoured('max.compaction.lag.ms', long(1n, LONG_MAX), String(LONG_MAX), [
-    'How long a record waits for compaction at most.',
+    'Maximum time before a record becomes eligible for compaction.',
   ]),
   ignored('max.decompressed.message.bytes', int(1n, JVM_ARRAY_MAX), String(JVM_ARRAY_MAX), [
     'Size limit after decompression. The hub applies kafka.decompressed_size_max to all topics instead.',
   ]),
   honoured('max.message.bytes', int(0n, INT_MAX), '1048588', [
-    'The largest batch, as its producer sends it, that is taken.',
+    'Maximum size of a record batch as sent by the producer.',
   ]),
   honoured('message.timestamp.after.max.ms', long(0n, LONG_MAX), '3600000', [
-    'How far ahead of the clock of the hub a timestamp that a producer gives may be.',
+    "How far a record's timestamp may be ahead of the broker's clock.",
   ]),
   honoured('message.timestamp.before.max.ms', long(0n, LONG_MAX), String(LONG_MAX), [
-    'How far behind the clock of the hub a timestamp that a producer gives may be.',
+    "How far a record's timestamp may be behind the broker's clock.",
   ]),
   honoured('message.timestamp.type', oneOf('CreateTime', 'LogAppendTime'), 'CreateTime', [
-    'Whether a record has the time that its producer gives, or that at which it was appended.',
+    "Whether records carry the producer's timestamp or the log append time.",
   ]),
   honoured('min.cleanable.dirty.ratio', ratio(), '0.5', [
-    'The share of a log that is not compacted yet from which on compaction is worth its work.',
+    'Fraction of the log that must be uncompacted before compaction runs.',
   ]),
   honoured('min.compaction.lag.ms', long(0n, LONG_MAX), '0', [
-    'How long a record is safe from compaction at least.',
+    'Minimum time that a record stays uncompacted.',
   ]),
   honoured('min.insync.replicas', int(1n, INT_MAX), '1', [
     'Replicas that must have a record before a write with acks=all is acknowledged. Capped at the replica count, which is 1.',
   ]),
-  ignored('preallocate', boolean(), 'false', [
-    'Whether a file takes its whole size from the disk when it is made.',
+  ignored('preallocate', boolean(), 'false', ['Whether to preallocate a whole segment file.']),
+  ignored('remote.copy.lag.bytes', long(-1n, LONG_MAX), '-1', ['Tiered storage upload lag in bytes.']),
+  ignored('remote.copy.lag.ms', long(-1n, LONG_MAX), '0', ['Tiered storage upload delay.']),
+  ignored('remote.log.copy.disable', boolean(), 'false', ['Stops uploads to tiered storage.']),
+  ignored('remote.log.delete.on.disable', boolean(), 'false', [
+    'Deletes remote data when tiered storage is disabled.',
   ]),
-  ignored('remote.copy.lag.bytes', long(-1n, LONG_MAX), '-1', ['Of tiered storage, which there is not.']),
-  ignored('remote.copy.lag.ms', long(-1n, LONG_MAX), '0', ['Of tiered storage, which there is not.']),
-  ignored('remote.log.copy.disable', boolean(), 'false', ['Of tiered storage, which there is not.']),
-  ignored('remote.log.delete.on.disable', boolean(), 'false', ['Of tiered storage, which there is not.']),
   ignored('remote.storage.enable', alwaysFalse('tiered storage is not supported'), 'false', [
-    'Whether the log has tiered storage, which there is not.',
+    'Enables tiered storage, which is not supported.',
   ]),
   honoured('retention.bytes', long(-LONG_MAX - 1n, LONG_MAX), '-1', [
-    'Bytes of each partition that are kept; the oldest segments beyond go. Negative: no limit.',
+    'Size of a partition above which its oldest segments are deleted. A negative value means no limit.',
   ]),
   honoured('retention.ms', long(-1n, LONG_MAX), '604800000', [
-    'How long records are kept before their segment goes. -1: for ever.',
+    'How long records are kept before their segment is deleted. -1 means no limit.',
   ]),
   honoured('segment.bytes', int(SEGMENT_BYTES_MIN, INT_MAX), '1073741824', [
-    'The size at which a file of the log is closed and another one begun.',
+    'Segment size at which the log rolls.',
   ]),
-  honoured('segment.index.bytes', int(4n, INT_MAX), '10485760', [
-    'The size of its index at which a file of the log is closed and another one begun.',
-  ]),
+  honoured('segment.index.bytes', int(4n, INT_MAX), '10485760', ['Index size at which the log rolls.']),
   ignored('segment.jitter.ms', long(0n, LONG_MAX), '0', [
-    'A random time by which segments are closed before segment.ms says.',
+    'Maximum random jitter subtracted from segment.ms.',
   ]),
-  honoured('segment.ms', long(1n, LONG_MAX), '604800000', [
-    'The age at which a file of the log is closed, full or not.',
-  ]),
+  honoured('segment.ms', long(1n, LONG_MAX), '604800000', ['Segment age at which the log rolls.']),
   ignored('unclean.leader.election.enable', boolean(), 'false', [
-    'Whether a copy that misses records may become the leader. There is one copy.',
+    'Whether an out-of-sync replica may become the leader.',
   ]),
 ];
 
@@ -146,27 +138,25 @@ export const HIDDEN_DEFINITIONS: readonly ConfigDefinition[] = [
 ];
 
 export const DEFINITION_BY_NAME: ReadonlyMap<string, ConfigDefinition> = new Map(
-  [...DEFINITIONS, ...HIDDEN_DEFINITIONS].map((each) => [each.name, each]),
+  [...DEFINITIONS, ...HIDDEN_DEFINITIONS].map((definition) => [definition.name, definition]),
 );
-
-// ------------------------------------------------------------------------------------------------ types
 
 type Type = Pick<ConfigDefinition, 'type' | 'check'>;
 
-function honoured(name: string, type: Type, byDefault: string, documentation: string[]): ConfigDefinition {
+function honoured(name: string, type: Type, defaultValue: string, documentation: string[]): ConfigDefinition {
   const text = documentation.join(' ');
-  return { name, ...type, default: byDefault, honoured: true, alsoTrue: [], documentation: text };
+  return { name, ...type, default: defaultValue, honoured: true, equivalentValues: [], documentation: text };
 }
 
 function ignored(
   name: string,
   type: Type,
-  byDefault: string,
+  defaultValue: string,
   documentation: string[],
-  ...alsoTrue: string[]
+  ...equivalentValues: string[]
 ): ConfigDefinition {
   const text = `${documentation.join(' ')} This config has no effect in Polylog.`;
-  return { name, ...type, default: byDefault, honoured: false, alsoTrue, documentation: text };
+  return { name, ...type, default: defaultValue, honoured: false, equivalentValues, documentation: text };
 }
 
 function int(min: bigint, max: bigint): Type {
@@ -195,7 +185,7 @@ function oneOf(...values: string[]): Type {
   };
 }
 
-/** Any of them, in any order, or none. */
+/** Accepts any subset of the values, in any order. */
 function list(...values: string[]): Type {
   return {
     type: 'list',
@@ -231,7 +221,7 @@ function alwaysFalse(reason: string): Type {
   };
 }
 
-/** The items of a list as it is written; an empty text is an empty list. */
+/** Splits a comma-separated list. An empty string is an empty list. */
 export function itemsOf(value: string): string[] {
   return value.trim() === '' ? [] : value.split(',').map((item) => item.trim());
 }

@@ -1,5 +1,5 @@
-// The configuration of a topic: checked, changed, and put into effect. A name that Kafka does not know is refused, a
-// value out of range too. A value that has no effect is accepted (config-definitions.ts).
+// Validates, alters and resolves topic configs. Unknown names and invalid values are rejected; configs without effect
+// are accepted.
 import type { TopicConfig, TopicConfigChange, TopicConfigEntry } from '../../../protocols/port/index.ts';
 import type { LogConfig } from '../../../storage/index.ts';
 import {
@@ -11,18 +11,17 @@ import {
   LONG_MAX_NUMBER,
 } from './config-definitions.ts';
 
-/** Kafka's names and values. */
 export type ConfigValues = Readonly<Record<string, string>>;
 
 /** A single node holds one replica of each partition. */
 const REPLICA_COUNT = 1;
 
-/** Names whose values have an effect, sorted. */
-export const HONOURED_NAMES: readonly string[] = DEFINITIONS.filter((each) => each.honoured).map(
-  (each) => each.name,
+/** Sorted names of the configs that have an effect. */
+export const HONOURED_NAMES: readonly string[] = DEFINITIONS.filter((definition) => definition.honoured).map(
+  (definition) => definition.name,
 );
 
-/** Undefined when every entry is valid, else a sentence about the first one that is not. */
+/** Returns an error message for the first invalid entry, or undefined. */
 export function checkTopicConfig(config: ConfigValues): string | undefined {
   for (const [name, value] of Object.entries(config)) {
     const problem = checkEntry(name, value);
@@ -34,25 +33,31 @@ export function checkTopicConfig(config: ConfigValues): string | undefined {
 function checkEntry(name: string, value: string): string | undefined {
   const definition = DEFINITION_BY_NAME.get(name);
   if (definition === undefined) return `unknown topic config "${name}"`;
-  const wanted = definition.check(value);
-  return wanted === undefined ? undefined : `topic config "${name}" must be ${wanted}, not "${value}"`;
+  const expected = definition.check(value);
+  return expected === undefined ? undefined : `topic config "${name}" must be ${expected}, not "${value}"`;
 }
 
 /** Whether a valid entry asks for behaviour that the hub does not provide. */
 export function isWithoutEffect(name: string, value: string): boolean {
   if (name === 'min.insync.replicas') return Number(value) > REPLICA_COUNT;
   const definition = DEFINITION_BY_NAME.get(name);
-  return definition !== undefined && !definition.honoured && !saysTheSame(definition, value);
+  return definition !== undefined && !definition.honoured && !matchesDefault(definition, value);
 }
 
-function saysTheSame({ type, default: byDefault, alsoTrue }: ConfigDefinition, value: string): boolean {
+function matchesDefault(
+  { type, default: defaultValue, equivalentValues }: ConfigDefinition,
+  value: string,
+): boolean {
   const trimmed = value.trim();
-  return (type === 'boolean' ? trimmed.toLowerCase() : trimmed) === byDefault || alsoTrue.includes(trimmed);
+  return (
+    (type === 'boolean' ? trimmed.toLowerCase() : trimmed) === defaultValue ||
+    equivalentValues.includes(trimmed)
+  );
 }
 
-/** Undefined unless entries in effect contradict each other. All have passed {@link checkTopicConfig}. */
+/** Returns an error message if effective values conflict. All entries must have passed {@link checkTopicConfig}. */
 export function checkTogether(topic: ConfigValues, defaults: ConfigValues): string | undefined {
-  // Exactly, as Kafka does: numbers so large are not told apart as floating-point ones.
+  // BigInt, because doubles cannot distinguish values near Long.MAX_VALUE.
   const lagOf = (name: string) => BigInt(valueInEffect(name, topic, defaults));
   const min = lagOf('min.compaction.lag.ms');
   const max = lagOf('max.compaction.lag.ms');
@@ -61,15 +66,15 @@ export function checkTogether(topic: ConfigValues, defaults: ConfigValues): stri
 }
 
 /**
- * What the topic's own entries are after the changes, or why they cannot be made. A deletion of what is not there
- * changes nothing, whatever its name. Items are appended to, and subtracted from, what is in effect (KIP-339).
+ * Applies changes to a topic's overrides. Deleting an unset config is a no-op, even if its name is unknown. `append`
+ * and `subtract` start from the effective value (KIP-339).
  */
 export function changedConfig(
   topic: ConfigValues,
   defaults: ConfigValues,
   changes: readonly TopicConfigChange[],
 ): { readonly config: ConfigValues } | { readonly problem: string } {
-  // Names are whatever a client sends: no keys of an object before they are checked.
+  // A Map, because unvalidated names such as `__proto__` are unsafe as object keys.
   const changed = new Map(Object.entries(topic));
   for (const { name, operation, value } of changes) {
     if (operation === 'delete') {
@@ -80,7 +85,7 @@ export function changedConfig(
       const definition = DEFINITION_BY_NAME.get(name);
       if (definition === undefined) return { problem: `unknown topic config "${name}"` };
       if (definition.type !== 'list')
-        return { problem: `topic config "${name}" is no list: nothing can be added to it or taken from it` };
+        return { problem: `cannot append to or subtract from topic config "${name}": it is not a list` };
       const items = itemsOf(changed.get(name) ?? valueInEffect(name, {}, defaults));
       const combined = (operation === 'append' ? appended : subtracted)(items, itemsOf(value));
       changed.set(name, combined.join(','));
@@ -91,22 +96,22 @@ export function changedConfig(
   return problem === undefined ? { config } : { problem };
 }
 
-function appended(items: readonly string[], more: readonly string[]): readonly string[] {
-  return [...new Set([...items, ...more])];
+function appended(items: readonly string[], added: readonly string[]): readonly string[] {
+  return [...new Set([...items, ...added])];
 }
 
-function subtracted(items: readonly string[], less: readonly string[]): readonly string[] {
-  return items.filter((item) => !less.includes(item));
+function subtracted(items: readonly string[], removed: readonly string[]): readonly string[] {
+  return items.filter((item) => !removed.includes(item));
 }
 
-/** Every config with what is in effect of it, by name. */
+/** Describes every config with its effective value. */
 export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfigEntry[] {
   const hidden = HIDDEN_DEFINITIONS.filter(({ name }) => Object.hasOwn(topic, name));
   return [...DEFINITIONS, ...hidden].map(({ name, type, default: defaultValue, documentation, honoured }) => {
-    // The shipped configuration spells out the defaults; that does not make them somebody's choice.
-    const written = Object.hasOwn(defaults, name) ? defaults[name]?.trim() : undefined;
-    const hubValue = written === defaultValue ? undefined : written;
-    const isOwn = Object.hasOwn(topic, name);
+    // A configured value that equals the built-in default is reported as the default.
+    const configured = Object.hasOwn(defaults, name) ? defaults[name]?.trim() : undefined;
+    const hubValue = configured === defaultValue ? undefined : configured;
+    const isOverridden = Object.hasOwn(topic, name);
     return {
       name,
       type,
@@ -115,15 +120,12 @@ export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues)
       hubValue,
       hasEffect: honoured,
       value: valueInEffect(name, topic, defaults),
-      source: isOwn ? 'topic' : hubValue === undefined ? 'default' : 'hub',
+      source: isOverridden ? 'topic' : hubValue === undefined ? 'default' : 'hub',
     };
   });
 }
 
-/**
- * What is in effect: the topic's own entries, else the hub's defaults for new topics, else Kafka's. All have
- * passed {@link checkTopicConfig}.
- */
+/** Resolves validated configs. Precedence: topic override, hub default, built-in default. */
 export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfig {
   const inEffect = (name: string) => valueInEffect(name, topic, defaults);
   return {
@@ -137,7 +139,7 @@ export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues
   };
 }
 
-/** The same in the store's words. */
+/** Like {@link effectiveTopicConfig}, for the storage layer's settings. */
 export function logConfigOf(topic: ConfigValues, defaults: ConfigValues): LogConfig {
   const inEffect = (name: string) => valueInEffect(name, topic, defaults);
   const policy = cleanupPolicyOf(inEffect('cleanup.policy'));
@@ -158,7 +160,7 @@ export function logConfigOf(topic: ConfigValues, defaults: ConfigValues): LogCon
   };
 }
 
-/** Kafka's largest long, and any negative value, say that there is no limit. */
+/** Long.MAX_VALUE and negative values mean "unlimited". */
 function limitOf(value: string): number {
   const number = Number(value);
   return number < 0 || number >= LONG_MAX_NUMBER ? Number.POSITIVE_INFINITY : number;

@@ -1,5 +1,5 @@
-// What the configuration declares of topics: in effect from the start and from each reload on, and changed there alone.
-// Whoever tries another way is told the line that says so. What it leaves open, anyone may change.
+// Topics declared in the configuration file. Declared settings can be changed only in the file; other attempts are
+// rejected with the declaration's location. Settings that the file omits can be changed freely.
 import type { TopicConfigChange, TopicError } from '../../../protocols/port/index.ts';
 import type { DeclaredTopic } from '../../config/broker-config.ts';
 
@@ -14,44 +14,46 @@ export class DeclaredTopics {
     this.#byName = byName(declared);
   }
 
-  /** `file:line`. */
+  /** The `file:line` of the topic's declaration. */
   at(name: string): string | undefined {
     const declared = this.#byName.get(name);
-    return declared && placeOf(declared);
+    return declared && locationOf(declared);
   }
 
   refuseDeletion(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
-    return declared && refusal(name, 'is declared', placeOf(declared), 'take it out');
+    return declared && declaredError(name, 'is declared', locationOf(declared), 'remove it');
   }
 
   refusePartitions(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
     if (declared === undefined || declared.partitions === -1) return undefined;
-    const at = declared.origin?.partitions ?? placeOf(declared);
-    return refusal(name, `has ${declared.partitions} partitions declared`, at, 'change it');
+    const at = declared.origin?.partitions ?? locationOf(declared);
+    return declaredError(name, `has ${declared.partitions} partitions declared`, at, 'change it');
   }
 
-  /** @param config all that the topic would say for itself. */
+  /** @param config the topic's complete overrides after the proposed change */
   refuseConfig(name: string, config: Readonly<Record<string, string>>): TopicError | undefined {
     const declared = this.#byName.get(name);
     if (declared === undefined) return undefined;
     for (const [key, value] of Object.entries(declared.config)) {
       if (Object.hasOwn(config, key) && config[key] === value) continue;
-      const at = declared.origin?.config[key] ?? placeOf(declared);
-      return refusal(name, `has ${key}=${value} declared`, at, 'change it');
+      const at = declared.origin?.config[key] ?? locationOf(declared);
+      return declaredError(name, `has ${key}=${value} declared`, at, 'change it');
     }
     return undefined;
   }
 }
 
-/** What has to be set so that the topic says what the file says; what it says beside that stays. */
+/** The changes that make a topic match its declaration. Undeclared overrides are kept. */
 export function missingConfig(
   { config }: DeclaredTopic,
-  own: Readonly<Record<string, string>>,
+  overrides: Readonly<Record<string, string>>,
 ): readonly TopicConfigChange[] {
   return Object.entries(config).flatMap(([name, value]) =>
-    Object.hasOwn(own, name) && own[name] === value ? [] : [{ name, operation: 'set' as const, value }],
+    Object.hasOwn(overrides, name) && overrides[name] === value
+      ? []
+      : [{ name, operation: 'set' as const, value }],
   );
 }
 
@@ -59,11 +61,11 @@ function byName(declared: readonly DeclaredTopic[]): ReadonlyMap<string, Declare
   return new Map(declared.map((topic) => [topic.name, topic]));
 }
 
-function placeOf({ origin }: DeclaredTopic): string {
+function locationOf({ origin }: DeclaredTopic): string {
   return origin?.topic ?? 'the configuration';
 }
 
-function refusal(name: string, says: string, at: string, todo: string): TopicError {
-  const message = `topic ${name} ${says} at ${at}: ${todo} there, and reload`;
+function declaredError(name: string, declaration: string, at: string, remedy: string): TopicError {
+  const message = `topic "${name}" ${declaration} at ${at}; ${remedy} there and reload`;
   return { error: 'declared', message, declaredAt: at };
 }

@@ -1,7 +1,7 @@
-// What the MetaStore holds about topics, and how it is read back.
+// Topic entries in the MetaStore.
 //
-//   topic/<name>       the topic: identity, configuration, the log of each partition
-//   leaders/<topicId>  who leads each partition, and since which epoch; apart, because it changes at every start
+//   topic/<name>       topic ID, configs and the log ID of each partition
+//   leaders/<topicId>  leader and epoch of each partition; separate because it changes at every start
 import type { MetaEntry } from '../../../storage/index.ts';
 
 export const TOPIC_PREFIX = 'topic/';
@@ -9,12 +9,12 @@ export const LEADERS_PREFIX = 'leaders/';
 
 export interface TopicRecord {
   readonly topicId: string;
-  /** `deleting` from the moment of the decision until the files are gone: a start resumes it. */
+  /** `deleting` until the files are removed. Startup resumes an interrupted deletion. */
   readonly state: 'live' | 'deleting';
   readonly internal: boolean;
-  /** Kafka's names and values, as asked for. */
+  /** The topic's config overrides. */
   readonly config: Readonly<Record<string, string>>;
-  /** Of each partition, the key of its incarnation in the store; never used twice. */
+  /** Each partition's key in the store. Log IDs are never reused. */
   readonly logIds: readonly number[];
 }
 
@@ -32,14 +32,14 @@ export interface StoredTopic {
 export const topicKeyOf = (name: string): string => TOPIC_PREFIX + name;
 export const leadersKeyOf = (topicId: string): string => LEADERS_PREFIX + topicId;
 
-/** Throws Error when the entry is not a topic's: then another program wrote it, and nothing must be guessed. */
+/** Throws if the entry is malformed. */
 export function readTopicEntry(entry: MetaEntry): StoredTopic {
   const name = entry.key.slice(TOPIC_PREFIX.length);
   if (!isTopicRecord(entry.value)) throw new Error(`meta entry ${entry.key} is not a topic`);
   return { name, revision: entry.revision, record: entry.value };
 }
 
-/** Throws Error as {@link readTopicEntry}. */
+/** Throws if the entry is malformed. */
 export function readLeadersEntry(entry: MetaEntry): readonly Leadership[] {
   const { value } = entry;
   if (Array.isArray(value) && value.every(isLeadership)) return value;
@@ -48,7 +48,7 @@ export function readLeadersEntry(entry: MetaEntry): readonly Leadership[] {
 
 function isTopicRecord(value: unknown): value is TopicRecord {
   if (typeof value !== 'object' || value === null) return false;
-  const record = value as Partial<Record<keyof TopicRecord, unknown>>; // any object may be read field by field
+  const record = value as Partial<Record<keyof TopicRecord, unknown>>;
   return (
     typeof record.topicId === 'string' &&
     (record.state === 'live' || record.state === 'deleting') &&
@@ -66,6 +66,6 @@ function isStringRecord(value: unknown): boolean {
 
 function isLeadership(value: unknown): value is Leadership {
   if (typeof value !== 'object' || value === null) return false;
-  const record = value as Partial<Record<keyof Leadership, unknown>>; // any object may be read field by field
+  const record = value as Partial<Record<keyof Leadership, unknown>>;
   return Number.isSafeInteger(record.nodeId) && Number.isSafeInteger(record.leaderEpoch);
 }

@@ -1,10 +1,10 @@
-// Which names a topic may have: Kafka's rules, and the names that the hub keeps to itself.
+// Kafka's topic name rules, and the reserved names.
 
 const NAME_LENGTH_MAX = 249;
 
 /**
- * Topics that hold the hub's own state, or Kafka's: clients neither make nor delete them. Other names that begin
- * with two underscores are ordinary, for Kafka's ecosystem uses them (`__debezium-heartbeat.…`).
+ * Internal topics, which clients cannot create or delete. Other names with two leading underscores are allowed, because
+ * Kafka tools use them (`__debezium-heartbeat.…`).
  */
 const RESERVED_NAMES: ReadonlySet<string> = new Set([
   '__cluster_metadata',
@@ -14,15 +14,15 @@ const RESERVED_NAMES: ReadonlySet<string> = new Set([
 ]);
 const RESERVED_PREFIX = '__mqtt_';
 
-/** Undefined when legal, else a sentence that says why not. */
+/** Returns why a name is invalid, or undefined if it is valid. */
 export function illegalTopicName(name: string): string | undefined {
   if (name === '') return 'a topic name must not be empty';
   if (name === '.' || name === '..') return 'a topic name must not be "." or ".."';
   if (name.length > NAME_LENGTH_MAX) {
-    return `a topic name has at most ${NAME_LENGTH_MAX} characters, this one has ${name.length}`;
+    return `a topic name must not be longer than ${NAME_LENGTH_MAX} characters; got ${name.length}`;
   }
   if (!/^[A-Za-z0-9._-]+$/.test(name)) {
-    return 'a topic name consists of A-Z, a-z, 0-9, ".", "_" and "-" only';
+    return 'a topic name may contain only ASCII alphanumerics, ".", "_" and "-"';
   }
   return undefined;
 }
@@ -31,10 +31,7 @@ export function isReservedTopicName(name: string): boolean {
   return RESERVED_NAMES.has(name) || name.startsWith(RESERVED_PREFIX);
 }
 
-/**
- * Names with the same key collide: Kafka's metrics write "." as "_", so Kafka refuses `a.b` beside `a_b`, and
- * tools built for it count on that.
- */
+/** Names with the same key collide. Kafka forbids `a.b` beside `a_b`, because metric names replace "." with "_". */
 export function collisionKeyOf(name: string): string {
   return name.replaceAll('.', '_');
 }

@@ -1,6 +1,5 @@
-// Makes the MetaStore's entries of topics anew from what the files say, when it was lost: names, ids and partitions are on
-// disk, and so are the hub's own states whole. What topics were configured to is not. So nothing of them is deleted until
-// somebody says again what they are to keep.
+// Rebuilds lost topic metadata from the data directory. Names, IDs and partitions can be recovered, but configs cannot,
+// so rebuilt topics have unlimited retention until they are reconfigured.
 import {
   counterKeyOf,
   type MetaCondition,
@@ -18,24 +17,24 @@ export interface FoundTopic {
   readonly partitions: number;
 }
 
-/** A topic that was compacted must not lose by age what compaction would have kept. */
+/** The default retention would delete live records of a formerly compacted topic. */
 const KEEP_ALL: TopicRecord['config'] = { 'retention.ms': '-1', 'retention.bytes': '-1' };
 
-/** Of aedes applications, which name their own. */
+/** Prefix of the aedes store's internal topics. */
 const AEDES_PREFIX = '__aedes_';
 
 /**
- * Into a MetaStore that has no topics, all in one transaction: a crash leaves one that is as lost as before, or one that is
- * whole. The index must have no rows: log ids begin anew, and old rows would be taken for those of other logs. Producer
- * ids go on far above any that was ever given: milliseconds since 1970 are more than a hub has producers.
+ * Writes the topics to a MetaStore that has none, in one transaction, so a crash cannot leave it partly rebuilt. The
+ * index must be empty: log IDs restart, and stale rows would be attributed to the wrong logs. The producer ID counter
+ * advances by the Unix time in milliseconds, far beyond any ID issued before.
  */
 export async function rebuildTopics(
   metaStore: MetaStore,
   topics: readonly FoundTopic[],
   nowMs: number,
 ): Promise<TransactResult> {
-  const logIds = await counterIn(metaStore, 'log-id');
-  const producerIds = await counterIn(metaStore, 'producer-id');
+  const logIds = await readCounter(metaStore, 'log-id');
+  const producerIds = await readCounter(metaStore, 'producer-id');
   let nextLogId = logIds.next;
   const entries = topics.map(({ name, topicId, partitions }) => {
     const internal = isReservedTopicName(name) || name.startsWith(AEDES_PREFIX);
@@ -62,8 +61,8 @@ export async function rebuildTopics(
   });
 }
 
-/** What it gives next, and the condition under which that is still so. */
-async function counterIn(metaStore: MetaStore, counter: string) {
+/** Returns a counter's next value and a condition that holds while the counter is unchanged. */
+async function readCounter(metaStore: MetaStore, counter: string) {
   const key = counterKeyOf(counter);
   const entry = await metaStore.get(key);
   const next = entry === undefined ? 0 : entry.value;

@@ -1,4 +1,4 @@
-// The topics that there are: by name and by id, how many, and who hears of a change. Changing them is topics.ts.
+// The in-memory index of topics by name and ID, with change notification.
 import type { Log, TopicChangeKind, TopicView } from '../../../protocols/port/index.ts';
 import { collisionKeyOf } from './names.ts';
 import type { HubTopic } from './topic.ts';
@@ -9,12 +9,11 @@ export class TopicDirectory {
   readonly #log: Log;
   readonly #byName = new Map<string, HubTopic>();
   readonly #byId = new Map<string, HubTopic>();
-  /** Collision key → name. */
-  readonly #taken = new Map<string, string>();
+  readonly #nameByCollisionKey = new Map<string, string>();
   readonly #listeners = new Set<(change: TopicChange) => void>();
   #sorted: readonly HubTopic[] | undefined;
   #partitionCount = 0;
-  #ordinaryCount = 0;
+  #userTopicCount = 0;
 
   constructor(loaded: readonly HubTopic[], log: Log) {
     this.#log = log;
@@ -29,9 +28,9 @@ export class TopicDirectory {
     return this.#byId.get(topicId);
   }
 
-  /** The topic that has this name, or one that collides with it. */
+  /** The existing topic name that equals or collides with `name`. */
   nameLike(name: string): string | undefined {
-    return this.#taken.get(collisionKeyOf(name));
+    return this.#nameByCollisionKey.get(collisionKeyOf(name));
   }
 
   list(): readonly HubTopic[] {
@@ -43,37 +42,36 @@ export class TopicDirectory {
     return this.#partitionCount;
   }
 
-  /** Topics that are not internal. */
+  /** Number of topics that are not internal. */
   get ordinaryCount(): number {
-    return this.#ordinaryCount;
+    return this.#userTopicCount;
   }
 
   add(topic: HubTopic): void {
     this.#insert(topic);
-    this.#announce({ kind: 'created', topic });
+    this.#notify({ kind: 'created', topic });
   }
 
   remove(topic: HubTopic): void {
     this.#byName.delete(topic.name);
     this.#byId.delete(topic.topicId);
-    this.#taken.delete(collisionKeyOf(topic.name));
+    this.#nameByCollisionKey.delete(collisionKeyOf(topic.name));
     this.#sorted = undefined;
     this.#partitionCount -= topic.partitions.length;
-    if (!topic.internal) this.#ordinaryCount--;
-    this.#announce({ kind: 'deleted', topic });
+    if (!topic.internal) this.#userTopicCount--;
+    this.#notify({ kind: 'deleted', topic });
   }
 
-  /** Another view of the same topic. */
   replace(before: HubTopic, topic: HubTopic, kind: 'configured' | 'extended'): void {
     this.#byName.set(topic.name, topic);
     this.#byId.set(topic.topicId, topic);
     this.#sorted = undefined;
     this.#partitionCount += topic.partitions.length - before.partitions.length;
-    this.#announce({ kind, topic });
+    this.#notify({ kind, topic });
   }
 
   onChange(listener: (change: TopicChange) => void): () => void {
-    // Its own entry, so that one function given twice is called and removed twice.
+    // The wrapper lets the same function be registered more than once.
     const entry = (change: TopicChange) => listener(change);
     this.#listeners.add(entry);
     return () => this.#listeners.delete(entry);
@@ -82,19 +80,19 @@ export class TopicDirectory {
   #insert(topic: HubTopic): void {
     this.#byName.set(topic.name, topic);
     this.#byId.set(topic.topicId, topic);
-    this.#taken.set(collisionKeyOf(topic.name), topic.name);
+    this.#nameByCollisionKey.set(collisionKeyOf(topic.name), topic.name);
     this.#sorted = undefined;
     this.#partitionCount += topic.partitions.length;
-    if (!topic.internal) this.#ordinaryCount++;
+    if (!topic.internal) this.#userTopicCount++;
   }
 
-  #announce(change: TopicChange): void {
+  #notify(change: TopicChange): void {
     this.#log.info(EVENTS[change.kind], { topic: change.topic.name, topicId: change.topic.topicId });
     for (const listener of this.#listeners) {
       try {
         listener(change);
       } catch (error) {
-        // One front end's fault must not keep the others from hearing of it.
+        // A failing listener must not prevent the others from being notified.
         this.#log.error('listener-failed', { topic: change.topic.name, error });
       }
     }

@@ -1,13 +1,13 @@
-// Opens again what failed because the disk was full. Such a log has lost nothing that was promised: it is closed, what
-// nobody was told of is cut, and under the next leader epoch it takes appends again. Other failures stay as they are
-// until a restart or until somebody asks for it: a disk that could not flush is not to be trusted by itself.
+// Reopens partitions that failed on a full disk. Such a log has lost no acknowledged records: it is closed, its
+// unacknowledged tail is truncated, and it resumes under the next leader epoch. Other failures need a restart or an
+// explicit reopen, because a disk that failed a flush cannot be trusted.
 import type { Clock, Log, Timer } from '../../../protocols/port/index.ts';
 import { type LogStore, StorageError } from '../../../storage/index.ts';
 import { REOPENING_DELAY_MAX_MS, REOPENING_DELAY_MIN_MS, REOPENING_FREE_BYTES } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import type { HubTopics } from './topics.ts';
 
-export interface ReopeningOptions {
+interface ReopeningOptions {
   readonly topics: HubTopics;
   readonly store: LogStore;
   readonly clock: Clock;
@@ -16,7 +16,7 @@ export interface ReopeningOptions {
 
 export class Reopening {
   readonly #options: ReopeningOptions;
-  /** Those that wait for room. */
+  /** Partitions waiting for free space. */
   readonly #waiting = new Set<HubPartition>();
   #timer: Timer | undefined;
   #delayMs = REOPENING_DELAY_MIN_MS;
@@ -27,15 +27,15 @@ export class Reopening {
     this.#options = options;
   }
 
-  /** The partition's log has just failed. */
+  /** Schedules a reopen if the partition failed on a full disk. */
   failed(partition: HubPartition): void {
     const cause = partition.log?.failed?.cause;
     if (!(cause instanceof StorageError) || cause.code !== 'disk-full') return;
     this.#waiting.add(partition);
-    this.#wait();
+    this.#schedule();
   }
 
-  /** Opens the partition's log again whatever made it fail, if it did. Resolves with whether it takes appends. */
+  /** Reopens a failed partition regardless of the cause. Returns whether it accepts appends. */
   async reopen(partition: HubPartition): Promise<boolean> {
     await this.#reopenAll([partition]);
     this.#waiting.delete(partition);
@@ -48,7 +48,7 @@ export class Reopening {
     this.#waiting.clear();
   }
 
-  #wait(): void {
+  #schedule(): void {
     if (this.#closed || this.#running || this.#timer !== undefined || this.#waiting.size === 0) return;
     this.#timer = this.#options.clock.setTimer(this.#delayMs, () => {
       this.#timer = undefined;
@@ -58,12 +58,12 @@ export class Reopening {
 
   async #run(): Promise<void> {
     this.#running = true;
-    if (await this.#hasRoom()) await this.#reopenWaiting();
+    if (await this.#hasFreeSpace()) await this.#reopenWaiting();
     this.#running = false;
-    this.#wait();
+    this.#schedule();
   }
 
-  async #hasRoom(): Promise<boolean> {
+  async #hasFreeSpace(): Promise<boolean> {
     const { store } = this.#options;
     if (store.isDiskShort) return false;
     const freeBytes = await store.freeBytes();
@@ -75,26 +75,26 @@ export class Reopening {
     for (const partition of this.#waiting) {
       if (partition.deleted || partition.log?.failed === undefined) this.#waiting.delete(partition);
     }
-    // What does not open now may never do; it must not raise its leader epoch each second.
+    // Back off, because every attempt increments the leader epoch and the failure may be permanent.
     const isDone = this.#waiting.size === 0;
     this.#delayMs = isDone ? REOPENING_DELAY_MIN_MS : Math.min(2 * this.#delayMs, REOPENING_DELAY_MAX_MS);
   }
 
-  /** Topic by topic: the leaders of a topic's partitions are one entry of the MetaStore. */
+  /** Groups by topic, because a topic's leader epochs are one MetaStore entry. */
   async #reopenAll(partitions: readonly HubPartition[]): Promise<void> {
     const { topics, log } = this.#options;
     const byTopic = new Map<string, HubPartition[]>();
     for (const partition of partitions) {
-      const known = byTopic.get(partition.topicId);
-      if (known === undefined) byTopic.set(partition.topicId, [partition]);
-      else known.push(partition);
+      const group = byTopic.get(partition.topicId);
+      if (group === undefined) byTopic.set(partition.topicId, [partition]);
+      else group.push(partition);
     }
-    for (const [topicId, failed] of byTopic) {
+    for (const [topicId, onLogFailed] of byTopic) {
       if (this.#closed) return;
       try {
-        await topics.reopen(topicId, failed);
+        await topics.reopen(topicId, onLogFailed);
       } catch (error) {
-        log.error('partitions-not-reopened', { partitions: failed.map(({ name }) => name), error });
+        log.error('partitions-not-reopened', { partitions: onLogFailed.map(({ name }) => name), error });
       }
     }
   }

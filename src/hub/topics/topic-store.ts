@@ -1,5 +1,5 @@
-// Topics between the MetaStore and the files: loading them at the start, opening their logs, deleting them. A
-// deletion is decided in the MetaStore first and ends there last, so whatever a crash interrupts goes on.
+// Keeps topic metadata and topic files consistent. A deletion is marked in the MetaStore first and its entry is removed
+// last, so it can be resumed after a crash.
 import type { TopicError } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { type LogStore, type MetaStore, StorageError, type TransactResult } from '../../../storage/index.ts';
@@ -19,15 +19,14 @@ import {
 } from './meta-records.ts';
 import { type HubTopic, makeTopic, reconfiguredTopic, type TopicSurroundings } from './topic.ts';
 
-export interface TopicStoreOptions extends TopicSurroundings {
+interface TopicStoreOptions extends TopicSurroundings {
   readonly metaStore: MetaStore;
   readonly store: LogStore;
   readonly nodeId: number;
-  /** The log of a partition takes no appends any more. */
+  /** Called when a partition's log stops accepting appends. */
   readonly onLogFailed: (partition: HubPartition) => void;
 }
 
-/** Leaders of one topic as stored: `revision` undefined when the entry is missing. */
 interface StoredLeaders {
   readonly revision: number | undefined;
   readonly leaders: readonly Leadership[];
@@ -43,10 +42,9 @@ export class TopicStore {
   }
 
   /**
-   * Finishes deletions that were interrupted, raises the leader epoch of every partition in one transaction and
-   * opens the logs. A partition that does not open stays behind and says why, and so does a topic that only the
-   * files know of: whoever loses the MetaStore must hear of it. Throws when the MetaStore cannot
-   * be read or does not take the epochs: nothing may be appended then.
+   * Finishes interrupted deletions, increments all leader epochs in one transaction and opens the logs. Logs an error
+   * for each partition that fails to open and each topic on disk without metadata. Throws if the MetaStore cannot be
+   * read or the epochs cannot be stored, since appending would then be unsafe.
    */
   async load(): Promise<readonly HubTopic[]> {
     const stored = (await this.#options.metaStore.list(TOPIC_PREFIX)).map(readTopicEntry);
@@ -61,11 +59,11 @@ export class TopicStore {
     const live = stored.filter(({ record }) => record.state === 'live');
     const topics = await this.#raiseEpochs(live);
     await this.#openAll(topics);
-    await this.#reportStrangers(new Set(stored.map(({ name }) => name)));
+    await this.#reportUnknownTopics(new Set(stored.map(({ name }) => name)));
     return topics;
   }
 
-  /** Makes the topic: in the MetaStore, then its files. Nothing is left of it when it fails, now or later. */
+  /** Creates the metadata, then the files. Deletes the topic again if a partition cannot be created. */
   async create(name: string, record: TopicRecord): Promise<HubTopic | TopicError> {
     const leaders = record.logIds.map(() => ({ nodeId: this.#options.nodeId, leaderEpoch: 0 }));
     const result = await this.#options.metaStore.transact({
@@ -81,17 +79,16 @@ export class TopicStore {
     const unopened = topic.partitions.find((partition) => partition.log === undefined);
     if (unopened === undefined) return topic;
     await this.delete(topic);
-    return { error: 'storage', message: `${unopened.name} could not be made` };
+    return { error: 'storage', message: `partition ${unopened.name} could not be created` };
   }
 
-  /** Decides the deletion and carries it out. Once decided, the handles are dead whatever happens to the files. */
   async delete(topic: HubTopic): Promise<undefined | TopicError> {
     const error = await this.markDeleting(topic);
     if (error !== undefined) return error;
     return this.finishDeletion(topic.name, topic.record);
   }
 
-  /** The decision alone. */
+  /** Durably marks the topic as deleted and invalidates its partition handles. */
   async markDeleting({ name, record, revision, partitions }: HubTopic): Promise<undefined | TopicError> {
     const result = await this.#options.metaStore.transact({
       if: [{ key: topicKeyOf(name), revision }],
@@ -102,7 +99,7 @@ export class TopicStore {
     return undefined;
   }
 
-  /** Deletes the files, then the record. What fails is tried again at the next start or creation. */
+  /** Deletes the files, then the metadata. A failure is retried at startup or when the name is reused. */
   async finishDeletion(name: string, record: TopicRecord): Promise<undefined | TopicError> {
     const { metaStore, store, log } = this.#options;
     try {
@@ -115,7 +112,7 @@ export class TopicStore {
     return result.outcome === 'applied' ? undefined : topicErrorOf(result, `delete topic ${name}`);
   }
 
-  /** The topic with other entries of its own, in effect on its logs. */
+  /** Stores new config overrides and applies them to the open logs. */
   async setConfig(topic: HubTopic, config: TopicRecord['config']): Promise<HubTopic | TopicError> {
     const record: TopicRecord = { ...topic.record, config };
     const result = await this.#options.metaStore.transact({
@@ -129,8 +126,8 @@ export class TopicStore {
   }
 
   /**
-   * The topic with as many more partitions, their logs open. One that does not open stays behind and says why, as at the
-   * start: what is decided in the MetaStore is not taken back. Rejects with StorageError before that.
+   * Adds `count` partitions and opens their logs. The metadata is not rolled back if a log fails to open; that
+   * partition reports the error. Rejects with StorageError only before the metadata changes.
    */
   async addPartitions(topic: HubTopic, count: number): Promise<HubTopic | TopicError> {
     const { metaStore, nodeId } = this.#options;
@@ -164,21 +161,20 @@ export class TopicStore {
     return extended;
   }
 
-  /** The topic's record in the MetaStore, when a deletion has not come to its end. */
+  /** Returns the topic's record if its deletion is unfinished. */
   async interruptedDeletion(name: string): Promise<TopicRecord | undefined> {
     const entry = await this.#options.metaStore.get(topicKeyOf(name));
     const record = entry === undefined ? undefined : readTopicEntry(entry).record;
     return record?.state === 'deleting' ? record : undefined;
   }
 
-  /** As many log ids that no partition ever had. Rejects with StorageError. */
   allocateLogIds(count: number): Promise<readonly number[]> {
     return this.#logIds.allocateMany(count);
   }
 
   /**
-   * Closes the logs of these partitions that failed, or never opened, and opens them again under the next leader epochs,
-   * raised in one transaction first. Those that do not open answer with why. Throws when the epochs cannot be raised.
+   * Reopens the given partitions that have failed or never opened, after incrementing their leader epochs in one
+   * transaction. Throws if the epochs cannot be stored.
    */
   async reopen(topic: HubTopic, partitions: readonly HubPartition[]): Promise<void> {
     const { store, log } = this.#options;
@@ -191,10 +187,10 @@ export class TopicStore {
       try {
         if (partition.log !== undefined) await store.closePartition(partition.log);
       } catch (error) {
-        // It is closed all the same, and what it holds is for the opening to judge.
+        // The log is closed despite the error, and recovery validates its contents.
         log.warn('failed-log-not-closed', { partition: partition.name, error });
       }
-      const leaderEpoch = leaderEpochs[partition.partition]!; // there is one of each partition
+      const leaderEpoch = leaderEpochs[partition.partition]!;
       await this.#open(topic, partition, leaderEpoch);
       if (partition.leaderEpoch === leaderEpoch) {
         const logEndOffset = partition.log?.logEndOffset;
@@ -203,32 +199,32 @@ export class TopicStore {
     });
   }
 
-  /** Of all partitions of the topic, as they are after the transaction. */
+  /** Increments the epochs of `partitions` and returns the epochs of all the topic's partitions. */
   async #raiseEpochsOf(topic: HubTopic, partitions: readonly HubPartition[]): Promise<readonly number[]> {
     const { metaStore, nodeId } = this.#options;
     const key = leadersKeyOf(topic.topicId);
     const entry = await metaStore.get(key);
-    const raised = topic.partitions.map((each): Leadership => {
-      const before = entry === undefined ? undefined : readLeadersEntry(entry)[each.partition];
-      const leaderEpoch = Math.max(before?.leaderEpoch ?? 0, each.leaderEpoch);
-      return { nodeId, leaderEpoch: partitions.includes(each) ? leaderEpoch + 1 : leaderEpoch };
+    const raised = topic.partitions.map((handle): Leadership => {
+      const before = entry === undefined ? undefined : readLeadersEntry(entry)[handle.partition];
+      const leaderEpoch = Math.max(before?.leaderEpoch ?? 0, handle.leaderEpoch);
+      return { nodeId, leaderEpoch: partitions.includes(handle) ? leaderEpoch + 1 : leaderEpoch };
     });
     const condition =
       entry === undefined ? { key, absent: true as const } : { key, revision: entry.revision };
     const result = await metaStore.transact({ if: [condition], put: [{ key, value: raised }] });
     if (result.outcome === 'unknown') throw result.cause;
     if (result.outcome === 'refused')
-      throw new Error(`leaders of ${topic.name} changed while they were raised`);
+      throw new Error(`leader epochs of topic "${topic.name}" were modified concurrently`);
     return raised.map(epochOf);
   }
 
-  async #reportStrangers(known: ReadonlySet<string>): Promise<void> {
+  async #reportUnknownTopics(known: ReadonlySet<string>): Promise<void> {
     const { store, log } = this.#options;
     for (const topic of await store.topicsOnDisk()) {
       if (!known.has(topic))
         log.error('topic-unknown', {
           topic,
-          reason: 'its records are on disk, and the MetaStore has no such topic',
+          reason: 'the topic has files on disk but no metadata',
         });
     }
   }
@@ -254,7 +250,7 @@ export class TopicStore {
     });
     if (result.outcome === 'unknown') throw result.cause;
     if (result.outcome === 'refused')
-      throw new Error(`leaders changed while they were raised: ${result.key}`);
+      throw new Error(`leader epochs were modified concurrently: ${result.key}`);
     return stored.map(({ name, revision, record }, index) =>
       makeTopic(name, revision, record, raised[index]!.map(epochOf), this.#options),
     );
@@ -267,7 +263,7 @@ export class TopicStore {
     );
   }
 
-  /** Of each topic, of each partition, the highest epoch found on disk. */
+  /** The highest leader epoch on disk, by topic and partition. */
   async #diskEpochs(stored: readonly StoredTopic[]): Promise<readonly (readonly number[])[]> {
     const { store, log } = this.#options;
     const epochs = stored.map(({ record }) => record.logIds.map(() => 0));
@@ -278,7 +274,7 @@ export class TopicStore {
       try {
         epochs[index]![partition] = await store.diskLeaderEpoch(topic.name, topic.record.topicId, partition);
       } catch (error) {
-        // The log will not open with an epoch that is too low, and then says so itself.
+        // If the resulting epoch is too low, opening the log fails and reports it.
         log.warn('disk-epoch-unknown', { partition: `${topic.name}-${partition}`, error });
       }
     });
@@ -306,7 +302,7 @@ export class TopicStore {
       });
       partition.open(partitionLog, () => onLogFailed(partition));
     } catch (error) {
-      // One bad partition never stops the others: it answers with this error until it is repaired.
+      // A failed partition does not stop the others. It returns this error until it is repaired.
       log.error('partition-not-opened', { partition: partition.name, error });
       partition.failToOpen(asStorageError(error));
     }
@@ -321,11 +317,11 @@ function asStorageError(error: unknown): StorageError {
   return error instanceof StorageError ? error : new StorageError('io', 'unexpected error', error);
 }
 
-function topicErrorOf(result: Exclude<TransactResult, { outcome: 'applied' }>, doing: string): TopicError {
+function topicErrorOf(result: Exclude<TransactResult, { outcome: 'applied' }>, action: string): TopicError {
   if (result.outcome === 'refused') {
-    return { error: 'conflict', message: `could not ${doing}: it was changed at the same time` };
+    return { error: 'conflict', message: `could not ${action}: it was modified concurrently` };
   }
-  return { error: 'unknown-outcome', message: `could not ${doing}: ${result.cause.message}` };
+  return { error: 'unknown-outcome', message: `could not ${action}: ${result.cause.message}` };
 }
 
 /**
@@ -335,10 +331,10 @@ function topicErrorOf(result: Exclude<TransactResult, { outcome: 'applied' }>, d
 export function refuseLostMeta(dataDirectory: string, topicsOnDisk: readonly string[]): void {
   const topics = topicsOnDisk.toSorted();
   if (topics.length === 0) return;
-  const some = topics.length > 3 ? `${topics.slice(0, 3).join(', ')}, …` : topics.join(', ');
+  const examples = topics.length > 3 ? `${topics.slice(0, 3).join(', ')}, …` : topics.join(', ');
   throw new StorageError(
     'data-directory',
-    `meta/ in ${dataDirectory} was lost: it has no topics, and there are ${topics.length} topics on disk (${some}). ` +
-      'Put back its copy, or let `polylog log rebuild-meta` make it anew from what the topics say',
+    `topic metadata is missing: meta/ in ${dataDirectory} has no topics, but there are ${topics.length} topics on disk (${examples}). ` +
+      'Restore meta/ from a backup, or run `polylog log rebuild-meta`',
   );
 }

@@ -1,4 +1,4 @@
-// A topic as the hub holds it: what the MetaStore says of it, and a handle for each partition.
+// The hub's view of a topic: its metadata and a handle for each partition.
 import type { Clock, Log, TopicView } from '../../../protocols/port/index.ts';
 import type { LogConfig } from '../../../storage/index.ts';
 import { HubPartition } from '../partition.ts';
@@ -10,42 +10,37 @@ export interface HubTopic extends TopicView {
   /** The topic's record in the MetaStore, and its revision there. */
   readonly record: TopicRecord;
   readonly revision: number;
-  /** What the topic's configuration means to its logs. */
   readonly logConfig: LogConfig;
 }
 
 export interface TopicSurroundings {
   readonly clock: Clock;
   readonly log: Log;
-  /** Topic config of new topics where they say nothing themselves. */
+  /** Defaults for the configs that a topic does not override. */
   readonly defaultConfig: Readonly<Record<string, string>>;
 }
 
-/** What users want of their topics does not count for the hub's own: their segments are small, to be replayed quickly. */
+/** Internal topics ignore the configured defaults, and use smaller segments for faster replay. */
 export const INTERNAL_DEFAULTS: Readonly<Record<string, string>> = { 'segment.bytes': '104857600' };
 
-/**
- * @param leaderEpochs of each partition
- * @param known handles of its first partitions; the others are new and have no log yet
- */
+/** @param existing handles to reuse for the first partitions; the remaining handles are created without a log */
 export function makeTopic(
   name: string,
   revision: number,
   record: TopicRecord,
   leaderEpochs: readonly number[],
   { clock, log, defaultConfig }: TopicSurroundings,
-  known: readonly HubPartition[] = [],
+  existing: readonly HubPartition[] = [],
 ): HubTopic {
   const { topicId, internal } = record;
   const partitions = leaderEpochs.map(
     (leaderEpoch, partition) =>
-      known[partition] ??
+      existing[partition] ??
       new HubPartition({ topic: name, topicId, partition, leaderEpoch, internal, clock, log }),
   );
   return { name, topicId, internal, partitions, record, revision, ...configsOf(record, defaultConfig) };
 }
 
-/** The same topic and partitions under another configuration. */
 export function reconfiguredTopic(
   topic: HubTopic,
   revision: number,

@@ -1,5 +1,5 @@
-// The topics: finding, making and deleting them. Changes to names that could collide take their turns, so between
-// checking that a name is free and taking it nothing else can take it; concurrent first uses share one creation.
+// Implements the port's `Topics`. Changes are serialized per collision key, so checking that a name is free and
+// creating the topic are atomic.
 import { isDeepStrictEqual } from 'node:util';
 import type {
   CreateTopicRequest,
@@ -30,19 +30,19 @@ import {
 } from './topic.ts';
 import type { TopicStore } from './topic-store.ts';
 
-/** What changes with the configuration is read at each use. */
-export interface TopicsOptions extends TopicSurroundings {
+/** The defaults change on reload, so they must not be cached. */
+interface TopicsOptions extends TopicSurroundings {
   readonly topicStore: TopicStore;
   readonly defaults: TopicDefaults;
   readonly declared: DeclaredTopics;
   readonly random: Random;
-  /** Appends are refused, for less is free on the disk than its reserve. */
+  /** Whether free disk space is below the reserve. */
   readonly isDiskShort: () => boolean;
 }
 
 type AlterOptions = NonNullable<Parameters<Topics['alterConfig']>[2]>;
 
-/** A request that has passed the checks that need no turn. */
+/** A create request that has passed the checks that need no lock. */
 interface Plan {
   readonly name: string;
   readonly partitions: number;
@@ -53,34 +53,34 @@ interface Plan {
 
 export class HubTopics implements Topics {
   readonly #options: TopicsOptions;
-  readonly #directory: TopicDirectory;
-  /** Of topics that are being made or extended. */
+  readonly #registry: TopicDirectory;
+  /** Partitions being created, which count toward the limit. */
   #plannedPartitions = 0;
-  /** By collision key. */
-  readonly #turns = new Turns();
-  /** Name → the creation that its first users share. */
-  readonly #ensuring = new Map<string, Promise<TopicView | TopicError>>();
+  /** Keyed by collision key. */
+  readonly #locks = new Turns();
+  /** Auto-creations in progress, by topic name. */
+  readonly #autoCreating = new Map<string, Promise<TopicView | TopicError>>();
 
   constructor(options: TopicsOptions, loaded: readonly HubTopic[]) {
     this.#options = options;
-    this.#directory = new TopicDirectory(loaded, options.log);
+    this.#registry = new TopicDirectory(loaded, options.log);
     warnAboutConfigsWithoutEffect(this, options.log);
   }
 
   get(name: string): HubTopic | undefined {
-    return this.#directory.get(name);
+    return this.#registry.get(name);
   }
 
   getById(topicId: string): HubTopic | undefined {
-    return this.#directory.getById(topicId);
+    return this.#registry.getById(topicId);
   }
 
   list(): readonly HubTopic[] {
-    return this.#directory.list();
+    return this.#registry.list();
   }
 
   partition(name: string, partition: number): HubPartition | undefined {
-    return this.#directory.get(name)?.partitions[partition];
+    return this.#registry.get(name)?.partitions[partition];
   }
 
   illegalName(name: string): string | undefined {
@@ -92,47 +92,46 @@ export class HubTopics implements Topics {
   }
 
   async create(request: CreateTopicRequest): Promise<TopicView | TopicError> {
-    if (isReservedTopicName(request.name) && this.#directory.get(request.name) === undefined) {
-      return refuseInternal(request.name);
+    if (isReservedTopicName(request.name) && this.#registry.get(request.name) === undefined) {
+      return internalTopicError(request.name);
     }
     return this.#create(request, false);
   }
 
-  /** The hub's own topic of that name, made when it is missing. */
+  /** Returns an internal topic, creating it if needed. */
   async ensureInternal(
     name: string,
     partitions: number,
     config: Readonly<Record<string, string>>,
   ): Promise<HubTopic | TopicError> {
-    const existing = this.#directory.get(name);
+    const existing = this.#registry.get(name);
     if (existing !== undefined) return existing;
-    const made = await this.#create({ name, partitions, replicationFactor: 1, config }, true);
-    return 'error' in made && made.error === 'exists' ? (this.#directory.get(name) ?? made) : made;
+    const created = await this.#create({ name, partitions, replicationFactor: 1, config }, true);
+    return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }
 
   async delete(name: string): Promise<undefined | TopicError> {
-    return this.#turns.run(collisionKeyOf(name), async () => {
-      const topic = this.#directory.get(name);
-      if (topic === undefined) return { error: 'unknown-topic', message: `there is no topic ${name}` };
-      if (topic.internal) return refuseInternal(name);
+    return this.#locks.run(collisionKeyOf(name), async () => {
+      const topic = this.#userTopic(name);
+      if ('error' in topic) return topic;
       const declared = this.#options.declared.refuseDeletion(name);
       if (declared !== undefined) return declared;
       const error = await this.#options.topicStore.markDeleting(topic);
       if (error !== undefined) return error;
-      this.#directory.remove(topic);
+      this.#registry.remove(topic);
       return this.#options.topicStore.finishDeletion(name, topic.record);
     });
   }
 
   ensure(name: string): Promise<TopicView | TopicError> {
-    const existing = this.#directory.get(name);
+    const existing = this.#registry.get(name);
     if (existing?.internal === false) return Promise.resolve(existing);
-    const shared = this.#ensuring.get(name);
+    const shared = this.#autoCreating.get(name);
     if (shared !== undefined) return shared;
-    const refusal = this.#refuseFirstUse(name);
-    if (refusal !== undefined) return Promise.resolve(refusal);
-    const creation = this.#createByFirstUse(name).finally(() => this.#ensuring.delete(name));
-    this.#ensuring.set(name, creation);
+    const rejection = this.#checkAutoCreate(name);
+    if (rejection !== undefined) return Promise.resolve(rejection);
+    const creation = this.#autoCreate(name).finally(() => this.#autoCreating.delete(name));
+    this.#autoCreating.set(name, creation);
     return creation;
   }
 
@@ -153,13 +152,13 @@ export class HubTopics implements Topics {
     return this.#addPartitions(name, total, options, () => this.#options.declared.refusePartitions(name));
   }
 
-  /** Makes the topic, or gives it what the configuration says of it. Partitions never become fewer. */
+  /** Creates or alters a topic to match its declaration. Never removes partitions. */
   async declare(declared: DeclaredTopic, validateOnly: boolean): Promise<undefined | TopicError> {
     const { name, partitions, config } = declared;
-    const topic = this.#directory.get(name);
+    const topic = this.#registry.get(name);
     if (topic === undefined) {
-      const made = await this.create({ name, partitions, replicationFactor: -1, config, validateOnly });
-      return 'error' in made ? made : undefined;
+      const created = await this.create({ name, partitions, replicationFactor: -1, config, validateOnly });
+      return 'error' in created ? created : undefined;
     }
     const changes = missingConfig(declared, topic.record.config);
     const error = changes.length === 0 ? undefined : await this.#alterConfig(name, changes, { validateOnly });
@@ -167,32 +166,30 @@ export class HubTopics implements Topics {
     return this.#addPartitions(name, partitions, { validateOnly });
   }
 
-  /** The defaults are others: topics that say nothing themselves follow them. The hub's own do not. */
+  /** Applies changed defaults to all topics except the internal ones. */
   applyDefaults(): void {
     for (const topic of this.list()) if (!topic.internal) this.#refresh(topic);
   }
-
-  // ------------------------------------------------------------------------------------------- changing
 
   async #alterConfig(
     name: string,
     changes: readonly TopicConfigChange[],
     { others = 'kept', validateOnly = false, expected }: AlterOptions,
-    refusal: (config: TopicRecord['config']) => TopicError | undefined = () => undefined,
+    checkDeclared: (config: TopicRecord['config']) => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
-    return this.#turns.run(collisionKeyOf(name), async () => {
-      const topic = this.#changeable(name);
+    return this.#locks.run(collisionKeyOf(name), async () => {
+      const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
       if (expected !== undefined && expected !== topic)
-        return { error: 'conflict', message: `topic ${name} was changed meanwhile` };
-      const own = others === 'kept' ? topic.record.config : {};
-      const changed = changedConfig(own, this.#options.defaultConfig, changes);
+        return { error: 'conflict', message: `topic "${name}" was modified concurrently` };
+      const overrides = others === 'kept' ? topic.record.config : {};
+      const changed = changedConfig(overrides, this.#options.defaultConfig, changes);
       if ('problem' in changed) return { error: 'invalid-config', message: changed.problem };
-      const refused = refusal(changed.config);
-      if (refused !== undefined || validateOnly) return refused;
+      const rejection = checkDeclared(changed.config);
+      if (rejection !== undefined || validateOnly) return rejection;
       const configured = await this.#options.topicStore.setConfig(topic, changed.config);
       if ('error' in configured) return configured;
-      this.#directory.replace(topic, configured, 'configured');
+      this.#registry.replace(topic, configured, 'configured');
       return undefined;
     });
   }
@@ -203,23 +200,23 @@ export class HubTopics implements Topics {
     { validateOnly = false }: NonNullable<Parameters<Topics['addPartitions']>[2]> = {},
     declared: () => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
-    return this.#turns.run(collisionKeyOf(name), async () => {
-      const topic = this.#changeable(name);
+    return this.#locks.run(collisionKeyOf(name), async () => {
+      const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
       const count = total - topic.partitions.length;
-      const refusal = declared() ?? this.#refusePartitions(topic, total);
-      if (refusal !== undefined || validateOnly) return refusal;
+      const rejection = declared() ?? this.#checkPartitionCount(topic, total);
+      if (rejection !== undefined || validateOnly) return rejection;
       this.#plannedPartitions += count;
       const extended = await this.#extend(topic, count);
       this.#plannedPartitions -= count;
       if ('error' in extended) return extended;
-      this.#directory.replace(topic, extended, 'extended');
+      this.#registry.replace(topic, extended, 'extended');
       return undefined;
     });
   }
 
   describeConfig(name: string): readonly TopicConfigEntry[] | undefined {
-    const record = this.#directory.get(name)?.record;
+    const record = this.#registry.get(name)?.record;
     if (record === undefined) return undefined;
     return describeTopicConfig(
       record.config,
@@ -227,41 +224,39 @@ export class HubTopics implements Topics {
     );
   }
 
-  describeNewConfig(own: Readonly<Record<string, string>>): readonly TopicConfigEntry[] {
-    return describeTopicConfig(own, this.#options.defaultConfig);
+  describeNewConfig(overrides: Readonly<Record<string, string>>): readonly TopicConfigEntry[] {
+    return describeTopicConfig(overrides, this.#options.defaultConfig);
   }
 
-  /** Opens the logs of partitions that failed again. In the topic's turn: it must not be deleted meanwhile. */
+  /** Reopens failed partitions. Holds the topic's lock to exclude a concurrent deletion. */
   async reopen(topicId: string, partitions: readonly HubPartition[]): Promise<void> {
-    const name = this.#directory.getById(topicId)?.name;
+    const name = this.#registry.getById(topicId)?.name;
     if (name === undefined) return;
-    await this.#turns.run(collisionKeyOf(name), async () => {
-      const topic = this.#directory.getById(topicId);
+    await this.#locks.run(collisionKeyOf(name), async () => {
+      const topic = this.#registry.getById(topicId);
       if (topic !== undefined) await this.#options.topicStore.reopen(topic, partitions);
     });
   }
 
   onChange(listener: (change: TopicChange) => void): () => void {
-    return this.#directory.onChange(listener);
+    return this.#registry.onChange(listener);
   }
-
-  // ------------------------------------------------------------------------------------------- creating
 
   async #create(request: CreateTopicRequest, internal: boolean): Promise<HubTopic | TopicError> {
     const plan = this.#planOf(request, internal);
     if ('error' in plan) return plan;
-    return this.#turns.run(collisionKeyOf(plan.name), async () => {
-      const refusal = this.#refusePlan(plan);
-      if (refusal !== undefined) return refusal;
+    return this.#locks.run(collisionKeyOf(plan.name), async () => {
+      const rejection = this.#checkPlan(plan);
+      if (rejection !== undefined) return rejection;
       if (plan.validateOnly) return this.#plannedTopic(plan);
       this.#plannedPartitions += plan.partitions;
-      const made = await this.#carryOut(plan);
+      const created = await this.#executePlan(plan);
       this.#plannedPartitions -= plan.partitions;
-      if ('error' in made) return made;
-      this.#directory.add(made);
-      // The defaults may be others than when its logs were opened.
-      this.#refresh(made);
-      return this.#directory.get(plan.name) ?? made;
+      if ('error' in created) return created;
+      this.#registry.add(created);
+      // The defaults may have been reloaded while the logs were opening.
+      this.#refresh(created);
+      return this.#registry.get(plan.name) ?? created;
     });
   }
 
@@ -272,11 +267,11 @@ export class HubTopics implements Topics {
     if (illegal !== undefined) return { error: 'invalid-name', message: illegal };
     const partitions = request.partitions === -1 ? defaults.partitions : request.partitions;
     if (!Number.isInteger(partitions) || partitions < 1 || partitions > defaults.partitionsMax) {
-      const message = `a topic has from 1 to ${defaults.partitionsMax} partitions, not ${partitions}`;
+      const message = `number of partitions must be between 1 and ${defaults.partitionsMax}; got ${partitions}`;
       return { error: partitions > defaults.partitionsMax ? 'limit' : 'invalid-partitions', message };
     }
     if (request.replicationFactor !== -1 && request.replicationFactor !== 1) {
-      const message = `the replication factor can only be 1, not ${request.replicationFactor}: there is one node`;
+      const message = `replication factor must be 1 because there is only one broker; got ${request.replicationFactor}`;
       return { error: 'invalid-replication-factor', message };
     }
     const problem =
@@ -286,21 +281,21 @@ export class HubTopics implements Topics {
     return { name, partitions, config, internal, validateOnly };
   }
 
-  /** What only holds in the turn of the name. */
-  #refusePlan({ name, partitions }: Plan): TopicError | undefined {
-    if (this.#directory.get(name) !== undefined)
-      return { error: 'exists', message: `topic ${name} already exists` };
-    const other = this.#directory.nameLike(name);
+  /** The checks that require the topic's lock. */
+  #checkPlan({ name, partitions }: Plan): TopicError | undefined {
+    if (this.#registry.get(name) !== undefined)
+      return { error: 'exists', message: `topic "${name}" already exists` };
+    const other = this.#registry.nameLike(name);
     if (other !== undefined) {
-      return { error: 'invalid-name', message: `topic ${name} collides with the existing topic ${other}` };
+      return { error: 'invalid-name', message: `topic "${name}" collides with existing topic "${other}"` };
     }
     if (this.#partitionCount() + partitions > PARTITIONS_MAX) {
-      return { error: 'limit', message: `there are at most ${PARTITIONS_MAX} partitions` };
+      return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
     }
     return undefined;
   }
 
-  async #carryOut(plan: Plan): Promise<HubTopic | TopicError> {
+  async #executePlan(plan: Plan): Promise<HubTopic | TopicError> {
     const { topicStore, random } = this.#options;
     try {
       const interrupted = await topicStore.interruptedDeletion(plan.name);
@@ -314,7 +309,7 @@ export class HubTopics implements Topics {
     }
   }
 
-  /** What `validateOnly` answers: a topic that is not there, whose partitions refuse everything. */
+  /** The result of `validateOnly`: an unregistered topic whose partitions have no logs. */
   #plannedTopic(plan: Plan): HubTopic {
     const epochs = Array.from({ length: plan.partitions }, () => 0);
     return makeTopic(
@@ -326,26 +321,29 @@ export class HubTopics implements Topics {
     );
   }
 
-  #changeable(name: string): HubTopic | TopicError {
-    const topic = this.#directory.get(name);
-    if (topic === undefined) return { error: 'unknown-topic', message: `there is no topic ${name}` };
-    return topic.internal ? refuseInternal(name) : topic;
+  #userTopic(name: string): HubTopic | TopicError {
+    const topic = this.#registry.get(name);
+    if (topic === undefined) return { error: 'unknown-topic', message: `topic "${name}" does not exist` };
+    return topic.internal ? internalTopicError(name) : topic;
   }
 
   #partitionCount(): number {
-    return this.#directory.partitionCount + this.#plannedPartitions;
+    return this.#registry.partitionCount + this.#plannedPartitions;
   }
 
-  #refusePartitions({ name, partitions }: HubTopic, total: number): TopicError | undefined {
+  #checkPartitionCount({ name, partitions }: HubTopic, total: number): TopicError | undefined {
     const { partitionsMax } = this.#options.defaults;
     if (!Number.isInteger(total) || total <= partitions.length) {
-      const message = `topic ${name} has ${partitions.length} partitions already, and ${total} are not more`;
+      const message = `topic "${name}" has ${partitions.length} partitions; the new count must be greater than ${partitions.length}`;
       return { error: 'invalid-partitions', message };
     }
     if (total > partitionsMax)
-      return { error: 'limit', message: `a topic has at most ${partitionsMax} partitions, not ${total}` };
+      return {
+        error: 'limit',
+        message: `number of partitions must be at most ${partitionsMax}; got ${total}`,
+      };
     if (this.#partitionCount() + total - partitions.length > PARTITIONS_MAX)
-      return { error: 'limit', message: `there are at most ${PARTITIONS_MAX} partitions` };
+      return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
     return undefined;
   }
 
@@ -358,43 +356,42 @@ export class HubTopics implements Topics {
     }
   }
 
-  #refuseFirstUse(name: string): TopicError | undefined {
+  #checkAutoCreate(name: string): TopicError | undefined {
     const { autoCreate, autoCreateLimit } = this.#options.defaults;
     const illegal = illegalTopicName(name);
     if (illegal !== undefined) return { error: 'invalid-name', message: illegal };
-    if (this.#directory.get(name) !== undefined || isReservedTopicName(name)) return refuseInternal(name);
-    if (!autoCreate) return { error: 'unknown-topic', message: `there is no topic ${name}` };
+    if (this.#registry.get(name) !== undefined || isReservedTopicName(name)) return internalTopicError(name);
+    if (!autoCreate) return { error: 'unknown-topic', message: `topic "${name}" does not exist` };
     if (this.#options.isDiskShort()) {
-      // Nothing could be written to it.
       return {
         error: 'limit',
-        message: 'no topic is made by first use: less is free on the disk than its reserve',
+        message: `cannot auto-create topic "${name}": free disk space is below the reserve`,
       };
     }
-    // Those being made count, for they are decided.
-    if (this.#directory.ordinaryCount + this.#ensuring.size < autoCreateLimit) return undefined;
-    const message = `no topic is made by first use when there are ${autoCreateLimit} (topics.auto_create_limit)`;
+    // Auto-creations in progress count toward the limit.
+    if (this.#registry.ordinaryCount + this.#autoCreating.size < autoCreateLimit) return undefined;
+    const message = `cannot auto-create topic "${name}": the limit of ${autoCreateLimit} topics is reached (topics.auto_create_limit)`;
     return { error: 'limit', message };
   }
 
-  async #createByFirstUse(name: string): Promise<TopicView | TopicError> {
-    const made = await this.create({ name, partitions: -1, replicationFactor: -1, config: {} });
-    return 'error' in made && made.error === 'exists' ? (this.#directory.get(name) ?? made) : made;
+  async #autoCreate(name: string): Promise<TopicView | TopicError> {
+    const created = await this.create({ name, partitions: -1, replicationFactor: -1, config: {} });
+    return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }
 
-  /** Synchronous, so a change that is under way in the topic's turn replaces this by what it makes of the same defaults. */
+  /** Reapplies the defaults. Needs no lock: it is synchronous, and a change in progress uses the same defaults. */
   #refresh(topic: HubTopic): void {
     const refreshed = reconfiguredTopic(topic, topic.revision, topic.record, this.#options);
     const { config, logConfig } = refreshed;
     if (isDeepStrictEqual({ config, logConfig }, { config: topic.config, logConfig: topic.logConfig }))
       return;
     for (const { log } of refreshed.partitions) log?.setConfig(logConfig);
-    this.#directory.replace(topic, refreshed, 'configured');
+    this.#registry.replace(topic, refreshed, 'configured');
   }
 }
 
-function refuseInternal(name: string): TopicError {
-  return { error: 'internal-topic', message: `topic ${name} is the hub's own` };
+function internalTopicError(name: string): TopicError {
+  return { error: 'internal-topic', message: `topic "${name}" is reserved for internal use` };
 }
 
 function recordOf({ internal, config }: Plan, topicId: string, logIds: readonly number[]): TopicRecord {
