@@ -1,6 +1,6 @@
-# Polylog in a container, built from a checkout:
+# Build from a checkout:
 #   docker build -f config/deploy/Dockerfile -t polylog .
-# The image starts with container.toml beside this file; mount another over /etc/polylog/polylog.toml.
+# To replace the configuration (container.toml), mount a file at /etc/polylog/polylog.toml.
 
 FROM node:24-bookworm-slim AS build
 WORKDIR /build
@@ -22,6 +22,7 @@ COPY --from=build /build/package.json ./
 COPY --from=build /build/node_modules node_modules
 COPY --from=build /build/dist dist
 COPY README.md LICENSE CHANGELOG.md ./
+COPY docs docs
 COPY config config
 COPY config/deploy/container.toml /etc/polylog/polylog.toml
 RUN ln -s /opt/polylog/dist/command/main.cjs /usr/local/bin/polylog \
@@ -29,7 +30,7 @@ RUN ln -s /opt/polylog/dist/command/main.cjs /usr/local/bin/polylog \
 USER node
 VOLUME /var/lib/polylog
 EXPOSE 9092 19092 1883 8083 9640
-# A start with much to recover takes longer than the first interval: it is "starting" meanwhile, not "unhealthy".
+# The start period allows for a long crash recovery.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog", "health", "--live"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["polylog"]

@@ -1,8 +1,7 @@
-# Polylog beside other containers:
-#   docker compose -f config/deploy/compose.yaml up --build --wait
-# Kafka from the host: localhost:9092. Kafka from another container of this network: polylog:19092. MQTT: port 1883 by
-# either name. What is published binds the host's loopback alone; write "9092:9092" to let the network in, and set
-# POLYLOG_OUTSIDE to the name by which it reaches this host.
+# Usage: docker compose -f config/deploy/compose.yaml up --build --wait
+# Kafka is at localhost:9092 from the host and polylog:19092 from other containers. MQTT is on port 1883 for both.
+# Ports are published on loopback only. For remote clients, use "9092:9092" and set POLYLOG_OUTSIDE to the
+# host:port that they connect to.
 services:
   polylog:
     image: polylog
@@ -20,7 +19,7 @@ services:
     volumes:
       - data:/var/lib/polylog
     restart: unless-stopped
-    # A stop takes up to 5 s, of which clients get the first two.
+    # Shutdown takes up to 5 s, including 2 s to drain connections.
     stop_grace_period: 15s
     read_only: true
     cap_drop: [ALL]

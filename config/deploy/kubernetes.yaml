@@ -1,8 +1,6 @@
-# One Polylog in Kubernetes, with its disk and its configuration:
-#   kubectl apply -f config/deploy/kubernetes.yaml
-# There is one of it: `replicas` above 1 would make several hubs that know nothing of each other. Kafka clients inside
-# the cluster use polylog.<namespace>.svc:9092; from outside,
-# another listener with its own `advertised` and a service of its own.
+# Usage: kubectl apply -f config/deploy/kubernetes.yaml
+# Keep `replicas` at 1: more replicas would be independent hubs. Kafka clients in the cluster use
+# polylog.<namespace>.svc:9092. External clients need another listener, with its own `advertised` address and Service.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -86,7 +84,7 @@ spec:
         prometheus.io/port: "9640"
         prometheus.io/path: /metrics
     spec:
-      # A stop takes up to 5 s.
+      # Shutdown takes up to 5 s.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -109,10 +107,10 @@ spec:
             - { name: mqtt, containerPort: 1883 }
             - { name: mqtt-ws, containerPort: 8083 }
             - { name: admin, containerPort: 9640 }
-          # The admin listener opens last, so /health/live answers only after recovery, with every listener bound.
-          # Use /health/ready for alerts, not probes: it also fails on low disk space or one damaged partition, which
+          # The admin listener opens last, so /health/live responds only after recovery, with every listener bound.
+          # Use /health/ready for alerts, not probes: it also fails on low disk space or one corrupt partition, which
           # would cut clients off from the only pod, and operators from the API that frees space.
-          # Recovery after a crash reads what was appended since the last checkpoints: it gets ten minutes.
+          # The startup probe allows ten minutes for crash recovery.
           startupProbe:
             httpGet: { path: /health/live, port: admin }
             periodSeconds: 2

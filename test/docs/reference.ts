@@ -1,0 +1,137 @@
+// Renders the manual's reference tables from the code. Each goes between `<!-- name -->` and `<!-- /name -->`.
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { OpenAPIV3 } from 'openapi-types';
+import { ERROR_STATUS } from '../../src/admin/http/errors.ts';
+import { configSchema } from '../../src/config/schema.ts';
+import { type SchemaNode, schemaTree } from '../../src/config/schema-tree.ts';
+import { DEFINITIONS } from '../../src/hub/topics/config-definitions.ts';
+import { EVENTS, LOGGERS } from '../../src/logging/events.ts';
+import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from '../../src/metrics/definitions.ts';
+import { startPolylog } from '../../src/polylog.ts';
+
+const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
+  'docs/admin-api.md': { routes: routeTable, errors: errorTable },
+  'docs/configuration.md': { keys: keyTable, 'ignored topic configs': ignoredTopicConfigs },
+  'docs/logging.md': { events: eventTables },
+  'docs/metrics.md': {
+    metrics: () => metricTable(METRICS),
+    'detailed metrics': () => metricTable(DETAILED_METRICS),
+  },
+};
+
+export const GENERATED_PAGES = Object.keys(SECTIONS);
+
+/** Returns the page with its generated sections up to date. */
+export async function renderPage(file: string): Promise<string> {
+  let page = readFileSync(file, 'utf8');
+  for (const [name, render] of Object.entries(SECTIONS[file]!)) {
+    const start = page.indexOf(`<!-- ${name} -->`);
+    const end = page.indexOf(`<!-- /${name} -->`);
+    if (start < 0 || end < start) throw new Error(`${file} has no markers for the section "${name}"`);
+    page = `${page.slice(0, start)}<!-- ${name} -->\n\n${await render()}\n\n${page.slice(end)}`;
+  }
+  return page;
+}
+
+const code = (text: string): string => `\`${text}\``;
+const codeList = (names: readonly string[]): string => names.map(code).join(', ');
+
+function table(headings: string[], rows: string[][]): string {
+  const line = (cells: string[]) =>
+    `|${cells.map((cell) => (cell === '' ? ' ' : ` ${cell.replaceAll('|', '\\|')} `)).join('|')}|`;
+  return [line(headings), `|${'---|'.repeat(headings.length)}`, ...rows.map(line)].join('\n');
+}
+
+function keyTable(): string {
+  return table(['Key', 'Type', 'Default', 'Description'], keyRows(schemaTree(configSchema), ''));
+}
+
+function keyRows(node: SchemaNode, key: string): string[][] {
+  // These would repeat the rows of topics.config.
+  if (key === '[[topic]].config') return [];
+  if (node.kind === 'tables') return keyRows(node.element, `[[${key}]]`);
+  if (node.kind === 'table') {
+    return [...node.keys].flatMap(([name, child]) =>
+      keyRows(child, key === '' ? name : `${key}.${name.includes('.') ? `"${name}"` : name}`),
+    );
+  }
+  const fallback = node.required ? 'required' : topicConfigDefault(key);
+  const defaultValue = node.default === undefined ? fallback : code(JSON.stringify(node.default));
+  return [[code(key), node.form, defaultValue, node.description + (node.restart ? ' Restart required.' : '')]];
+}
+
+function topicConfigDefault(key: string): string {
+  const definition = DEFINITIONS.find(({ name }) => key === `topics.config."${name}"`);
+  // The flush configs inherit from [storage].
+  if (definition === undefined || definition.name.startsWith('flush.')) return '';
+  return Number(definition.default) > Number.MAX_SAFE_INTEGER ? 'unlimited' : code(definition.default);
+}
+
+function ignoredTopicConfigs(): string {
+  return codeList(DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name));
+}
+
+function eventTables(): string {
+  return LOGGERS.map((logger) => {
+    const rows = Object.entries(EVENTS[logger]).map(([event, meaning]) => [code(event), meaning]);
+    return `### ${logger}\n\n${table(['Event', 'Meaning'], rows)}`;
+  }).join('\n\n');
+}
+
+function metricTable(metrics: Readonly<Record<string, MetricDefinition>>): string {
+  return table(
+    ['Metric', 'Type', 'Labels', 'Description'],
+    Object.entries(metrics).map(([name, { type, labels, help }]) => [code(PREFIX + name), type, codeList(labels), help]),
+  );
+}
+
+function errorTable(): string {
+  const codes = new Map<number, string[]>();
+  for (const [name, status] of Object.entries(ERROR_STATUS)) codes.set(status, [...(codes.get(status) ?? []), name]);
+  return table(['Status', 'Codes'], [...codes].map(([status, names]) => [String(status), codeList(names)]));
+}
+
+async function routeTable(): Promise<string> {
+  const document = await fetchOpenApi();
+  const rows = Object.entries(document.paths).flatMap(([path, operations]) =>
+    Object.entries(operations as Record<string, OpenAPIV3.OperationObject>).map(([method, operation]) => {
+      const parameters = (operation.parameters ?? []) as OpenAPIV3.ParameterObject[];
+      const query = parameters.filter((parameter) => parameter.in === 'query').map(({ name }) => name);
+      const body = operation.requestBody as OpenAPIV3.RequestBodyObject | undefined;
+      const fields = bodyFields(document, body?.content['application/json']?.schema);
+      return [code(`${method.toUpperCase()} ${path}`), operation.summary ?? '', codeList([...query, ...fields])];
+    }),
+  );
+  return table(['Route', 'Purpose', 'Parameters'], rows);
+}
+
+/** Returns `{required, optional?}` for each alternative of a request body. */
+function bodyFields(
+  document: OpenAPIV3.Document,
+  schema: OpenAPIV3.SchemaObject | OpenAPIV3.ReferenceObject | undefined,
+): string[] {
+  if (schema === undefined) return [];
+  if ('$ref' in schema) return bodyFields(document, document.components?.schemas?.[schema.$ref.split('/').at(-1)!]);
+  if (schema.anyOf !== undefined) return schema.anyOf.flatMap((alternative) => bodyFields(document, alternative));
+  const names = Object.entries((schema.properties ?? {}) as Record<string, OpenAPIV3.SchemaObject>)
+    .filter(([, { description }]) => !description?.startsWith('Ignored'))
+    .map(([name]) => (schema.required?.includes(name) ? name : `${name}?`));
+  return names.length === 0 ? [] : [`{${names.join(', ')}}`];
+}
+
+async function fetchOpenApi(): Promise<OpenAPIV3.Document> {
+  const workingDirectory = mkdtempSync(join(tmpdir(), 'polylog-docs-'));
+  const polylog = await startPolylog({
+    workingDirectory,
+    config: { listener: [{ name: 'admin', protocol: 'http', bind: '127.0.0.1:0' }] },
+  });
+  try {
+    const response = await fetch(`http://${polylog.address('admin')}/api/v1/openapi.json`);
+    return (await response.json()) as OpenAPIV3.Document;
+  } finally {
+    await polylog.close();
+    rmSync(workingDirectory, { recursive: true });
+  }
+}
