@@ -1,6 +1,5 @@
-// `npm run test:shipped`: starts what is shipped as the README says, with `npm start` and the default configuration on
-// its default ports and without dist/, as in a fresh clone; asks it over HTTP, stops it with SIGTERM, and starts it
-// again. Only the data directory is another, by the environment. Last line: `N passed, N failed`.
+// `npm run test:shipped`: runs `npm start` without dist/, as in a fresh clone, then queries, stops and restarts the
+// hub. Uses the default configuration and ports with a temporary data directory.
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +11,7 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 const repository = join(import.meta.dirname, '..', '..');
 const admin = 'http://127.0.0.1:9640';
 const STOP_MS = 5_000;
-/** With the compiler's run before it, on a slow machine. */
+/** Includes the build on a slow machine. */
 const START_MS = 180_000;
 
 const data = temporaryDirectory();
@@ -21,11 +20,11 @@ let failed = 0;
 
 try {
   rmSync(join(repository, 'dist'), { recursive: true, force: true });
-  const first = await started('npm start builds, and serves on the default ports');
+  const first = await startHub('npm start builds and listens on the default ports');
   if (first !== undefined) {
-    await questions();
-    await stops(first, 'SIGTERM');
-    await warmStart();
+    await checkApis();
+    await checkShutdown(first, 'SIGTERM');
+    await checkRestart();
   }
 } finally {
   data.remove();
@@ -44,8 +43,8 @@ async function check(name: string, run: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Undefined when it does not start; then the reason has been told. */
-async function started(name: string): Promise<Child | undefined> {
+/** Reports the failure and returns undefined if the hub exits during start-up. */
+async function startHub(name: string): Promise<Child | undefined> {
   const child = new Child('npm', ['start'], {
     workingDirectory: repository,
     environment: { POLYLOG__SERVER__DATA_DIR: join(data.path, 'data') },
@@ -53,25 +52,25 @@ async function started(name: string): Promise<Child | undefined> {
   });
   await check(name, async () => {
     try {
-      const [, took] = await child.waitFor(/is ready after (\d+) ms/, START_MS);
-      process.stdout.write(`ready after ${took} ms\n`);
+      const [, startupMs] = await child.waitFor(/is ready after (\d+) ms/, START_MS);
+      process.stdout.write(`ready after ${startupMs} ms\n`);
     } catch (error) {
-      const taken = /^polylog: .*(EADDRINUSE|in use|taken).*$/m.exec(child.output)?.[0];
-      throw taken === undefined ? error : new Error(`a default port is taken on this machine:\n${taken}`);
+      const bindError = /^polylog: .*(EADDRINUSE|in use|taken).*$/m.exec(child.output)?.[0];
+      throw bindError === undefined ? error : new Error(`a default port is already in use:\n${bindError}`);
     }
   });
   return child.ended ? undefined : child;
 }
 
-async function questions(): Promise<void> {
+async function checkApis(): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(repository, 'package.json'), 'utf8')) as {
     version: string;
   };
-  await check('it is live and ready', async () => {
+  await check('the hub is live and ready', async () => {
     equal((await fetch(`${admin}/health/live`)).status, 200);
     equal((await fetch(`${admin}/health/ready`)).status, 200);
   });
-  await check('it tells its version and its listeners', async () => {
+  await check('reports its version and listeners', async () => {
     equal((await get('/api/v1/info'))['version'], version);
     const listeners = (await get('/api/v1/listeners'))['items'] as { protocol: string; port: number }[];
     deepEqual(
@@ -79,28 +78,28 @@ async function questions(): Promise<void> {
       ['kafka:9092', 'mqtt:1883', 'mqtt-ws:8083', 'http:9640'],
     );
   });
-  await check('it describes its API', async () => {
+  await check('serves the OpenAPI document', async () => {
     ok(Object.keys((await get('/api/v1/openapi.json'))['paths'] ?? {}).length > 5);
   });
-  await check('it takes a record from Kafka and one from MQTT, and tells their offsets', async () => {
+  await check('stores a Kafka record and an MQTT message and reports their offsets', async () => {
     const raw = await RawKafka.connect(9092);
     await raw.ensureTopic('shipped');
-    const answer = await raw.produce(
+    const response = await raw.produce(
       'shipped',
       0,
       recordBatch([{ key: null, value: Buffer.from('a'), headers: [] }]),
     );
-    deepEqual(answer, { error: 0, baseOffset: 0 });
+    deepEqual(response, { error: 0, baseOffset: 0 });
     raw.close();
     const message = { topic: 'shipped/b', payload: Buffer.from('b'), userProperties: [] };
     await npmMqttClients[0]?.publish(1883, message, 1);
     const topics = (await get('/api/v1/topics'))['items'] as { topic: string }[];
     ok(topics.some(({ topic }) => topic === 'shipped'));
-    await offsetsAreThere();
+    await checkOffsets();
   });
 }
 
-async function offsetsAreThere(): Promise<void> {
+async function checkOffsets(): Promise<void> {
   const offsets = await get('/api/v1/topics/shipped/offsets?at=earliest,latest');
   const [partition] = offsets['partitions'] as {
     logStart: number;
@@ -114,32 +113,32 @@ async function offsetsAreThere(): Promise<void> {
 }
 
 async function get(path: string): Promise<Record<string, unknown>> {
-  const answer = await fetch(`${admin}${path}`);
-  equal(answer.status, 200);
-  return (await answer.json()) as Record<string, unknown>;
+  const response = await fetch(`${admin}${path}`);
+  equal(response.status, 200);
+  return (await response.json()) as Record<string, unknown>;
 }
 
-async function stops(child: Child, signal: NodeJS.Signals): Promise<void> {
-  await check(`${signal} stops it with exit code 0 within ${STOP_MS / 1_000} s`, async () => {
+async function checkShutdown(child: Child, signal: NodeJS.Signals): Promise<void> {
+  await check(`${signal} stops the hub with exit code 0 within ${STOP_MS / 1_000} s`, async () => {
     const sentMs = performance.now();
     child.kill(signal);
     const { code } = await child.finished;
-    const tookMs = performance.now() - sentMs;
-    process.stdout.write(`stopped after ${Math.round(tookMs)} ms\n`);
-    deepEqual([code, tookMs < STOP_MS], [0, true]);
+    const elapsedMs = performance.now() - sentMs;
+    process.stdout.write(`stopped after ${Math.round(elapsedMs)} ms\n`);
+    deepEqual([code, elapsedMs < STOP_MS], [0, true]);
   });
 }
 
-async function warmStart(): Promise<void> {
+async function checkRestart(): Promise<void> {
   const before = builtFiles();
-  const second = await started('npm start again serves');
+  const second = await startHub('a second npm start succeeds');
   if (second === undefined) return;
-  await check('it built nothing', async () => deepEqual(builtFiles(), before));
-  await check('everything is still there', offsetsAreThere);
-  await stops(second, 'SIGINT');
+  await check('the second start rebuilds nothing', async () => deepEqual(builtFiles(), before));
+  await check('the records survive the restart', checkOffsets);
+  await checkShutdown(second, 'SIGINT');
 }
 
-/** Every file of dist/ with the time it was written. */
+/** Lists the files of dist/ with their modification times. */
 function builtFiles(): string[] {
   const dist = join(repository, 'dist');
   return readdirSync(dist, { recursive: true, encoding: 'utf8' })

@@ -1,5 +1,4 @@
-// What config/deploy/ runs is what there is: configurations that pass the check, ports that agree, files that exist,
-// commands that the program has.
+// Checks that the files in config/deploy/ use valid configurations, matching ports, and existing files and commands.
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -9,7 +8,7 @@ import { loadConfig, readConfig } from '../../src/config/load.ts';
 import { formatIssue } from '../../src/config/sources.ts';
 
 const root = path.join(import.meta.dirname, '../..');
-const deploy = (name: string): string => readFileSync(path.join(root, 'config/deploy', name), 'utf8');
+const readDeployFile = (name: string): string => readFileSync(path.join(root, 'config/deploy', name), 'utf8');
 
 interface Listener {
   readonly name: string;
@@ -18,7 +17,7 @@ interface Listener {
   readonly port: number;
 }
 
-/** Of a configuration that is sound. */
+/** Throws if the configuration is invalid. */
 async function listenersOf(
   text: string,
   environment: Record<string, string> = {},
@@ -33,16 +32,16 @@ async function listenersOf(
 const portsOf = (listeners: readonly { readonly port: number }[]): number[] =>
   listeners.map(({ port }) => port).sort((left, right) => left - right);
 
-/** Instructions with their arguments; lines that go on are one. */
-const dockerfile = deploy('Dockerfile')
+/** The Dockerfile's instructions, with continuation lines joined. */
+const dockerfile = readDeployFile('Dockerfile')
   .replace(/\\\n\s*/g, '')
   .split('\n')
   .map((line) => /^([A-Z]+) (.*)$/.exec(line))
-  .flatMap((match) => (match === null ? [] : [{ instruction: match[1]!, given: match[2]! }]));
-const given = (instruction: string): string[] =>
-  dockerfile.filter((each) => each.instruction === instruction).map((each) => each.given);
+  .flatMap((match) => (match === null ? [] : [{ instruction: match[1]!, text: match[2]! }]));
+const argumentsOf = (instruction: string): string[] =>
+  dockerfile.filter((each) => each.instruction === instruction).map((each) => each.text);
 
-/** Whether there is such a command and such options: its help says so. */
+/** Whether the command and its options appear in the CLI help. */
 async function isCommand([command = '', ...argv]: readonly string[]): Promise<boolean> {
   let help = '';
   const exitCode = await runCommandLine([command, '--help'], {
@@ -60,24 +59,24 @@ async function isCommand([command = '', ...argv]: readonly string[]): Promise<bo
   );
 }
 
-describe('the image', () => {
-  it('exposes every port that its configuration binds, for all to reach', async () => {
-    const listeners = await listenersOf(deploy('container.toml'));
+describe('Dockerfile', () => {
+  it('binds all interfaces and exposes every configured port', async () => {
+    const listeners = await listenersOf(readDeployFile('container.toml'));
     expect(listeners.every(({ host }) => host === '0.0.0.0')).toBe(true);
     expect(portsOf(listeners)).toEqual(
       portsOf(
-        given('EXPOSE')[0]!
+        argumentsOf('EXPOSE')[0]!
           .split(' ')
           .map((port) => ({ port: Number(port) })),
       ),
     );
   });
 
-  it('tells Kafka clients of either listener the name that they can resolve', async () => {
+  it('advertises separate addresses to the host and to other containers', async () => {
     const options = { file: 'config/deploy/container.toml', settings: [], workingDirectory: root };
     const advertised = async (environment: Record<string, string>) =>
       (await loadConfig({ ...options, environment })).config?.broker.listeners.flatMap(
-        ({ advertised: told }) => told ?? [],
+        ({ advertised: address }) => address ?? [],
       );
     expect(await advertised({})).toEqual([
       { host: 'localhost', port: 9092 },
@@ -89,8 +88,8 @@ describe('the image', () => {
     });
   });
 
-  it('copies what there is, and all that the build reads', () => {
-    const copied = given('COPY')
+  it('copies every build input and packaged file', () => {
+    const copied = argumentsOf('COPY')
       .filter((each) => !each.startsWith('--from'))
       .flatMap((each) => each.split(' ').slice(0, -1));
     expect(copied.filter((each) => !existsSync(path.join(root, each)))).toEqual([]);
@@ -106,13 +105,13 @@ describe('the image', () => {
     );
   });
 
-  it('runs commands that there are, not as root, on a volume', async () => {
-    const health = JSON.parse(/CMD (\[.*\])$/.exec(given('HEALTHCHECK')[0]!)![1]!) as string[];
+  it('runs valid commands as a non-root user with a data volume', async () => {
+    const health = JSON.parse(/CMD (\[.*\])$/.exec(argumentsOf('HEALTHCHECK')[0]!)![1]!) as string[];
     expect(health).toEqual(['polylog', 'health', '--live']);
     expect(await isCommand(health.slice(1))).toBe(true);
-    expect(JSON.parse(given('ENTRYPOINT')[0]!)).toEqual(['polylog']);
-    expect(await isCommand(JSON.parse(given('CMD')[0]!) as string[])).toBe(true);
-    expect([given('USER'), given('VOLUME'), given('STOPSIGNAL')]).toEqual([
+    expect(JSON.parse(argumentsOf('ENTRYPOINT')[0]!)).toEqual(['polylog']);
+    expect(await isCommand(JSON.parse(argumentsOf('CMD')[0]!) as string[])).toBe(true);
+    expect([argumentsOf('USER'), argumentsOf('VOLUME'), argumentsOf('STOPSIGNAL')]).toEqual([
       ['node'],
       ['/var/lib/polylog'],
       ['SIGTERM'],
@@ -120,12 +119,12 @@ describe('the image', () => {
     const bin = (
       JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as { bin: { polylog: string } }
     ).bin;
-    expect(given('RUN').join('\n')).toContain(`/opt/polylog/${bin.polylog} `);
+    expect(argumentsOf('RUN').join('\n')).toContain(`/opt/polylog/${bin.polylog} `);
   });
 });
 
 describe('compose.yaml', () => {
-  const { services, volumes } = parse(deploy('compose.yaml')) as {
+  const { services, volumes } = parse(readDeployFile('compose.yaml')) as {
     services: {
       polylog: Record<string, unknown> & {
         ports: string[];
@@ -136,11 +135,11 @@ describe('compose.yaml', () => {
     volumes: Record<string, unknown>;
   };
 
-  it('publishes what is listened to, but for the port of neighbours', async () => {
+  it('publishes every port except the internal Kafka listener', async () => {
     const { ports, environment } = services.polylog;
     const published = ports.map((each) => each.split(':').slice(-2).map(Number));
     expect(published.every(([outside, inside]) => outside === inside)).toBe(true);
-    const listeners = await listenersOf(deploy('container.toml'), {
+    const listeners = await listenersOf(readDeployFile('container.toml'), {
       POLYLOG_INSIDE: environment['POLYLOG_INSIDE']!,
     });
     const outside = listeners.filter(({ name }) => name !== 'kafka-inside');
@@ -148,7 +147,7 @@ describe('compose.yaml', () => {
     expect(environment['POLYLOG_INSIDE']).toBe('polylog:19092');
   });
 
-  it('builds from the file beside it, and keeps the data', () => {
+  it('builds the Dockerfile and mounts a data volume', () => {
     const { build, volumes: mounted } = services.polylog;
     const { context, dockerfile: file } = build as { context: string; dockerfile: string };
     const from = path.join(root, 'config/deploy', context);
@@ -168,7 +167,7 @@ describe('kubernetes.yaml', () => {
   interface Probe {
     readonly httpGet: { readonly path: string; readonly port: string };
   }
-  const documents = parseAllDocuments(deploy('kubernetes.yaml')).map((each) => {
+  const documents = parseAllDocuments(readDeployFile('kubernetes.yaml')).map((each) => {
     expect(each.errors).toEqual([]);
     return each.toJS() as {
       kind: string;
@@ -178,9 +177,9 @@ describe('kubernetes.yaml', () => {
     };
   });
   const ofKind = (kind: string) => documents.filter((each) => each.kind === kind);
-  const [set] = ofKind('StatefulSet');
+  const [statefulSet] = ofKind('StatefulSet');
   const { spec: pod, metadata } = (
-    set!.spec as unknown as {
+    statefulSet!.spec as unknown as {
       template: {
         spec: Record<string, never>;
         metadata: { labels: Record<string, string>; annotations: Record<string, string> };
@@ -200,7 +199,7 @@ describe('kubernetes.yaml', () => {
     expect(kafka).toMatchObject({ advertised: { host: 'polylog.plant.svc', port: 9092 } });
   });
 
-  it('has a port of the container, and one of the service, for each listener', async () => {
+  it('has a container port and a service port for each listener', async () => {
     const listeners = (await listenersOf(configuration, environment)).map(({ name, port }) => ({
       name,
       port,
@@ -220,7 +219,7 @@ describe('kubernetes.yaml', () => {
     }
   });
 
-  it('probes routes that there are, on the port that serves them', async () => {
+  it('probes /health/live on the admin port', async () => {
     const admin = (await listenersOf(configuration, environment)).find(({ protocol }) => protocol === 'http');
     for (const [probe, route] of [
       ['startupProbe', '/health/live'],
@@ -234,19 +233,19 @@ describe('kubernetes.yaml', () => {
     });
   });
 
-  it('mounts the disk and the configuration where they are looked for', () => {
+  it('mounts the data and configuration at the paths the image uses', () => {
     const { volumeMounts } = container as unknown as { volumeMounts: { name: string; mountPath: string }[] };
     expect(volumeMounts).toEqual([
       { name: 'data', mountPath: '/var/lib/polylog' },
-      { name: 'config', mountPath: path.dirname((JSON.parse(given('CMD')[0]!) as string[]).at(-1)!) },
+      { name: 'config', mountPath: path.dirname((JSON.parse(argumentsOf('CMD')[0]!) as string[]).at(-1)!) },
     ]);
-    const { serviceName } = set!.spec as unknown as { serviceName: string };
+    const { serviceName } = statefulSet!.spec as unknown as { serviceName: string };
     expect(ofKind('Service').map((each) => each.metadata.name)).toContain(serviceName);
   });
 });
 
 describe('polylog.service', () => {
-  const unit = deploy('polylog.service');
+  const unit = readDeployFile('polylog.service');
   const settingOf = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1];
 
   it.each(['ExecStartPre', 'ExecStart'])('%s is a command of the package', async (key) => {
@@ -255,7 +254,7 @@ describe('polylog.service', () => {
     expect(await isCommand(argv)).toBe(true);
   });
 
-  it('waits for the hub to say that it is ready, watches it, and lets it stop in time', () => {
+  it('sets readiness notification, a watchdog, and a sufficient stop timeout and file limit', () => {
     expect([settingOf('Type'), settingOf('NotifyAccess'), settingOf('WatchdogSec')]).toEqual([
       'notify',
       'all',

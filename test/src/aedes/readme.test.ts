@@ -1,4 +1,4 @@
-// The example of the README, as it stands there but for its ports and its data.
+// Runs the example of docs/aedes.md with free ports and a temporary data directory.
 import './aedes-fixture.ts';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -24,24 +24,24 @@ const MODULES: Readonly<Record<string, () => Promise<unknown>>> = {
 };
 
 async function run(directory: string): Promise<Example> {
-  const readme = await readFile('src/aedes/README.md', 'utf8');
-  const code = /```js\n([\s\S]*?)```/.exec(readme)?.[1] ?? '';
+  const page = await readFile('docs/aedes.md', 'utf8');
+  const code = /```js\n([\s\S]*?)```/.exec(page)?.[1] ?? '';
   const body = code
     .replaceAll(/^import (\{.*?\}) from '(.*?)';$/gm, "const $1 = await load('$2');")
     .replace("'data'", JSON.stringify(directory))
     .replace('127.0.0.1:9092', '127.0.0.1:0')
     .replace('1883', '0');
-  // An asynchronous function has no constructor of that name to call.
+  // AsyncFunction is not a global.
   const AsyncFunction = (async () => undefined).constructor as FunctionConstructor;
   const example = new AsyncFunction('load', `${body}\nreturn { polylog, aedes, server };`);
-  return example((name: string) => MODULES[name]?.()) as Promise<Example>; // what the line above returns
+  return example((name: string) => MODULES[name]?.()) as Promise<Example>;
 }
 
-it('the example runs: what a client publishes is where Kafka reads it', async () => {
+it('the documented example stores a publish in the mapped Kafka topic', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'polylog-readme-'));
   const { polylog, aedes, server } = await run(directory);
   if (!server.listening) await once(server, 'listening');
-  const { port } = server.address() as AddressInfo; // TCP
+  const { port } = server.address() as AddressInfo;
   const client = await connectAsync(`mqtt://127.0.0.1:${port}`);
   await client.publishAsync('plant/1/temp', '20', { qos: 2 });
   expect(polylog.hub.topics.partition('plant', 0)?.highWatermark).toBe(1);

@@ -1,5 +1,5 @@
-// The documents: every command in them runs, in their order, against one hub with the rules of config/mapping.md, and prints
-// what stands under it; commands named in passing, and keys of the configuration, are ones that there are.
+// Runs the manual's commands in order against one hub with the rules of docs/mapping.md and checks their output. Also
+// checks that the commands and configuration keys mentioned in the text exist.
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -20,7 +20,7 @@ const documents = execFileSync('git', listing, { cwd: root, encoding: 'utf8' })
   .filter((file) => file !== '');
 const scripts = (JSON.parse(read('package.json')) as { scripts: Record<string, string> }).scripts;
 
-/** What a line of the shell is, with what must appear in its output, in order; `…` stands for anything. */
+/** A shell command and its expected output lines, in order. `…` matches any text. */
 interface Command {
   readonly line: string;
   readonly prints: string[];
@@ -33,26 +33,26 @@ function commandsOf(file: string): Command[] {
       const line = each.trim();
       const printed = /^# → (.*)$/.exec(line)?.[1];
       if (printed !== undefined) commands.at(-1)!.prints.push(printed);
-      else if (line !== '') commands.push(...partsOf(line).map((part) => ({ line: part, prints: [] })));
+      else if (line !== '') commands.push(...splitCommands(line).map((part) => ({ line: part, prints: [] })));
     }
   }
   return commands;
 }
 
-/** Without a comment at the end; `a && b` and `a; b` are two commands. */
-const partsOf = (line: string): string[] => line.replace(/\s{2,}# .*$/, '').split(/ && |; /);
+/** Strips a trailing comment and splits at `&&` and `;`. */
+const splitCommands = (line: string): string[] => line.replace(/\s{2,}# .*$/, '').split(/ && |; /);
 
 let admin: AdminFixture;
 let mqttUrl: string;
 let boiler: MqttClient;
 
 beforeAll(async () => {
-  const rules = /```toml\n([\s\S]*?)```/.exec(read('config/mapping.md'))![1]!;
+  const rules = /```toml\n([\s\S]*?)```/.exec(read('docs/mapping.md'))![1]!;
   const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
   admin = await openAdmin({ toml: `${listener}${rules}` });
   const mqtt = admin.broker.listeners().find(({ protocol }) => protocol === 'mqtt')!;
   mqttUrl = `mqtt://127.0.0.1:${mqtt.port}`;
-  // What troubleshooting.md finds: a record, a group that is behind it, a client.
+  // docs/troubleshooting.md expects a record, a lagging group and a connected client.
   await admin.hub.topics.create({ name: 'plant', partitions: 1, replicationFactor: 1, config: {} });
   const record = { key: 'plant/7/temp', value: '21.5', timestampMs: Date.now() };
   await admin.append('plant', 0, [record]);
@@ -71,10 +71,10 @@ afterAll(async () => {
 });
 
 describe.each(documents.filter((file) => commandsOf(file).length > 0))('%s', (file) => {
-  const commands = commandsOf(file).filter(({ line }) => !isElsewhere(file, line));
+  const commands = commandsOf(file).filter(({ line }) => !runsInInterop(file, line));
 
   it.each(commands.map((command) => [command.line, command] as const))('%s', async (_line, command) => {
-    const printed = (await run(command.line)).split('\n').map(spaced);
+    const printed = (await run(command.line)).split('\n').map(collapseSpaces);
     let from = 0;
     for (const expected of command.prints) {
       const at = printed.findIndex((line, index) => index >= from && patternOf(expected).test(line));
@@ -84,22 +84,21 @@ describe.each(documents.filter((file) => commandsOf(file).length > 0))('%s', (fi
   });
 });
 
-/** `npm run test:interop` types what the README tries with programs that are not ours. */
-function isElsewhere(file: string, line: string): boolean {
+/** The README example needs third-party clients, so `npm run test:interop` runs it. */
+function runsInInterop(file: string, line: string): boolean {
   return file === 'README.md' && /^(?:mosquitto_(?:sub|pub)|kcat|curl|echo '[^']*' \| kcat) /.test(line);
 }
 
-const spaced = (text: string): string => text.trim().replace(/ {2,}/g, ' ');
+const collapseSpaces = (text: string): string => text.trim().replace(/ {2,}/g, ' ');
 
 function patternOf(expected: string): RegExp {
-  const text = spaced(expected).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
-  // A table's cell, and a stretch of a line.
+  const text = collapseSpaces(expected).replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
   return new RegExp(text.replace(/^… ?/, '').replace(/\s*…\s*/g, '.*'));
 }
 
 async function run(line: string): Promise<string> {
   const [, echoed, after] = /^echo '([^']*)' \| (.*)$/.exec(line) ?? [undefined, '', line];
-  const words = wordsOf(after!);
+  const words = splitArguments(after!);
   const program = words[0] === 'npx' ? words[1] : words[0];
   switch (program) {
     case 'polylog':
@@ -111,14 +110,14 @@ async function run(line: string): Promise<string> {
     case 'install':
     case 'systemctl':
     case 'useradd':
-      return asRoot(words);
+      return checkRootCommand(words);
     default:
-      throw new Error(`nothing here runs ${line}`);
+      throw new Error(`no runner for the documented command: ${line}`);
   }
 }
 
-/** As a shell splits them. */
-function wordsOf(line: string): string[] {
+/** Splits a command into arguments, honouring quotes. */
+function splitArguments(line: string): string[] {
   return [...line.matchAll(/'([^']*)'|"([^"]*)"|(\S+)/g)].map(
     ([, single, double, bare]) => (single ?? double ?? bare)!,
   );
@@ -144,7 +143,7 @@ async function polylog(argv: readonly string[], input: string): Promise<string> 
     environment: { POLYLOG_ADMIN: admin.url, POLYLOG_MQTT: mqttUrl },
     workingDirectory: root,
   });
-  // `check` may say that a port is taken on this machine, which is no failure.
+  // `check` may warn that a port is in use on this machine.
   expect([exitCode, argv[0] === 'check' ? '' : err]).toEqual([0, '']);
   return out;
 }
@@ -153,57 +152,59 @@ async function curl(words: readonly string[]): Promise<string> {
   const after = (option: string): string | undefined => words[words.indexOf(option) + 1 || words.length];
   const url = words.find((word) => word.startsWith('127.0.0.1:9640/'))!;
   const body = after('-d');
-  const answer = await admin.call({
+  const response = await admin.call({
     method: after('-X') ?? 'GET',
     path: url.slice(url.indexOf('/')),
     ...(body === undefined ? {} : { body: JSON.parse(body) }),
   });
-  expect(answer.status).toBe(200);
-  return answer.text;
+  expect(response.status).toBe(200);
+  return response.text;
 }
 
-/** It is a script that there is; what it does is run by others. */
-function npm([, verb, name]: readonly string[]): string {
-  const script = verb === 'run' ? name : verb;
+/** Only checks that the script exists. */
+function npm([, subcommand, name]: readonly string[]): string {
+  const script = subcommand === 'run' ? name : subcommand;
   expect([...Object.keys(scripts), 'ci', 'install', 'pack']).toContain(script);
   return '';
 }
 
-/** Not run, but the files of ours that it takes are there; `npm run test:interop` asks systemd about the unit. */
-function asRoot(words: readonly string[]): string {
+/** Only checks that the files a privileged command refers to exist. */
+function checkRootCommand(words: readonly string[]): string {
   for (const word of words.filter((each) => each.startsWith('config/')))
     expect([word, existsSync(path.join(root, word))]).toEqual([word, true]);
   return '';
 }
 
-describe('a command that is named in passing', () => {
-  const named = new Map<string, string>();
+describe('inline commands exist', () => {
+  const mentioned = new Map<string, string>();
   for (const file of documents) {
-    for (const [, span] of read(file).matchAll(/`(?:npx )?(polylog [a-z-][^`]*)`/g)) named.set(span!, file);
+    for (const [, span] of read(file).matchAll(/`(?:npx )?(polylog [a-z-][^`]*)`/g))
+      mentioned.set(span!, file);
   }
 
-  it.each([...named])('%s (%s)', async (span) => {
-    const argv = wordsOf(span).slice(1);
-    const noun = argv[0]!.split(/[·.,|]/)[0]!;
-    if (noun.startsWith('--')) return;
-    const help = await polylog([noun, '--help'], '');
-    const verb = argv[1]?.split(/[·,]/)[0] ?? '';
-    const hasVerb = new RegExp(`^  ${verb.replace(/[^\w-]/g, '') || '-'}\\b`, 'm').test(help);
-    const own = hasVerb ? await polylog([noun, verb, '--help'], '') : help;
-    if (/^Commands:$/m.test(help) && /^[a-z-]+$/.test(verb)) expect([verb, hasVerb]).toEqual([verb, true]);
+  it.each([...mentioned])('%s (%s)', async (span) => {
+    const argv = splitArguments(span).slice(1);
+    const command = argv[0]!.split(/[·.,|]/)[0]!;
+    if (command.startsWith('--')) return;
+    const help = await polylog([command, '--help'], '');
+    const subcommand = argv[1]?.split(/[·,]/)[0] ?? '';
+    const hasSubcommand = new RegExp(`^  ${subcommand.replace(/[^\w-]/g, '') || '-'}\\b`, 'm').test(help);
+    const commandHelp = hasSubcommand ? await polylog([command, subcommand, '--help'], '') : help;
+    if (/^Commands:$/m.test(help) && /^[a-z-]+$/.test(subcommand))
+      expect([subcommand, hasSubcommand]).toEqual([subcommand, true]);
     for (const option of argv.filter((word) => /^--[a-z]/.test(word)))
-      expect(own).toContain(option.replace(/[=\]].*$/, ''));
+      expect(commandHelp).toContain(option.replace(/[=\]].*$/, ''));
   });
 });
 
-it("README.md's hub in another process starts, tells its address, and ends", async () => {
+it('the example of docs/embedding.md runs', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-readme-'));
   const code = /```js\n([\s\S]*?)```/.exec(read('README.md'))![1]!;
   const body = code
     .replace(/^import (\{.*?\}) from 'polylog';$/m, 'const $1 = polylogModule;')
     .replace("'data'", JSON.stringify(directory));
   const told: string[] = [];
-  // An asynchronous function has no constructor of that name to call.
+  // AsyncFunction is not a global.
   const AsyncFunction = (async () => undefined).constructor as FunctionConstructor;
   const example = new AsyncFunction('polylogModule', 'console', body);
   await example(await import('../../../src/polylog.ts'), { log: (line: string) => told.push(String(line)) });
@@ -211,38 +212,38 @@ it("README.md's hub in another process starts, tells its address, and ends", asy
   rmSync(directory, { recursive: true });
 });
 
-it('README.md names every command', async () => {
+it('docs/cli.md lists every command', async () => {
   const help = await polylog(['--help'], '');
   const commands = [...help.matchAll(/^ {2}([a-z]+)(?: |$)/gm)].map(([, name]) => name!);
-  const named = /^Commands, `polylog --help`: ([\s\S]*?)\.$/m.exec(read('README.md'))![1]!;
-  expect([...named.matchAll(/`([a-z]+)`/g)].map(([, name]) => name!).sort()).toEqual(
+  const mentioned = /^Commands, `polylog --help`: ([\s\S]*?)\.$/m.exec(read('README.md'))![1]!;
+  expect([...mentioned.matchAll(/`([a-z]+)`/g)].map(([, name]) => name!).sort()).toEqual(
     commands.filter((name) => name !== 'help' && name !== 'polylog').sort(),
   );
 });
 
-describe('config/coming-from.md', () => {
-  const keys = [...read('config/README.md').matchAll(/^\| `([^`]+)`/gm)].map(([, key]) => key!);
-  const rows = [...read('config/coming-from.md').matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)];
+describe('docs/migration.md', () => {
+  const keys = [...read('docs/configuration.md').matchAll(/^\| `([^`]+)`/gm)].map(([, key]) => key!);
+  const rows = [...read('docs/migration.md').matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)];
   const spansOf = (cell: string): string[] => [...cell.matchAll(/`([^`]+)`/g)].map(([, span]) => span!);
-  const theirs = rows.flatMap(([, cell]) => spansOf(cell!).map((span) => span.split(' ')[0]!));
+  const foreignKeys = rows.flatMap(([, cell]) => spansOf(cell!).map((span) => span.split(' ')[0]!));
 
-  it('names keys that there are', () => {
-    const named = rows.flatMap(([, , cell]) => spansOf(cell!));
-    expect(named.length).toBeGreaterThan(80);
-    expect(named.filter((key) => !keys.includes(key))).toEqual([]);
+  it('refers only to existing keys', () => {
+    const mentioned = rows.flatMap(([, , cell]) => spansOf(cell!));
+    expect(mentioned.length).toBeGreaterThan(80);
+    expect(mentioned.filter((key) => !keys.includes(key))).toEqual([]);
   });
 
-  it('names every key of [mqtt] and of [kafka]', () => {
-    const text = read('config/coming-from.md');
-    const ours = keys.filter((key) => /^(?:mqtt|kafka)\./.test(key) && !text.includes(`\`${key}\``));
-    expect(ours).toEqual([]);
+  it('covers every [mqtt] and [kafka] key', () => {
+    const text = read('docs/migration.md');
+    const missing = keys.filter((key) => /^(?:mqtt|kafka)\./.test(key) && !text.includes(`\`${key}\``));
+    expect(missing).toEqual([]);
   });
 
-  it('has every option of mosquitto.conf', () => {
-    expect(MOSQUITTO_OPTIONS.filter((option) => !theirs.includes(option))).toEqual([]);
+  it('covers every mosquitto.conf option', () => {
+    expect(MOSQUITTO_OPTIONS.filter((option) => !foreignKeys.includes(option))).toEqual([]);
   });
 
-  it('has every config of a broker that the hub tells Kafka clients of', () => {
+  it('covers every broker config that DescribeConfigs returns', () => {
     const told = [
       ...read('protocols/kafka/configs/broker-configs.ts').matchAll(
         /\b(?:int|long|boolean|list)\('([a-z.]+)'/g,
@@ -250,16 +251,15 @@ describe('config/coming-from.md', () => {
     ];
     const names = [...BROKER_NAMES.values(), ...told.map(([, name]) => name!)];
     expect(names.length).toBeGreaterThan(50);
-    const families = theirs.filter((name) => name.endsWith('…')).map((name) => name.slice(0, -1));
-    const isThere = (name: string) => theirs.includes(name) || families.some((each) => name.startsWith(each));
-    // Of a group, and told as such.
-    expect(names.filter((name) => !name.startsWith('consumer.') && !isThere(name))).toEqual([]);
+    const families = foreignKeys.filter((name) => name.endsWith('…')).map((name) => name.slice(0, -1));
+    const isCovered = (name: string) =>
+      foreignKeys.includes(name) || families.some((each) => name.startsWith(each));
+    // consumer.* are group configs.
+    expect(names.filter((name) => !name.startsWith('consumer.') && !isCovered(name))).toEqual([]);
   });
 
   it('tells which topic configs have no effect', () => {
-    const listed = /<!-- ignored topic configs -->\s+([\s\S]*?)\s+<!--/.exec(
-      read('config/coming-from.md'),
-    )?.[1];
+    const listed = /<!-- ignored topic configs -->\s+([\s\S]*?)\s+<!--/.exec(read('docs/migration.md'))?.[1];
     const ignored = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => `\`${name}\``);
     expect(listed?.replace(/\s+/g, ' ')).toBe(`${ignored.join(', ')}.`);
     const honoured = DEFINITIONS.filter((each) => each.honoured).map(({ name }) => `topics.config."${name}"`);

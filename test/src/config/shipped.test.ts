@@ -1,4 +1,4 @@
-// What is shipped works and tells the truth: the default file, the examples and the table of keys.
+// Checks the shipped default configuration and examples.
 import { readFile } from 'node:fs/promises';
 import { expect, it } from 'vitest';
 import { kafkaSettings } from '../../../protocols/kafka/settings.ts';
@@ -22,7 +22,7 @@ async function load(file: string, environment: Record<string, string> = {}) {
   return result.config;
 }
 
-it('the default file starts, on loopback alone', async () => {
+it('the default file binds loopback addresses only', async () => {
   const { broker } = await load('config/polylog.toml');
   expect(broker.listeners.map(({ protocol, host, port }) => `${protocol} ${host}:${port}`)).toEqual([
     'kafka 127.0.0.1:9092',
@@ -32,7 +32,7 @@ it('the default file starts, on loopback alone', async () => {
   ]);
 });
 
-it('the default file shows the defaults', async () => {
+it('the default file is equivalent to the built-in defaults', async () => {
   const { broker, log, written } = await load('config/polylog.toml');
   const bare = sound(LISTENER);
   const dataDirectory = bare.broker.dataDirectory;
@@ -59,7 +59,7 @@ it('the default file names every key', async () => {
   }
 });
 
-it('the gateway example lets the LAN in and keeps the admin API to itself', async () => {
+it('the gateway example exposes Kafka and MQTT but not the admin API', async () => {
   const { broker } = await load('config/examples/gateway-lan.toml');
   expect(broker.listeners.map(({ protocol, host }) => `${protocol} ${host}`)).toEqual([
     'kafka 0.0.0.0',
@@ -68,7 +68,7 @@ it('the gateway example lets the LAN in and keeps the admin API to itself', asyn
   ]);
 });
 
-it('the gateway example needs its anonymous = true', async () => {
+it('the gateway example is rejected without anonymous = true', async () => {
   const text = (await readFile('config/examples/gateway-lan.toml', 'utf8')).replaceAll(
     'anonymous = true\n',
     '',
@@ -76,7 +76,7 @@ it('the gateway example needs its anonymous = true', async () => {
   expect(() => sound(text)).toThrow(/0\.0\.0\.0:9092 can be reached.*\n.*0\.0\.0\.0:1883 can be reached/);
 });
 
-it('the ephemeral example takes any free port everywhere', async () => {
+it('the ephemeral example uses port 0 for every listener', async () => {
   const { broker } = await load('config/examples/ephemeral.toml', { POLYLOG_DATA: '/tmp/x' });
   expect(broker.listeners.map(({ port }) => port)).toEqual([0, 0, 0]);
   expect(broker.dataDirectory).toBe('/tmp/x');
@@ -90,10 +90,9 @@ it('config/README.md has the table of all keys', async () => {
   expect(plain(table)).toBe(plain(keyTable()));
 });
 
-it("Kafka's topic configs are those that the hub honours, and the default file's are its defaults", async () => {
+it('the schema lists the effective topic configs, and the default file keeps their defaults', async () => {
   const { broker } = await load('config/polylog.toml');
   expect(Object.keys(topicConfigSchema.shape).sort()).toEqual(HONOURED_NAMES);
-  // No number says that there is no limit: the file can only leave these out.
   const unlimited = ['max.compaction.lag.ms', 'message.timestamp.before.max.ms'];
   const inTheFile = HONOURED_NAMES.filter((name) => !unlimited.includes(name));
   expect(Object.keys(broker.topics.config).sort()).toEqual(inTheFile);
@@ -102,7 +101,7 @@ it("Kafka's topic configs are those that the hub honours, and the default file's
   expect(logConfigOf({}, broker.topics.config)).toEqual(logConfigOf({}, {}));
 });
 
-it("the front ends' own defaults are those of the default file", () => {
+it('the front ends and the schema have the same defaults', () => {
   const { kafka, mqtt } = sound(LISTENER).broker;
   const { groups, offsets, transactions, ...settings } = kafkaSettings({});
   expect(settings).toMatchObject({
