@@ -171,11 +171,3 @@ const LOGGER_OF: ReadonlyMap<string, LoggerName> = new Map(
 export function loggerOf(event: string): LoggerName {
   return LOGGER_OF.get(event) ?? 'hub';
 }
-
-/** Markdown: logger, event, what it says. */
-export function eventTable(): string {
-  const rows = LOGGERS.flatMap((logger) =>
-    Object.entries(EVENTS[logger]).map(([event, says]) => `| ${logger} | \`${event}\` | ${says} |`),
-  );
-  return ['| logger | event | what it says |', '| --- | --- | --- |', ...rows].join('\n');
-}

@@ -59,7 +59,9 @@ function keyRows(node: SchemaNode, key: string): string[][] {
   }
   const fallback = node.required ? 'required' : topicConfigDefault(key);
   const defaultValue = node.default === undefined ? fallback : code(JSON.stringify(node.default));
-  return [[code(key), node.form, defaultValue, node.description + (node.restart ? ' Restart required.' : '')]];
+  return [
+    [code(key), node.form, defaultValue, node.description + (node.restart ? ' Restart required.' : '')],
+  ];
 }
 
 function topicConfigDefault(key: string): string {
@@ -83,14 +85,23 @@ function eventTables(): string {
 function metricTable(metrics: Readonly<Record<string, MetricDefinition>>): string {
   return table(
     ['Metric', 'Type', 'Labels', 'Description'],
-    Object.entries(metrics).map(([name, { type, labels, help }]) => [code(PREFIX + name), type, codeList(labels), help]),
+    Object.entries(metrics).map(([name, { type, labels, help }]) => [
+      code(PREFIX + name),
+      type,
+      codeList(labels),
+      help,
+    ]),
   );
 }
 
 function errorTable(): string {
   const codes = new Map<number, string[]>();
-  for (const [name, status] of Object.entries(ERROR_STATUS)) codes.set(status, [...(codes.get(status) ?? []), name]);
-  return table(['Status', 'Codes'], [...codes].map(([status, names]) => [String(status), codeList(names)]));
+  for (const [name, status] of Object.entries(ERROR_STATUS))
+    codes.set(status, [...(codes.get(status) ?? []), name]);
+  return table(
+    ['Status', 'Codes'],
+    [...codes].map(([status, names]) => [String(status), codeList(names)]),
+  );
 }
 
 async function routeTable(): Promise<string> {
@@ -101,7 +112,11 @@ async function routeTable(): Promise<string> {
       const query = parameters.filter((parameter) => parameter.in === 'query').map(({ name }) => name);
       const body = operation.requestBody as OpenAPIV3.RequestBodyObject | undefined;
       const fields = bodyFields(document, body?.content['application/json']?.schema);
-      return [code(`${method.toUpperCase()} ${path}`), operation.summary ?? '', codeList([...query, ...fields])];
+      return [
+        code(`${method.toUpperCase()} ${path}`),
+        operation.summary ?? '',
+        codeList([...query, ...fields]),
+      ];
     }),
   );
   return table(['Route', 'Purpose', 'Parameters'], rows);
@@ -113,8 +128,10 @@ function bodyFields(
   schema: OpenAPIV3.SchemaObject | OpenAPIV3.ReferenceObject | undefined,
 ): string[] {
   if (schema === undefined) return [];
-  if ('$ref' in schema) return bodyFields(document, document.components?.schemas?.[schema.$ref.split('/').at(-1)!]);
-  if (schema.anyOf !== undefined) return schema.anyOf.flatMap((alternative) => bodyFields(document, alternative));
+  if ('$ref' in schema)
+    return bodyFields(document, document.components?.schemas?.[schema.$ref.split('/').at(-1)!]);
+  if (schema.anyOf !== undefined)
+    return schema.anyOf.flatMap((alternative) => bodyFields(document, alternative));
   const names = Object.entries((schema.properties ?? {}) as Record<string, OpenAPIV3.SchemaObject>)
     .filter(([, { description }]) => !description?.startsWith('Ignored'))
     .map(([name]) => (schema.required?.includes(name) ? name : `${name}?`));

@@ -39,7 +39,7 @@ const dockerfile = readDeployFile('Dockerfile')
   .map((line) => /^([A-Z]+) (.*)$/.exec(line))
   .flatMap((match) => (match === null ? [] : [{ instruction: match[1]!, text: match[2]! }]));
 const argumentsOf = (instruction: string): string[] =>
-  dockerfile.filter((each) => each.instruction === instruction).map((each) => each.text);
+  dockerfile.filter((step) => step.instruction === instruction).map((step) => step.text);
 
 /** Whether the command and its options appear in the CLI help. */
 async function isCommand([command = '', ...argv]: readonly string[]): Promise<boolean> {
@@ -90,9 +90,9 @@ describe('Dockerfile', () => {
 
   it('copies every build input and packaged file', () => {
     const copied = argumentsOf('COPY')
-      .filter((each) => !each.startsWith('--from'))
-      .flatMap((each) => each.split(' ').slice(0, -1));
-    expect(copied.filter((each) => !existsSync(path.join(root, each)))).toEqual([]);
+      .filter((copy) => !copy.startsWith('--from'))
+      .flatMap((copy) => copy.split(' ').slice(0, -1));
+    expect(copied.filter((file) => !existsSync(path.join(root, file)))).toEqual([]);
     const { include } = JSON.parse(readFileSync(path.join(root, 'tsconfig.build.json'), 'utf8')) as {
       include: string[];
     };
@@ -101,7 +101,7 @@ describe('Dockerfile', () => {
       files: string[];
     };
     expect(copied).toEqual(
-      expect.arrayContaining(files.filter((each) => each !== 'dist' && existsSync(each))),
+      expect.arrayContaining(files.filter((file) => file !== 'dist' && existsSync(file))),
     );
   });
 
@@ -137,7 +137,7 @@ describe('compose.yaml', () => {
 
   it('publishes every port except the internal Kafka listener', async () => {
     const { ports, environment } = services.polylog;
-    const published = ports.map((each) => each.split(':').slice(-2).map(Number));
+    const published = ports.map((mapping) => mapping.split(':').slice(-2).map(Number));
     expect(published.every(([outside, inside]) => outside === inside)).toBe(true);
     const listeners = await listenersOf(readDeployFile('container.toml'), {
       POLYLOG_INSIDE: environment['POLYLOG_INSIDE']!,
@@ -152,7 +152,7 @@ describe('compose.yaml', () => {
     const { context, dockerfile: file } = build as { context: string; dockerfile: string };
     const from = path.join(root, 'config/deploy', context);
     expect([path.resolve(from), existsSync(path.join(from, file))]).toEqual([path.resolve(root), true]);
-    expect(mounted.map((each) => each.split(':'))).toEqual([['data', '/var/lib/polylog']]);
+    expect(mounted.map((mapping) => mapping.split(':'))).toEqual([['data', '/var/lib/polylog']]);
     expect(Object.keys(volumes)).toEqual(['data']);
   });
 });
@@ -167,16 +167,16 @@ describe('kubernetes.yaml', () => {
   interface Probe {
     readonly httpGet: { readonly path: string; readonly port: string };
   }
-  const documents = parseAllDocuments(readDeployFile('kubernetes.yaml')).map((each) => {
-    expect(each.errors).toEqual([]);
-    return each.toJS() as {
+  const documents = parseAllDocuments(readDeployFile('kubernetes.yaml')).map((document) => {
+    expect(document.errors).toEqual([]);
+    return document.toJS() as {
       kind: string;
       metadata: { name: string };
       data: Record<string, string>;
       spec: Record<string, never>;
     };
   });
-  const ofKind = (kind: string) => documents.filter((each) => each.kind === kind);
+  const ofKind = (kind: string) => documents.filter((document) => document.kind === kind);
   const [statefulSet] = ofKind('StatefulSet');
   const { spec: pod, metadata } = (
     statefulSet!.spec as unknown as {
@@ -240,7 +240,7 @@ describe('kubernetes.yaml', () => {
       { name: 'config', mountPath: path.dirname((JSON.parse(argumentsOf('CMD')[0]!) as string[]).at(-1)!) },
     ]);
     const { serviceName } = statefulSet!.spec as unknown as { serviceName: string };
-    expect(ofKind('Service').map((each) => each.metadata.name)).toContain(serviceName);
+    expect(ofKind('Service').map((document) => document.metadata.name)).toContain(serviceName);
   });
 });
 

@@ -8,7 +8,6 @@ import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { BROKER_NAMES } from '../../../protocols/kafka/configs/broker-configs.ts';
 import { runCommandLine } from '../../../src/cli/program.ts';
-import { DEFINITIONS } from '../../../src/hub/topics/config-definitions.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 import { MOSQUITTO_OPTIONS } from './mosquitto-options.ts';
 
@@ -29,8 +28,8 @@ interface Command {
 function commandsOf(file: string): Command[] {
   const commands: Command[] = [];
   for (const [, block] of read(file).matchAll(/^ *```sh\n([\s\S]*?)^ *```$/gm)) {
-    for (const each of block!.split('\n')) {
-      const line = each.trim();
+    for (const rawLine of block!.split('\n')) {
+      const line = rawLine.trim();
       const printed = /^# → (.*)$/.exec(line)?.[1];
       if (printed !== undefined) commands.at(-1)!.prints.push(printed);
       else if (line !== '') commands.push(...splitCommands(line).map((part) => ({ line: part, prints: [] })));
@@ -107,6 +106,9 @@ async function run(line: string): Promise<string> {
       return curl(words);
     case 'npm':
       return npm(words);
+    case 'tsx':
+      expect([words[2], existsSync(path.join(root, words[2]!))]).toEqual([words[2], true]);
+      return '';
     case 'install':
     case 'systemctl':
     case 'useradd':
@@ -170,7 +172,7 @@ function npm([, subcommand, name]: readonly string[]): string {
 
 /** Only checks that the files a privileged command refers to exist. */
 function checkRootCommand(words: readonly string[]): string {
-  for (const word of words.filter((each) => each.startsWith('config/')))
+  for (const word of words.filter((argument) => argument.startsWith('config/')))
     expect([word, existsSync(path.join(root, word))]).toEqual([word, true]);
   return '';
 }
@@ -199,23 +201,28 @@ describe('inline commands exist', () => {
 
 it('the example of docs/embedding.md runs', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-readme-'));
-  const code = /```js\n([\s\S]*?)```/.exec(read('README.md'))![1]!;
+  const code = /```js\n([\s\S]*?)```/.exec(read('docs/embedding.md'))![1]!;
   const body = code
     .replace(/^import (\{.*?\}) from 'polylog';$/m, 'const $1 = polylogModule;')
     .replace("'data'", JSON.stringify(directory));
-  const told: string[] = [];
+  const output: string[] = [];
   // AsyncFunction is not a global.
   const AsyncFunction = (async () => undefined).constructor as FunctionConstructor;
   const example = new AsyncFunction('polylogModule', 'console', body);
-  await example(await import('../../../src/polylog.ts'), { log: (line: string) => told.push(String(line)) });
-  expect(told).toEqual([expect.stringMatching(/^127\.0\.0\.1:\d+$/)]);
+  await example(await import('../../../src/polylog.ts'), {
+    log: (...values: unknown[]) => output.push(values.join(' ')),
+  });
+  expect(output).toEqual([expect.stringMatching(/^127\.0\.0\.1:\d+$/), '0 paid', 'plant/7/temp 21.5']);
   rmSync(directory, { recursive: true });
 });
 
 it('docs/cli.md lists every command', async () => {
   const help = await polylog(['--help'], '');
   const commands = [...help.matchAll(/^ {2}([a-z]+)(?: |$)/gm)].map(([, name]) => name!);
-  const mentioned = /^Commands, `polylog --help`: ([\s\S]*?)\.$/m.exec(read('README.md'))![1]!;
+  const mentioned = read('docs/cli.md')
+    .split('\n## ')[0]!
+    .match(/^\| `[^|]+/gm)!
+    .join('');
   expect([...mentioned.matchAll(/`([a-z]+)`/g)].map(([, name]) => name!).sort()).toEqual(
     commands.filter((name) => name !== 'help' && name !== 'polylog').sort(),
   );
@@ -244,25 +251,17 @@ describe('docs/migration.md', () => {
   });
 
   it('covers every broker config that DescribeConfigs returns', () => {
-    const told = [
+    const declared = [
       ...read('protocols/kafka/configs/broker-configs.ts').matchAll(
         /\b(?:int|long|boolean|list)\('([a-z.]+)'/g,
       ),
     ];
-    const names = [...BROKER_NAMES.values(), ...told.map(([, name]) => name!)];
+    const names = [...BROKER_NAMES.values(), ...declared.map(([, name]) => name!)];
     expect(names.length).toBeGreaterThan(50);
     const families = foreignKeys.filter((name) => name.endsWith('…')).map((name) => name.slice(0, -1));
     const isCovered = (name: string) =>
-      foreignKeys.includes(name) || families.some((each) => name.startsWith(each));
+      foreignKeys.includes(name) || families.some((prefix) => name.startsWith(prefix));
     // consumer.* are group configs.
     expect(names.filter((name) => !name.startsWith('consumer.') && !isCovered(name))).toEqual([]);
-  });
-
-  it('tells which topic configs have no effect', () => {
-    const listed = /<!-- ignored topic configs -->\s+([\s\S]*?)\s+<!--/.exec(read('docs/migration.md'))?.[1];
-    const ignored = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => `\`${name}\``);
-    expect(listed?.replace(/\s+/g, ' ')).toBe(`${ignored.join(', ')}.`);
-    const honoured = DEFINITIONS.filter((each) => each.honoured).map(({ name }) => `topics.config."${name}"`);
-    expect(honoured.filter((key) => !keys.includes(key))).toEqual([]);
   });
 });

@@ -2,10 +2,15 @@
 import { readFileSync } from 'node:fs';
 import { fc, test } from '@fast-check/vitest';
 import { expect } from 'vitest';
+import { printConfig } from '../../../src/config/print.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
 import { LISTENER, read } from './fixtures.ts';
 
-const SHIPPED = readFileSync('config/polylog.toml', 'utf8').replaceAll(/^#.*\n/gm, '');
+/** The shipped configuration with every default written out. */
+const SHIPPED = printConfig(read(readFileSync('config/polylog.toml', 'utf8')).config!.written).replaceAll(
+  / *#.*/g,
+  '',
+);
 
 function expectLines(text: string, environment: Record<string, string> = {}, settings: string[] = []): void {
   const { config, issues } = read(text, { environment, settings });

@@ -1,8 +1,7 @@
 // The list of events is that of the sources: none is missing, none is stale; and the README shows it.
 import { readdirSync, readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import { expect, it } from 'vitest';
-import { EVENTS, eventTable, LOGGERS, loggerOf } from '../../../src/logging/events.ts';
+import { EVENTS, LOGGERS, loggerOf } from '../../../src/logging/events.ts';
 
 const CALL = String.raw`\blog(?:ger)?\??\.(?:debug|info|warn|error|fatal)\(`;
 /** Matches the event name in `logger.warn('name')` and in a private wrapper, `this.#log('name')`. */
@@ -40,11 +39,4 @@ it('an event belongs to its logger; one that nobody knows to the hub', () => {
     'storage',
     'hub',
   ]);
-});
-
-it('the README has the table of all events', async () => {
-  const readme = await readFile('src/log/README.md', 'utf8');
-  const table = /<!-- events -->\s([\s\S]*?)\s<!-- \/events -->/.exec(readme)?.[1];
-  const plain = (text: string | undefined) => text?.replace(/ +/g, ' ').replace(/-{3,}/g, '---').trim();
-  expect(plain(table)).toBe(plain(eventTable()));
 });
