@@ -1,5 +1,6 @@
-// What commands that talk to a running hub have in common: where it is, a request to its admin API, and what became of it.
-import { type Command, Option } from 'commander';
+// The CLI's client for the admin API.
+import type { Command } from 'commander';
+import { outputOption } from './arguments.ts';
 import { EXIT, type Surroundings } from './terminal/cli-io.ts';
 
 export interface AdminOptions {
@@ -8,7 +9,7 @@ export interface AdminOptions {
 }
 
 const DEFAULT_URL = 'http://127.0.0.1:9640';
-const ANSWER_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 const PAGE_ITEMS = 1_000;
 
 export function addAdminOptions(command: Command): Command {
@@ -17,13 +18,7 @@ export function addAdminOptions(command: Command): Command {
       '--admin <url>',
       `the hub's admin API, as a URL or host:port (default: POLYLOG_ADMIN, else ${DEFAULT_URL})`,
     )
-    .addOption(
-      new Option('-o, --output <form>', 'for people or for programs')
-        .choices(['table', 'json'])
-        .default('table'),
-    )
-    .showHelpAfterError(`(${pathOf(command)} --help shows what there is)`)
-    .exitOverride();
+    .addOption(outputOption('table'));
 }
 
 /** Parses a URL, or `host:port` with `defaultScheme`. Returns undefined for anything else. */
@@ -32,40 +27,39 @@ export function parseAddress(text: string, defaultScheme: string): URL | undefin
   return URL.canParse(url) ? new URL(url) : undefined;
 }
 
-/** As it is typed: `polylog topics list`. */
-function pathOf(command: Command): string {
-  return command.parent === null ? command.name() : `${pathOf(command.parent)} ${command.name()}`;
-}
-
-/** What ends a command: a message, and the exit code that says what kind of failure it is. */
-export class AdminFailure extends Error {
+/** Ends a command with a message on stderr and an exit code. */
+export class CommandError extends Error {
   readonly exitCode: number;
-  /** The API's own, when it has refused. */
+  /** The API's error code, if it rejected the request. */
   readonly code: string | undefined;
-  /** The parameter that the API says is wrong. */
+  /** The request parameter that the API rejected. */
   readonly field: string | undefined;
 
-  constructor(message: string, exitCode: number, { code, field }: Pick<Refusal, 'code' | 'field'> = {}) {
+  constructor(
+    message: string,
+    exitCode: number = EXIT.failed,
+    { code, field }: Pick<ApiError, 'code' | 'field'> = {},
+  ) {
     super(message);
-    this.name = 'AdminFailure';
+    this.name = 'CommandError';
     this.exitCode = exitCode;
     this.code = code;
     this.field = field;
   }
 }
 
-/** Runs a command; its failure is told on stderr. */
+/** Runs a command and returns its exit code. */
 export async function withAdmin(
   options: AdminOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
   run: (admin: AdminClient) => Promise<void>,
 ): Promise<number> {
   try {
-    await run(new AdminClient(options, surroundings));
+    await run(new AdminClient(options, io));
     return EXIT.done;
   } catch (error) {
-    if (!(error instanceof AdminFailure)) throw error;
-    surroundings.err(`${error.message}\n`);
+    if (!(error instanceof CommandError)) throw error;
+    io.err(`${error.message}\n`);
     return error.exitCode;
   }
 }
@@ -74,9 +68,9 @@ type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
 
 export interface Request {
   readonly body?: unknown;
-  /** Of a body that is sent as it is; absent = JSON. */
+  /** Defaults to JSON. With any other type, the body is sent as text. */
   readonly contentType?: string;
-  /** Ends it from outside; without one it may take a minute. */
+  /** Replaces the default timeout. */
   readonly signal?: AbortSignal;
 }
 
@@ -85,44 +79,43 @@ export class AdminClient {
   readonly #token: string | undefined;
 
   constructor({ admin }: AdminOptions, { environment }: Pick<Surroundings, 'environment'>) {
-    const told = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_URL;
-    const url = parseAddress(told, 'http');
+    const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_URL;
+    const url = parseAddress(address, 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))
-      throw new AdminFailure(`${told} is no URL such as ${DEFAULT_URL}`, EXIT.wrongUsage);
+      throw new CommandError(`Invalid admin URL "${address}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
     this.#base = url;
     this.#token = environment['POLYLOG_TOKEN'];
   }
 
-  /** @param path with its parts encoded. @returns the answer's body, as the API's document promises it. */
-  async ask<Body>(method: Method, path: string, request: Request = {}): Promise<Body> {
-    const answer = await this.#send(method, path, request);
-    const text = await answer.text().catch((error) => this.#lost(error));
+  /** Returns the JSON response body without validating it. `path` must be URL-encoded. */
+  async request<Body>(method: Method, path: string, request: Request = {}): Promise<Body> {
+    const response = await this.#send(method, path, request);
+    const text = await response.text().catch((error) => this.#throwInterrupted(error));
     try {
-      // The schema that the hub checks its answers against.
-      return (answer.status === 204 ? undefined : JSON.parse(text)) as Body;
+      return (response.status === 204 ? undefined : JSON.parse(text)) as Body;
     } catch {
-      throw new AdminFailure(
+      throw new CommandError(
         `${this.#base.origin} did not answer with JSON. Check that it is the hub's admin API.`,
-        EXIT.notReachable,
+        EXIT.unreachable,
       );
     }
   }
 
-  /** The answer as it comes, line by line, without its line ends. */
+  /** Streams the response as lines without terminators. */
   async *lines(path: string, request: Request = {}): AsyncGenerator<string> {
     let rest = '';
     try {
       const { body } = await this.#send('GET', path, request);
       if (body === null) return;
-      for await (const piece of body.pipeThrough(new TextDecoderStream())) {
-        const lines = (rest + piece).split('\n');
+      for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
+        const lines = (rest + chunk).split('\n');
         rest = lines.pop() ?? '';
         yield* lines;
       }
     } catch (error) {
       if (request.signal?.aborted === true) return;
-      if (error instanceof AdminFailure) throw error;
-      this.#lost(error);
+      if (error instanceof CommandError) throw error;
+      this.#throwInterrupted(error);
     }
     if (rest !== '') yield rest;
   }
@@ -138,35 +131,34 @@ export class AdminClient {
       ...(body === undefined ? {} : { 'content-type': contentType }),
     };
     const isJson = contentType === 'application/json';
-    const answer = await fetch(url, {
+    const response = await fetch(url, {
       method,
       headers,
-      signal: signal ?? AbortSignal.timeout(ANSWER_MS),
-      // What is not JSON is text.
+      signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
       ...(body === undefined ? {} : { body: isJson ? JSON.stringify(body) : String(body) }),
     }).catch((error) => {
-      throw new AdminFailure(`${this.#base.origin} cannot be reached: ${reasonOf(error)}`, EXIT.notReachable);
+      throw new CommandError(`${this.#base.origin} cannot be reached: ${reasonOf(error)}`, EXIT.unreachable);
     });
-    if (answer.ok) return answer;
-    const refusal = refusalOf(await answer.json().catch(() => undefined));
-    // What is wrong with a request was typed by somebody; where it was not, the command says so.
-    const exitCode = refusal.code === 'invalid_request' ? EXIT.wrongUsage : EXIT.failed;
-    throw new AdminFailure(refusal.message ?? `${url} answered ${answer.status}`, exitCode, refusal);
+    if (response.ok) return response;
+    const apiError = parseApiError(await response.json().catch(() => undefined));
+    // Request parameters come from the command line, so an invalid request is a usage error.
+    const exitCode = apiError.code === 'invalid_request' ? EXIT.usage : EXIT.failed;
+    throw new CommandError(apiError.message ?? `${url} returned HTTP ${response.status}`, exitCode, apiError);
   }
 
-  #lost(error: unknown): never {
-    throw new AdminFailure(
-      `${this.#base.origin} broke off its answer: ${reasonOf(error)}`,
-      EXIT.notReachable,
+  #throwInterrupted(error: unknown): never {
+    throw new CommandError(
+      `The response from ${this.#base.origin} was interrupted: ${reasonOf(error)}`,
+      EXIT.unreachable,
     );
   }
 
-  /** All items of a list, page by page. */
+  /** Iterates over a paginated list. */
   async *items<Item>(path: string): AsyncGenerator<Item> {
     const separator = path.includes('?') ? '&' : '?';
     let cursor = '';
     do {
-      const page = await this.ask<{ items: Item[]; next: string | null }>(
+      const page = await this.request<{ items: Item[]; next: string | null }>(
         'GET',
         `${path}${separator}limit=${PAGE_ITEMS}${cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`}`,
       );
@@ -178,23 +170,23 @@ export class AdminClient {
 
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  // What fetch says is that it failed; why is its cause.
+  // fetch reports only "fetch failed"; the reason is in `cause`.
   return error.cause instanceof Error && error.cause.message !== '' ? error.cause.message : error.message;
 }
 
-interface Refusal {
+interface ApiError {
   readonly code?: string;
   readonly field?: string;
   readonly message?: string;
 }
 
-interface ErrorAnswer {
-  readonly error?: { readonly [member in keyof Refusal | 'hint']?: unknown };
+interface ErrorResponse {
+  readonly error?: { readonly [member in keyof ApiError | 'hint']?: unknown };
 }
 
-function refusalOf(body: unknown): Refusal {
+function parseApiError(body: unknown): ApiError {
   if (typeof body !== 'object' || body === null) return {};
-  const { code, field, message, hint } = (body as ErrorAnswer).error ?? {}; // an object, of which nothing is taken for granted
+  const { code, field, message, hint } = (body as ErrorResponse).error ?? {};
   if (typeof message !== 'string') return {};
   return {
     ...(typeof code === 'string' ? { code } : {}),

@@ -1,5 +1,5 @@
-// Parsers for option values.
-import { InvalidArgumentError } from 'commander';
+// Shared options and value parsers.
+import { InvalidArgumentError, Option } from 'commander';
 
 export function parseInteger(text: string): number {
   if (!/^\d{1,10}$/.test(text))
@@ -16,4 +16,10 @@ export function parsePositiveInteger(text: string): number {
 /** Collects the values of a repeatable option. */
 export function collect(value: string, previous: readonly string[] = []): readonly string[] {
   return [...previous, value];
+}
+
+export function outputOption(defaultFormat: 'table' | 'text'): Option {
+  return new Option('-o, --output <format>', 'output format')
+    .choices([defaultFormat, 'json'])
+    .default(defaultFormat);
 }

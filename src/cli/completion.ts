@@ -1,4 +1,4 @@
-// `polylog completion bash·zsh·fish`: a script for the shell, made from the commands that there are.
+// Generates shell completion scripts from the command tree.
 import { Argument, type Command } from 'commander';
 import type { CommandLine } from './subcommands.ts';
 import { EXIT } from './terminal/cli-io.ts';
@@ -13,54 +13,50 @@ Examples:
   polylog completion fish > ~/.config/fish/completions/polylog.fish
 `;
 
-export function addCompletionCommand({ program, surroundings, finish }: CommandLine): void {
+export function addCompletionCommand({ program, io, finish }: CommandLine): void {
   program
     .command('completion')
     .description('print a completion script for a shell')
     .addArgument(new Argument('<shell>').choices(SHELLS))
     .addHelpText('after', EXAMPLES)
-    .showHelpAfterError('(polylog completion --help shows what there is)')
-    .exitOverride()
     .action((shell: Shell) => {
-      surroundings.out(SCRIPTS[shell](pathsOf(program)));
+      io.out(SCRIPTS[shell](pathsOf(program)));
       finish(EXIT.done);
     });
 }
 
 interface CommandPath {
-  /** `topics list`; empty = the program. */
+  /** For example `topics list`. Empty for the root command. */
   readonly path: string;
-  readonly verbs: readonly string[];
+  readonly subcommands: readonly string[];
   readonly options: readonly CompletedOption[];
-  /** It takes a file or a directory. */
   readonly takesFile: boolean;
 }
 
 interface CompletedOption {
-  /** `--output` */
   readonly long: string;
   readonly takesValue: boolean;
   readonly choices: readonly string[];
 }
 
-/** Each command with what may follow it. */
+/** Flattens the command tree. */
 function pathsOf(command: Command, path = ''): CommandPath[] {
   const options = command.options.flatMap(({ long, required, optional, argChoices = [] }) =>
     typeof long === 'string' ? [{ long, takesValue: required || optional, choices: argChoices }] : [],
   );
-  const own = {
+  const entry = {
     path,
-    verbs: command.commands.map((each) => each.name()),
+    subcommands: command.commands.map((child) => child.name()),
     options: [...options, { long: '--help', takesValue: false, choices: [] }],
     takesFile: command.registeredArguments.some((argument) => argument.name() === 'dir'),
   };
-  return [own, ...command.commands.flatMap((each) => pathsOf(each, `${path} ${each.name()}`.trim()))];
+  return [entry, ...command.commands.flatMap((child) => pathsOf(child, `${path} ${child.name()}`.trim()))];
 }
 
-const wordsOf = ({ verbs, options }: CommandPath): string =>
-  [...verbs, ...options.map(({ long }) => long)].join(' ');
+const wordsOf = ({ subcommands, options }: CommandPath): string =>
+  [...subcommands, ...options.map(({ long }) => long)].join(' ');
 
-/** What follows an option that takes a value: its choices, of whichever command; none = a file, or anything. */
+/** Merges each option's choices across commands. An option without choices completes file names. */
 function valuesByOption(paths: readonly CommandPath[]): [option: string, choices: string][] {
   const values = new Map<string, Set<string>>();
   for (const { long, takesValue, choices } of paths.flatMap(({ options }) => options))
@@ -68,11 +64,11 @@ function valuesByOption(paths: readonly CommandPath[]): [option: string, choices
   return [...values].map(([option, choices]) => [option, [...choices].join(' ')]);
 }
 
-/** The longest path first: it is the prefix that counts. */
+/** Patterns match by prefix, so subcommands must precede their parent. */
 function branches(paths: readonly CommandPath[]): string {
-  const lines = paths.map((each) => {
-    const pattern = each.path === '' ? '""' : `"${each.path}"*`;
-    return `    (${pattern}) words="${wordsOf(each)}"; isFile=${each.takesFile ? 1 : ''} ;;`;
+  const lines = paths.map((command) => {
+    const pattern = command.path === '' ? '""' : `"${command.path}"*`;
+    return `    (${pattern}) words="${wordsOf(command)}"; isFile=${command.takesFile ? 1 : ''} ;;`;
   });
   return lines.toReversed().join('\n');
 }
@@ -84,7 +80,7 @@ function valueBranches(paths: readonly CommandPath[]): string {
 }
 
 const SCRIPTS: Readonly<Record<Shell, (paths: readonly CommandPath[]) => string>> = {
-  bash: (paths) => `# Completion of polylog for bash.
+  bash: (paths) => `# polylog completion for bash.
 _polylog() {
   local current=\${COMP_WORDS[COMP_CWORD]} given="" word words="" isFile=""
   for word in "\${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
@@ -102,9 +98,9 @@ ${valueBranches(paths)}
 complete -F _polylog polylog
 `,
   zsh: (paths) => `#compdef polylog
-# Completion of polylog for zsh.
+# polylog completion for zsh.
 _polylog() {
-  # Not "path" and "words", which zsh keeps for itself.
+  # zsh reserves the names "path" and "words".
   local given="" word offered="" isFile=""
   for word in "\${words[@]:1:$((CURRENT - 2))}"; do
     [[ $word == -* ]] || given="\${given:+$given }$word"
@@ -121,12 +117,13 @@ ${valueBranches(paths).replaceAll('words=', 'offered=')}
 _polylog "$@"
 `,
   fish: (paths) => {
-    const lines = paths.flatMap(({ path, verbs, options, takesFile }) => {
+    const lines = paths.flatMap(({ path, subcommands, options, takesFile }) => {
       const seen = path.split(' ').map((word) => `__fish_seen_subcommand_from ${word}`);
-      const none = verbs.length === 0 ? [] : [`not __fish_seen_subcommand_from ${verbs.join(' ')}`];
+      const none =
+        subcommands.length === 0 ? [] : [`not __fish_seen_subcommand_from ${subcommands.join(' ')}`];
       const when = `-n '${[...(path === '' ? [] : seen), ...none].join('; and ')}'`;
       return [
-        ...(verbs.length === 0 ? [] : [`${when} -a '${verbs.join(' ')}'`]),
+        ...(subcommands.length === 0 ? [] : [`${when} -a '${subcommands.join(' ')}'`]),
         ...(takesFile ? [`${when} -F`] : []),
         ...options.map(({ long, takesValue, choices }) => {
           const value = choices.length > 0 ? ` -x -a '${choices.join(' ')}'` : takesValue ? ' -r -F' : '';
@@ -135,6 +132,6 @@ _polylog "$@"
       ];
     });
     const script = ['-f', ...lines].map((line) => `complete -c polylog ${line}`).join('\n');
-    return `# Completion of polylog for fish.\n${script}\n`;
+    return `# polylog completion for fish.\n${script}\n`;
   },
 };

@@ -1,5 +1,4 @@
-// Files that come with the package: its version and the default configuration. Found from this file upwards, since
-// it runs from src/ and from dist/src/.
+// Locates files in the package. Searches upwards, because this module runs from both src/ and dist/.
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 

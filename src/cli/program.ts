@@ -1,4 +1,4 @@
-// The command line: which command, which options, what help says. A command's own code is imported when it runs.
+// Builds the command tree. Commands import their heavy dependencies lazily to keep startup fast.
 
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { addClientCommands } from './admin/clients.ts';
@@ -10,6 +10,7 @@ import { addRetainedCommands } from './admin/retained.ts';
 import { addSessionCommands } from './admin/sessions.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
+import { outputOption } from './arguments.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
 import { addLogCommands } from './log/commands.ts';
@@ -27,15 +28,15 @@ import { addTopicOptions } from './topic-argument.ts';
 const EXAMPLES = `
 Examples:
   polylog start                                          run with the default configuration
-  polylog start --config gateway.toml                    run with your own
+  polylog start --config gateway.toml                    run with a configuration file
   polylog start --set listener.kafka.bind=127.0.0.1:9192 --set server.data_dir=/tmp/hub
-  polylog check --config gateway.toml                    find what is wrong, with file and line
-  polylog check --print                                  show what is in effect, and why
-  polylog log dump data orders:0 --from 1000 | head      look into the files of a log
-  polylog transactions list                              what is open in a running hub
+  polylog check --config gateway.toml                    validate a configuration file
+  polylog check --print                                  show the effective configuration
+  polylog log dump data orders:0 --from 1000 | head      inspect log files
+  polylog transactions list                              list the transactions of a running hub
 
-Without --config: polylog.toml in the working directory, else the default that comes with the package.
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 a running hub cannot be reached.
+--config defaults to polylog.toml in the working directory, or else the packaged configuration.
+Exit codes: 0 success, 1 failure, 2 usage error, 3 a running hub cannot be reached.
 `;
 
 const START_EXAMPLES = `
@@ -43,10 +44,10 @@ Examples:
   polylog start
   polylog start --config gateway.toml
   polylog start --set listener.kafka.bind=127.0.0.1:9192 --set server.data_dir=/tmp/hub
-  POLYLOG__LOG__LEVEL=debug polylog start                the environment, as any key: see config/README.md
+  POLYLOG__LOG__LEVEL=debug polylog start                override any setting; see docs/configuration.md
 
-SIGTERM and Ctrl-C stop it in less than 5 s; a second one ends it at once, and loses nothing that was acknowledged either.
-SIGHUP lets it read its configuration again. Exit codes: 0 stopped, 1 could not start or failed, 2 wrong usage.
+SIGTERM and Ctrl-C stop the hub within 5 s. A second signal exits immediately, without losing acknowledged records.
+SIGHUP reloads the configuration. Exit codes: 0 stopped, 1 could not start or failed, 2 usage error.
 `;
 
 const CHECK_EXAMPLES = `
@@ -54,26 +55,26 @@ Examples:
   polylog check
   polylog check --config gateway.toml --set listener.kafka.bind=0.0.0.0:9092
   polylog check --output json | jq 'select(.severity == "error")'
-  polylog check --print                                  what is in effect, and where each value comes from
+  polylog check --print                                  show each effective value and its source
   polylog check --schema > polylog.schema.json           for editors: #:schema ./polylog.schema.json
 
-What is wrong with the file is an error: exit code 1. What this machine has against it at this moment (a port that is
-taken, a full disk, a name that nobody knows) is a warning.
+An invalid file is an error (exit code 1). A problem with the current machine, such as a port in use,
+a full disk or an unresolvable host name, is a warning.
 `;
 
-/** Runs one command; gives the exit code. */
-export async function runCommandLine(argv: readonly string[], surroundings: Surroundings): Promise<number> {
+/** Runs one command and returns its exit code. */
+export async function runCommandLine(argv: readonly string[], io: Surroundings): Promise<number> {
   // Node decodes arguments as UTF-8, so the original bytes are no longer available.
   if (argv.some((argument) => argument.includes('\ufffd')))
-    surroundings.err(
+    io.err(
       'warning: an argument contains U+FFFD, so it was probably not UTF-8. Pass binary data on standard input.\n',
     );
   if (usesHelpAsHost(argv)) {
-    surroundings.err('error: -h prints help. Name the host with --url HOST:PORT.\n');
-    return EXIT.wrongUsage;
+    io.err('error: -h prints help. Name the host with --url HOST:PORT.\n');
+    return EXIT.usage;
   }
   let exitCode: number = EXIT.done;
-  const program = buildProgram(surroundings, (code) => {
+  const program = buildProgram(io, (code) => {
     exitCode = code;
   });
   try {
@@ -81,92 +82,91 @@ export async function runCommandLine(argv: readonly string[], surroundings: Surr
     return exitCode;
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
-    // Help and version end by the same way, without being wrong.
-    return error.exitCode === 0 ? EXIT.done : EXIT.wrongUsage;
+    // Commander also throws after printing help or the version.
+    return error.exitCode === 0 ? EXIT.done : EXIT.usage;
   }
 }
 
 /** Detects mosquitto_pub's `-h HOST -t TOPIC`, which would print help and exit 0 without publishing. */
 function usesHelpAsHost(argv: readonly string[]): boolean {
   if (argv[0] !== 'pub' && argv[0] !== 'sub') return false;
-  return argv.some((argument, at) => argument === '-h' && /^[^-]/.test(argv[at + 1] ?? ''));
+  return argv.some((argument, index) => argument === '-h' && /^[^-]/.test(argv[index + 1] ?? ''));
 }
 
-function buildProgram(surroundings: Surroundings, finish: (exitCode: number) => void): Command {
+function buildProgram(io: Surroundings, finish: (exitCode: number) => void): Command {
   const program = new Command('polylog')
-    .description('One log, many protocols: Kafka and MQTT clients meet on the same topics.')
+    .description('A message hub that serves Kafka and MQTT clients from one log.')
     .version(packageVersion(), '-V, --version', 'print the version')
-    .helpOption('-h, --help', 'print this')
+    .helpOption('-h, --help', 'print help')
     .helpCommand('help [command]', 'print help on a command')
     .addHelpText('after', EXAMPLES)
     .exitOverride()
     .configureOutput({
-      writeOut: (text) => surroundings.out(text),
-      writeErr: (text) => surroundings.err(text),
-    })
-    .showHelpAfterError('(polylog --help shows what there is)');
+      writeOut: (text) => io.out(text),
+      writeErr: (text) => io.err(text),
+    });
 
   addConfigOptions(program.command('start'))
     .description('run the hub until SIGTERM or SIGINT')
     .addHelpText('after', START_EXAMPLES)
     .action(async (options: ConfigOptions) => {
       const { start } = await import('./server/start.ts');
-      finish(await start(options, surroundings));
+      finish(await start(options, io));
     });
 
   addConfigOptions(program.command('check'))
-    .description('validate a configuration: file:line: key: message (hint)')
+    .description('validate a configuration file')
     .option('--print', 'show the effective configuration, each value with its source')
     .addOption(new Option('--schema', 'print the JSON Schema of the file, for editors').conflicts('print'))
-    .addOption(
-      new Option('-o, --output <form>', 'for people or for programs')
-        .choices(['table', 'json'])
-        .default('table'),
-    )
+    .addOption(outputOption('table'))
     .addHelpText('after', CHECK_EXAMPLES)
     .action(async (options: CheckOptions) => {
       const { check } = await import('./server/check.ts');
-      finish(await check(options, surroundings));
+      finish(await check(options, io));
     });
 
-  const line: CommandLine = { program, surroundings: withTerminalEscaping(surroundings), finish };
-  addHealthCommand(line);
-  addReloadCommand(line);
-  addTopicCommands(line);
-  addOffsetsCommand(line);
-  addGroupCommands(line);
-  addConsumeCommand(line);
-  addProduceCommand(line);
-  addClientCommands(line);
-  addSessionCommands(line);
-  addRetainedCommands(line);
-  addMappingCommands(line);
-  addMqttClientCommands(line);
-  addLogCommands(program, line.surroundings, finish);
-  addTransactionCommands(line);
-  addBenchCommands(line);
-  addCompletionCommand(line);
+  const cli: CommandLine = { program, io: withTerminalEscaping(io), finish };
+  addHealthCommand(cli);
+  addReloadCommand(cli);
+  addTopicCommands(cli);
+  addOffsetsCommand(cli);
+  addGroupCommands(cli);
+  addConsumeCommand(cli);
+  addProduceCommand(cli);
+  addClientCommands(cli);
+  addSessionCommands(cli);
+  addRetainedCommands(cli);
+  addMappingCommands(cli);
+  addMqttClientCommands(cli);
+  addLogCommands(cli);
+  addTransactionCommands(cli);
+  addBenchCommands(cli);
+  addCompletionCommand(cli);
   program
     .command('version')
     .description('print the version')
-    .action(() => surroundings.out(`${packageVersion()}\n`));
+    .action(() => io.out(`${packageVersion()}\n`));
   addTopicOptions(program);
+  addUsageHints(program, 'polylog');
   return program;
+}
+
+function addUsageHints(command: Command, path: string): void {
+  command.showHelpAfterError(`(run ${path} --help for usage)`);
+  for (const child of command.commands) addUsageHints(child, `${path} ${child.name()}`);
 }
 
 function addConfigOptions(command: Command): Command {
   return command
     .option('-c, --config <file>', 'configuration file (TOML)')
     .addOption(
-      new Option('--set <key=value>', 'override one key, as section.key=value; may be repeated').argParser(
+      new Option('--set <key=value>', 'override a setting, as section.key=value (repeatable)').argParser(
         addSetting,
       ),
-    )
-    .showHelpAfterError(`(polylog ${command.name()} --help shows what there is)`)
-    .exitOverride();
+    );
 }
 
-function addSetting(setting: string, before: readonly string[] | undefined): readonly string[] {
+function addSetting(setting: string, previous: readonly string[] | undefined): readonly string[] {
   if (!/^[^=]+=/.test(setting)) throw new InvalidArgumentError('It must be section.key=value.');
-  return [...(before ?? []), setting];
+  return [...(previous ?? []), setting];
 }

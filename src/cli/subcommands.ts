@@ -1,11 +1,11 @@
-// What the commands of a noun (`polylog topics list`) have in common: how they are added, and how answers are printed.
+// Helpers for defining admin commands and printing their results.
 
 import type { Command } from 'commander';
 import {
   type AdminClient,
-  AdminFailure,
   type AdminOptions,
   addAdminOptions,
+  CommandError,
   withAdmin,
 } from './admin-client.ts';
 import type { Surroundings } from './terminal/cli-io.ts';
@@ -14,13 +14,13 @@ import { mqttTopicHint } from './topic-argument.ts';
 
 export interface CommandLine {
   readonly program: Command;
-  readonly surroundings: Surroundings;
+  readonly io: Surroundings;
   finish(exitCode: number): void;
 }
 
-const EXIT_CODES = '\nExit codes: 0 done, 1 failed, 2 wrong usage, 3 the hub cannot be reached.\n';
+const EXIT_CODES = '\nExit codes: 0 success, 1 failure, 2 usage error, 3 the hub cannot be reached.\n';
 
-export function addNoun(
+export function addCommandGroup(
   { program }: CommandLine,
   name: string,
   description: string,
@@ -29,15 +29,11 @@ export function addNoun(
   return program
     .command(name)
     .description(description)
-    .addHelpText('after', examples + EXIT_CODES)
-    .exitOverride();
+    .addHelpText('after', examples + EXIT_CODES);
 }
 
-/**
- * A verb of a noun, or a command that has none.
- * @param examples lines behind `polylog`, or the text as help shows it
- */
-export function addVerb(
+/** Adds a command that calls the admin API. `examples` is help text, or command lines without `polylog`. */
+export function addAdminCommand(
   parent: Command,
   name: string,
   description: string,
@@ -53,56 +49,54 @@ export function addVerb(
     .addHelpText('after', text + EXIT_CODES);
 }
 
-/** What commander calls: the arguments that the command has, then its options. */
-export function asks<Arguments extends readonly unknown[], Options extends AdminOptions>(
-  { surroundings, finish }: CommandLine,
-  run: (admin: AdminClient, options: Options, ...given: Arguments) => Promise<void>,
-): (...given: [...Arguments, Options, Command]) => Promise<void> {
-  return async (...given) => {
-    const options = given.at(-2) as Options; // commander gives the command itself last
-    const own = given.slice(0, -2) as unknown as Arguments;
+/** Wraps `run` as a commander action that receives an admin client and sets the exit code. */
+export function adminAction<Arguments extends readonly unknown[], Options extends AdminOptions>(
+  { io, finish }: CommandLine,
+  run: (admin: AdminClient, options: Options, ...args: Arguments) => Promise<void>,
+): (...args: [...Arguments, Options, Command]) => Promise<void> {
+  return async (...args) => {
+    const options = args.at(-2) as Options; // commander passes the command last
+    const operands = args.slice(0, -2) as unknown as Arguments;
     const runWithHint = async (admin: AdminClient): Promise<void> => {
       try {
-        await run(admin, options, ...own);
+        await run(admin, options, ...operands);
       } catch (error) {
-        if (!(error instanceof AdminFailure) || error.field !== 'topic') throw error;
+        if (!(error instanceof CommandError) || error.field !== 'topic') throw error;
         const hint = await mqttTopicHint(
           admin,
-          ['topic' in options ? options.topic : own[0]].flat().map(String),
+          ['topic' in options ? options.topic : operands[0]].flat().map(String),
         );
-        throw hint === undefined ? error : new AdminFailure(`${error.message}\n${hint}`, error.exitCode);
+        throw hint === undefined ? error : new CommandError(`${error.message}\n${hint}`, error.exitCode);
       }
     };
-    finish(await withAdmin(options, surroundings, runWithHint));
+    finish(await withAdmin(options, io, runWithHint));
   };
 }
 
-/** A verb `list`, whose items may be searched by name. */
+/** Adds a `list` subcommand with `--search`. */
 export function addList<Item>(
-  line: CommandLine,
-  noun: Command,
+  cli: CommandLine,
+  parent: Command,
   list: {
     readonly description: string;
-    /** What `--search` says of itself. */
-    readonly searched: string;
-    /** Of an item in JSON: its name. */
-    readonly nameMember: string;
+    /** The JSON field that holds an item's name. */
+    readonly nameField: string;
     readonly path: string;
     readonly headings: readonly string[];
     cellsOf(item: Item): readonly Cell[];
   },
 ): void {
-  const name = noun.name();
-  addVerb(noun, 'list', list.description, [
+  const name = parent.name();
+  addAdminCommand(parent, 'list', list.description, [
     `${name} list`,
     `${name} list --search plant`,
-    `${name} list --output json | jq -r .${list.nameMember}`,
+    `${name} list --output json | jq -r .${list.nameField}`,
   ])
-    .option('--search <text>', list.searched)
+    .option('--search <text>', 'show only names that contain this text')
     .action(
-      asks(line, (admin, options: AdminOptions & { readonly search?: string }) =>
+      adminAction(cli, (admin, options: AdminOptions & { readonly search?: string }) =>
         printItems(
-          line.surroundings,
+          cli.io,
           options,
           admin.items<Item>(`${list.path}${query({ search: options.search })}`),
           list.headings,
@@ -112,38 +106,38 @@ export function addList<Item>(
     );
 }
 
-/** A verb that ends something: what it names is gone, and is said to be. */
+/** Adds a subcommand that sends DELETE for one named resource. */
 export function addRemoval(
-  line: CommandLine,
-  noun: Command,
+  cli: CommandLine,
+  parent: Command,
   removal: {
     readonly verb: string;
     readonly description: string;
     readonly argument: string;
     readonly example: string;
-    /** Of the answer in JSON. */
+    /** The key of the JSON output. */
     readonly done: 'deleted' | 'disconnected';
     pathOf(name: string): string;
-    wording(name: string): string;
+    format(name: string): string;
   },
 ): void {
-  addVerb(noun, removal.verb, removal.description, [
-    `${noun.name()} ${removal.verb} ${removal.example}`,
-    `${noun.name()} ${removal.verb} ${removal.example} --output json`,
+  addAdminCommand(parent, removal.verb, removal.description, [
+    `${parent.name()} ${removal.verb} ${removal.example}`,
+    `${parent.name()} ${removal.verb} ${removal.example} --output json`,
   ])
     .argument(removal.argument)
     .action(
-      asks(line, async (admin, options: AdminOptions, name: string) => {
-        await admin.ask('DELETE', removal.pathOf(name));
-        const answer = { [removal.done]: name };
-        print(line.surroundings, options, answer, () => `${removal.wording(name)}\n`);
+      adminAction(cli, async (admin, options: AdminOptions, name: string) => {
+        await admin.request('DELETE', removal.pathOf(name));
+        const response = { [removal.done]: name };
+        print(cli.io, options, response, () => `${removal.format(name)}\n`);
       }),
     );
 }
 
-/** All items: a table, or an object a line as they come. */
+/** Prints a table, or streams one JSON object per line. */
 export async function printItems<Item>(
-  surroundings: Surroundings,
+  io: Surroundings,
   { output }: AdminOptions,
   items: AsyncIterable<Item> | Iterable<Item>,
   headings: readonly string[],
@@ -152,30 +146,27 @@ export async function printItems<Item>(
   const rows: (readonly Cell[])[] = [];
   for await (const item of items) {
     if (output === 'table') rows.push(cellsOf(item));
-    else if (!(await surroundings.outMuch(`${JSON.stringify(item)}\n`))) return;
+    else if (!(await io.outMuch(`${JSON.stringify(item)}\n`))) return;
   }
-  if (output === 'table') surroundings.out(table(headings, rows, surroundings.columns));
+  if (output === 'table') io.out(table(headings, rows, io.columns));
 }
 
-/** One answer: as JSON, or as the command words it. */
-export function print<Answer>(
-  surroundings: Surroundings,
+/** Prints a response as JSON or with `format`. */
+export function print<Body>(
+  io: Surroundings,
   { output }: AdminOptions,
-  answer: Answer,
-  wording: (answer: Answer, columns: number | undefined) => string,
+  response: Body,
+  format: (response: Body, columns: number | undefined) => string,
 ): void {
-  const text = output === 'json' ? `${JSON.stringify(answer)}\n` : wording(answer, surroundings.columns);
-  surroundings.out(text);
+  const text = output === 'json' ? `${JSON.stringify(response)}\n` : format(response, io.columns);
+  io.out(text);
 }
-
-/** A name in a path. */
-export const part = (name: string): string => encodeURIComponent(name);
 
 export function query(values: Readonly<Record<string, string | number | undefined>>): string {
-  const given = Object.entries(values).flatMap(([name, value]) =>
+  const pairs = Object.entries(values).flatMap(([name, value]) =>
     value === undefined ? [] : [`${name}=${encodeURIComponent(value)}`],
   );
-  return given.length === 0 ? '' : `?${given.join('&')}`;
+  return pairs.length === 0 ? '' : `?${pairs.join('&')}`;
 }
 
 export const time = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());

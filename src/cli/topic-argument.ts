@@ -24,11 +24,13 @@ export async function mqttTopicHint(
   admin: AdminClient,
   names: readonly string[],
 ): Promise<string | undefined> {
-  const name = names.find((each) => /[/+#]/.test(each));
+  const name = names.find((candidate) => /[/+#]/.test(candidate));
   if (name === undefined) return undefined;
   // The lookup fails for a filter, or without an MQTT listener. The general hint still applies then.
   const resolved = await admin
-    .ask<{ readonly topic?: string | null }>('POST', '/api/v1/mappings:resolve', { body: { topic: name } })
+    .request<{ readonly topic?: string | null }>('POST', '/api/v1/mappings:resolve', {
+      body: { topic: name },
+    })
     .catch(() => undefined);
   const fix = resolved?.topic
     ? `It maps to the Kafka topic "${resolved.topic}".`

@@ -1,12 +1,11 @@
 import type { AdminOptions } from '../admin-client.ts';
 import {
+  addAdminCommand,
+  addCommandGroup,
   addList,
-  addNoun,
   addRemoval,
-  addVerb,
-  asks,
+  adminAction,
   type CommandLine,
-  part,
   print,
   time,
 } from '../subcommands.ts';
@@ -27,47 +26,46 @@ interface ClientItem {
   readonly inflight: number;
 }
 
-const HEADINGS = ['CLIENT', 'LISTENER', 'ADDRESS', 'MQTT', 'SINCE', 'SUBSCRIPTIONS', 'IN FLIGHT'];
+const HEADINGS = ['CLIENT', 'LISTENER', 'ADDRESS', 'MQTT', 'CONNECTED AT', 'SUBSCRIPTIONS', 'IN FLIGHT'];
 const EXAMPLES = `
 Examples:
   polylog clients list
   polylog clients show boiler-7
-  polylog clients kick boiler-7        disconnects it (0x98); its session stays
+  polylog clients kick boiler-7        disconnect with reason code 0x98 and keep the session
 `;
 
-export function addClientCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const clients = addNoun(line, 'clients', 'MQTT clients that are connected', EXAMPLES);
-  addList<ClientItem>(line, clients, {
-    description: 'each client with its connection',
-    searched: 'only identifiers that hold it',
-    nameMember: 'clientId',
+export function addClientCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const clients = addCommandGroup(cli, 'clients', 'manage connected MQTT clients', EXAMPLES);
+  addList<ClientItem>(cli, clients, {
+    description: 'list connected clients',
+    nameField: 'clientId',
     path: '/api/v1/mqtt/clients',
     headings: HEADINGS,
     cellsOf: clientCells,
   });
-  addVerb(clients, 'show', 'one client and its subscriptions', [
+  addAdminCommand(clients, 'show', 'show a client and its subscriptions', [
     'clients show boiler-7',
     "clients show boiler-7 --output json | jq -r '.filters[].filter'",
   ])
     .argument('<client>')
     .action(
-      asks(line, async (admin, options: AdminOptions, id: string) => {
+      adminAction(cli, async (admin, options: AdminOptions, id: string) => {
         type Client = ClientItem & { readonly filters: readonly Subscription[] };
-        const answer = await admin.ask<Client>('GET', `/api/v1/mqtt/clients/${part(id)}`);
-        print(surroundings, options, answer, (client, columns) =>
+        const response = await admin.request<Client>('GET', `/api/v1/mqtt/clients/${encodeURIComponent(id)}`);
+        print(io, options, response, (client, columns) =>
           table(HEADINGS, [clientCells(client)], columns).concat('\n', filterTable(client.filters, columns)),
         );
       }),
     );
-  addRemoval(line, clients, {
+  addRemoval(cli, clients, {
     verb: 'kick',
     description: 'disconnect a client',
     argument: '<client>',
     example: 'boiler-7',
     done: 'disconnected',
-    pathOf: (id) => `/api/v1/mqtt/clients/${part(id)}`,
-    wording: (id) => `${id} is disconnected`,
+    pathOf: (id) => `/api/v1/mqtt/clients/${encodeURIComponent(id)}`,
+    format: (id) => `Disconnected client ${id}.`,
   });
 }
 

@@ -1,13 +1,11 @@
-// `polylog groups list·describe·reset·delete`: who consumes, how far they are, and where they are to go on.
 import type { AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
 import {
-  addNoun,
+  addAdminCommand,
+  addCommandGroup,
   addRemoval,
-  addVerb,
-  asks,
+  adminAction,
   type CommandLine,
-  part,
   print,
   printItems,
   time,
@@ -65,20 +63,20 @@ Examples:
   polylog groups reset billing --to earliest --topic orders
   polylog groups delete billing
 
-reset needs a group without members: stop its consumers first. With --dry-run it only says what would come of it.
+reset requires an empty group: stop its consumers first.
 `;
 
-export function addGroupCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const groups = addNoun(line, 'groups', 'consumer groups of a running hub', EXAMPLES);
+export function addGroupCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const groups = addCommandGroup(cli, 'groups', 'manage consumer groups', EXAMPLES);
 
-  addVerb(groups, 'list', 'each group with its state', [
+  addAdminCommand(groups, 'list', 'list consumer groups', [
     'groups list',
     'groups list --output json | jq -r \'select(.state == "empty").groupId\'',
   ]).action(
-    asks(line, (admin, options: AdminOptions) =>
+    adminAction(cli, (admin, options: AdminOptions) =>
       printItems(
-        surroundings,
+        io,
         options,
         admin.items<GroupItem>('/api/v1/groups'),
         ['GROUP', 'STATE', 'MEMBERS', 'TYPE', 'PROTOCOL'],
@@ -93,79 +91,80 @@ export function addGroupCommands(line: CommandLine): void {
     ),
   );
 
-  addVerb(groups, 'describe', 'how far it is in each partition, and who has it', [
+  addAdminCommand(groups, 'describe', 'show the committed offset, lag and consumer of each partition', [
     'groups describe billing',
     "groups describe billing --output json | jq '[.partitions[].lag] | add'",
   ])
     .argument('<group>')
     .action(
-      asks(line, async (admin, options: AdminOptions, group: string) => {
-        const answer = await admin.ask<GroupOffsets>('GET', `${pathOf(group)}/offsets`);
-        print(surroundings, options, answer, ({ groupId, state, partitions }, columns) =>
-          table(['GROUP', 'STATE'], [[groupId, state]], columns).concat(
-            '\n',
-            consumedTable(partitions, columns),
-          ),
+      adminAction(cli, async (admin, options: AdminOptions, group: string) => {
+        const response = await admin.request<GroupOffsets>('GET', `${pathOf(group)}/offsets`);
+        print(io, options, response, ({ groupId, state, partitions }, columns) =>
+          table(['GROUP', 'STATE'], [[groupId, state]], columns).concat('\n', lagTable(partitions, columns)),
         );
       }),
     );
 
-  addVerb(groups, 'reset', 'set where a group without members goes on', [
+  addAdminCommand(groups, 'reset', 'reset the offsets of an empty group', [
     'groups reset billing --to earliest --topic orders',
     'groups reset billing --to time:-1h --dry-run',
     'groups reset billing --to time:2026-09-01T00:00:00Z',
     'groups reset billing --to shift:-10',
   ])
     .argument('<group>')
-    .requiredOption('--to <place>', 'earliest, latest, offset:N, time:T or shift:N')
+    .requiredOption('--to <target>', 'earliest, latest, offset:N, time:T or shift:N')
     .option(
       '-t, --topic <topic>',
-      'all partitions of it; may be repeated (default: what it has committed)',
+      'topic to reset (repeatable; default: all partitions with a committed offset)',
       collect,
     )
-    .option('--dry-run', 'say what would come of it, and change nothing')
+    .option('--dry-run', 'show the new offsets without committing them')
     .action(
-      asks(line, async (admin, { to, topic, dryRun, ...options }: ResetOptions, group: string) => {
+      adminAction(cli, async (admin, { to, topic, dryRun, ...options }: ResetOptions, group: string) => {
         const body = {
           to,
           ...(topic === undefined ? {} : { topics: topic }),
           ...(dryRun === true ? { dryRun } : {}),
         };
-        const answer = await admin.ask<Reset>('POST', `${pathOf(group)}/offsets:reset`, { body });
-        print(surroundings, options, answer, ({ partitions }, columns) =>
+        const response = await admin.request<Reset>('POST', `${pathOf(group)}/offsets:reset`, { body });
+        print(io, options, response, ({ partitions }, columns) =>
           table(
-            ['TOPIC', 'PARTITION', 'BEFORE', answer.dryRun ? 'WOULD BE' : 'AFTER'],
-            partitions.map((each) => [each.topic, each.partition, each.before, each.after]),
+            ['TOPIC', 'PARTITION', 'BEFORE', response.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
+            partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
             columns,
           ),
         );
       }),
     );
 
-  addRemoval(line, groups, {
+  addRemoval(cli, groups, {
     verb: 'delete',
-    description: 'delete a group without members, and what it has committed',
+    description: 'delete an empty group and its offsets',
     argument: '<group>',
     example: 'billing',
     done: 'deleted',
     pathOf,
-    wording: (group) => `${group} is deleted`,
+    format: (group) => `Deleted group ${group}.`,
   });
 }
 
-/** How far somebody is in each partition: a group, or an MQTT session. */
-export function consumedTable(partitions: readonly ConsumedPartition[], columns?: number): string {
-  const rows = partitions.map((each): readonly Cell[] => [
-    each.topic,
-    each.partition,
-    each.committed,
-    each.logEnd,
-    each.lag,
-    time(each.committedAtMs),
-    each.clientId,
-    each.host,
+/** Formats the per-partition lag of a consumer group or an MQTT session. */
+export function lagTable(partitions: readonly ConsumedPartition[], columns?: number): string {
+  const rows = partitions.map((row): readonly Cell[] => [
+    row.topic,
+    row.partition,
+    row.committed,
+    row.logEnd,
+    row.lag,
+    time(row.committedAtMs),
+    row.clientId,
+    row.host,
   ]);
-  return table(['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'SINCE', 'CLIENT', 'HOST'], rows, columns);
+  return table(
+    ['TOPIC', 'PARTITION', 'COMMITTED', 'END', 'LAG', 'COMMITTED AT', 'CLIENT', 'HOST'],
+    rows,
+    columns,
+  );
 }
 
-const pathOf = (group: string): string => `/api/v1/groups/${part(group)}`;
+const pathOf = (group: string): string => `/api/v1/groups/${encodeURIComponent(group)}`;

@@ -1,31 +1,28 @@
-// `polylog health`: whether a running hub serves, by exit code: for health checks of containers and supervisors.
-import { AdminFailure, type AdminOptions } from '../admin-client.ts';
-import { addVerb, asks, type CommandLine, print } from '../subcommands.ts';
-import { EXIT } from '../terminal/cli-io.ts';
+import { type AdminOptions, CommandError } from '../admin-client.ts';
+import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 
 const EXAMPLES = `
 Examples:
-  polylog health && echo serves
+  polylog health && echo healthy
   polylog health --admin http://gateway.lan:9640
 `;
 
-export function addHealthCommand(line: CommandLine): void {
-  addVerb(line.program, 'health', 'exit code 0 when the hub serves everything', EXAMPLES)
+export function addHealthCommand(cli: CommandLine): void {
+  addAdminCommand(cli.program, 'health', 'exit with code 0 if the hub is ready', EXAMPLES)
     .option(
       '--live',
-      'succeed while the hub accepts clients, even with low disk space or a damaged partition',
+      'succeed while the hub accepts clients, even with low disk space or a corrupt partition',
     )
     .action(
-      asks(line, async (admin, options: AdminOptions & { readonly live?: boolean }) => {
+      adminAction(cli, async (admin, options: AdminOptions & { readonly live?: boolean }) => {
         if (options.live === true) {
-          const liveness = await admin.ask<{ readonly live: true }>('GET', '/health/live');
-          print(line.surroundings, options, liveness, () => 'live\n');
+          const liveness = await admin.request<{ readonly live: true }>('GET', '/health/live');
+          print(cli.io, options, liveness, () => 'live\n');
           return;
         }
-        const answer = await admin.ask<{ readonly ready: boolean }>('GET', '/health/ready');
-        // What fails is answered with a status of its own, and told as any failure.
-        if (!answer.ready) throw new AdminFailure('the hub is not ready', EXIT.failed);
-        print(line.surroundings, options, answer, () => 'ready\n');
+        const response = await admin.request<{ readonly ready: boolean }>('GET', '/health/ready');
+        if (!response.ready) throw new CommandError('the hub is not ready');
+        print(cli.io, options, response, () => 'ready\n');
       }),
     );
 }

@@ -1,5 +1,12 @@
 import type { AdminOptions } from '../admin-client.ts';
-import { addNoun, addVerb, asks, type CommandLine, print, printItems } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  adminAction,
+  type CommandLine,
+  print,
+  printItems,
+} from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 
 const EXAMPLES = `
@@ -7,7 +14,7 @@ Examples:
   polylog mapping list
   polylog mapping resolve plant/7/temp               where a publish is stored: topic, partition, key
   polylog mapping resolve 'plant/+/#'                which topics a subscription reads
-  polylog mapping resolve plant --record --key a/b   which MQTT topic a Kafka record has
+  polylog mapping resolve plant --record --key a/b   the MQTT topic of a Kafka record
 `;
 
 interface ResolveOptions extends AdminOptions {
@@ -27,19 +34,24 @@ interface Mapping {
   readonly from: string | null;
 }
 
-export function addMappingCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const mapping = addNoun(line, 'mapping', 'rules between MQTT and Kafka topics', EXAMPLES);
-  addVerb(mapping, 'list', 'the rules, in the order in which they count', [
+export function addMappingCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const mapping = addCommandGroup(
+    cli,
+    'mapping',
+    'inspect the mapping between MQTT and Kafka topics',
+    EXAMPLES,
+  );
+  addAdminCommand(mapping, 'list', 'list the rules in order of precedence', [
     'mapping list',
     'mapping list --output json | jq -r .match',
   ]).action(
-    asks(line, (admin, options: AdminOptions) =>
+    adminAction(cli, (admin, options: AdminOptions) =>
       printItems(
-        surroundings,
+        io,
         options,
         admin.items<Mapping>('/api/v1/mappings'),
-        ['RULE', 'MATCH', 'TOPIC', 'KEY', 'QOS', 'RETAIN', 'DIRECTION', 'FROM'],
+        ['RULE', 'MATCH', 'TOPIC', 'KEY', 'QOS', 'RETAIN', 'DIRECTION', 'SOURCE'],
         ({ index, match, topic, preset, key, qos, retain, direction, from }) => [
           index,
           match,
@@ -53,41 +65,41 @@ export function addMappingCommands(line: CommandLine): void {
       ),
     ),
   );
-  addVerb(mapping, 'resolve', 'what becomes of an MQTT topic, a filter, or a Kafka record', [
+  addAdminCommand(mapping, 'resolve', 'show how an MQTT topic, a topic filter or a Kafka record is mapped', [
     'mapping resolve plant/7/temp',
     "mapping resolve 'plant/+/#'",
     'mapping resolve plant --record --key a/b',
   ])
-    .argument('<name>', 'an MQTT topic; with + or # a filter; with --record a Kafka topic')
-    .option('--record', 'of a record in this Kafka topic')
-    .option('--key <key>', 'with --record: its key')
+    .argument('<name>', 'MQTT topic or topic filter, or a Kafka topic with --record')
+    .option('--record', 'map a Kafka record to its MQTT topic')
+    .option('--key <key>', 'record key (with --record)')
     .action(
-      asks(line, async (admin, { record, key, ...options }: ResolveOptions, name: string) => {
-        const asked =
+      adminAction(cli, async (admin, { record, key, ...options }: ResolveOptions, name: string) => {
+        const body =
           record === true
             ? { kafkaTopic: name, ...(key === undefined ? {} : { key }) }
             : /[+#]/.test(name)
               ? { filter: name }
               : { topic: name };
         const path = '/api/v1/mappings:resolve';
-        const answer = await admin.ask<Readonly<Record<string, unknown>>>('POST', path, { body: asked });
-        print(surroundings, options, answer, resolvedTable);
+        const response = await admin.request<Readonly<Record<string, unknown>>>('POST', path, { body });
+        print(io, options, response, resolvedTable);
       }),
     );
 }
 
-function resolvedTable(answer: Readonly<Record<string, unknown>>, columns?: number): string {
-  const { topics, ...rest } = answer;
+function resolvedTable(response: Readonly<Record<string, unknown>>, columns?: number): string {
+  const { topics, ...rest } = response;
   const rows = Object.entries(rest).map(([name, value]): Cell[] => [
     name,
     value === null ? null : String(value),
   ]);
-  const text = table(['WHAT', 'IS'], rows, columns);
+  const text = table(['FIELD', 'VALUE'], rows, columns);
   if (!Array.isArray(topics)) return text;
-  const read = topics as { topic: string; rules: unknown[]; partitions: number[] }[]; // the answer for a filter
+  const matches = topics as { topic: string; rules: unknown[]; partitions: number[] }[];
   return `${text}\n${table(
     ['TOPIC', 'RULES', 'PARTITIONS'],
-    read.map(({ topic, rules, partitions }) => [
+    matches.map(({ topic, rules, partitions }) => [
       topic,
       rules.length === 0 ? null : rules.join(' '),
       partitions.length,

@@ -1,7 +1,5 @@
-// `polylog reload`: a running hub reads its configuration again, as at SIGHUP, and says what came of it.
-import { AdminFailure, type AdminOptions } from '../admin-client.ts';
-import { addVerb, asks, type CommandLine } from '../subcommands.ts';
-import { EXIT } from '../terminal/cli-io.ts';
+import { type AdminOptions, CommandError } from '../admin-client.ts';
+import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
 
 interface Problem {
   readonly source: string;
@@ -24,39 +22,41 @@ Examples:
   polylog reload --output json | jq -r '.needsRestart[]'
   polylog reload --admin http://gateway.lan:9640
 
-With anything wrong in the file nothing changes: its problems are told, and the exit code is 1.
+If the file is invalid, the hub keeps its configuration, and the command prints the errors and exits with code 1.
 `;
 
-export function addReloadCommand(line: CommandLine): void {
-  const { program, surroundings } = line;
-  addVerb(program, 'reload', 'let a running hub read its configuration again', EXAMPLES).action(
-    asks(line, async (admin, options: AdminOptions) => {
-      const outcome = await admin.ask<Outcome>('POST', '/api/v1/config:reload');
-      if (options.output === 'json') surroundings.out(`${JSON.stringify(outcome)}\n`);
+export function addReloadCommand(cli: CommandLine): void {
+  const { program, io } = cli;
+  addAdminCommand(program, 'reload', 'reload the configuration of a running hub', EXAMPLES).action(
+    adminAction(cli, async (admin, options: AdminOptions) => {
+      const outcome = await admin.request<Outcome>('POST', '/api/v1/config:reload');
+      if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
       if (!outcome.ok) {
         const { applied } = outcome;
-        const rest =
-          applied.length === 0 ? 'Nothing has changed.' : `In effect all the same: ${applied.join(', ')}.`;
-        throw new AdminFailure([...outcome.problems.map(lineOf), rest].join('\n'), EXIT.failed);
+        const summary =
+          applied.length === 0
+            ? 'Nothing has changed.'
+            : `Applied despite the errors: ${applied.join(', ')}.`;
+        throw new CommandError([...outcome.problems.map(formatProblem), summary].join('\n'));
       }
-      if (options.output === 'table') surroundings.out(wordsOf(outcome));
+      if (options.output === 'table') io.out(formatOutcome(outcome));
     }),
   );
 }
 
-function lineOf({ source, key, message, hint }: Problem): string {
+function formatProblem({ source, key, message, hint }: Problem): string {
   return `${source}: ${key === '' ? '' : `${key}: `}${message}${hint === undefined ? '' : ` (${hint})`}`;
 }
 
-function wordsOf({ applied, needsRestart, unchanged }: Outcome): string {
+function formatOutcome({ applied, needsRestart, unchanged }: Outcome): string {
   const lines = [
-    ...listOf('applied', applied),
-    ...listOf('needs a restart', needsRestart),
+    ...formatKeys('applied', applied),
+    ...formatKeys('needs a restart', needsRestart),
     `unchanged: ${unchanged.length} keys`,
   ];
   return `${lines.join('\n')}\n`;
 }
 
-function listOf(what: string, keys: readonly string[]): string[] {
-  return [keys.length === 0 ? `${what}: nothing` : `${what}:`, ...keys.map((key) => `  ${key}`)];
+function formatKeys(label: string, keys: readonly string[]): string[] {
+  return [keys.length === 0 ? `${label}: nothing` : `${label}:`, ...keys.map((key) => `  ${key}`)];
 }

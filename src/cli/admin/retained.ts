@@ -1,8 +1,8 @@
 import type { AdminOptions } from '../admin-client.ts';
 import {
-  addNoun,
-  addVerb,
-  asks,
+  addAdminCommand,
+  addCommandGroup,
+  adminAction,
   type CommandLine,
   print,
   printItems,
@@ -27,42 +27,42 @@ Examples:
   polylog retained clear 'plant/7/#'
 `;
 
-export function addRetainedCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const retained = addNoun(line, 'retained', 'retained MQTT messages', EXAMPLES);
-  addVerb(retained, 'list', 'each retained message that matches', [
+export function addRetainedCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const retained = addCommandGroup(cli, 'retained', 'manage retained MQTT messages', EXAMPLES);
+  addAdminCommand(retained, 'list', 'list the retained messages that match a filter', [
     'retained list',
     "retained list 'plant/+/temp' --output json | jq -r .value",
   ])
     .argument('[filter]', 'topic filter', '#')
     .action(
-      asks(line, (admin, options: AdminOptions, filter: string) =>
+      adminAction(cli, (admin, options: AdminOptions, filter: string) =>
         printItems(
-          surroundings,
+          io,
           options,
           admin.items<RetainedItem>(`/api/v1/mqtt/retained${query({ filter })}`),
-          ['TOPIC', 'QOS', 'SIZE', 'SINCE', 'EXPIRES', 'VALUE'],
-          (each) => [
-            each.topic,
-            each.qos,
-            size(each.bytes),
-            time(each.timestampMs),
-            time(each.expiresAtMs),
-            each.value,
+          ['TOPIC', 'QOS', 'SIZE', 'PUBLISHED AT', 'EXPIRES', 'VALUE'],
+          (row) => [
+            row.topic,
+            row.qos,
+            size(row.bytes),
+            time(row.timestampMs),
+            time(row.expiresAtMs),
+            row.value,
           ],
         ),
       ),
     );
-  addVerb(retained, 'clear', 'clear the retained messages that match', [
+  addAdminCommand(retained, 'clear', 'clear the retained messages that match a filter', [
     'retained clear plant/7/temp',
     "retained clear 'plant/7/#'",
   ])
     .argument('<filter>')
     .action(
-      asks(line, async (admin, options: AdminOptions, filter: string) => {
+      adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
         const path = `/api/v1/mqtt/retained${query({ filter })}`;
-        const answer = await admin.ask<{ readonly cleared: number }>('DELETE', path);
-        print(surroundings, options, answer, ({ cleared }) => `${cleared} cleared\n`);
+        const response = await admin.request<{ readonly cleared: number }>('DELETE', path);
+        print(io, options, response, ({ cleared }) => `${cleared} cleared\n`);
       }),
     );
 }

@@ -1,18 +1,17 @@
 import type { AdminOptions } from '../admin-client.ts';
 import {
+  addAdminCommand,
+  addCommandGroup,
   addList,
-  addNoun,
   addRemoval,
-  addVerb,
-  asks,
+  adminAction,
   type CommandLine,
-  part,
   print,
   time,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 import { filterTable, type Subscription } from './clients.ts';
-import { consumedTable } from './groups.ts';
+import { lagTable } from './groups.ts';
 
 interface SessionItem {
   readonly clientId: string;
@@ -24,53 +23,55 @@ interface SessionItem {
 
 interface Session extends SessionItem {
   readonly filters: readonly Subscription[];
-  readonly partitions: Parameters<typeof consumedTable>[0];
+  readonly partitions: Parameters<typeof lagTable>[0];
 }
 
 const HEADINGS = ['CLIENT', 'CONNECTED', 'EXPIRES', 'SUBSCRIPTIONS', 'IN FLIGHT'];
 const EXAMPLES = `
 Examples:
   polylog sessions list
-  polylog sessions show boiler-7       its subscriptions, and how far it is behind in each partition
-  polylog sessions delete boiler-7     what waits for it is not delivered any more
+  polylog sessions show boiler-7       show subscriptions and lag per partition
+  polylog sessions delete boiler-7     pending messages are not delivered
 `;
 
-export function addSessionCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const sessions = addNoun(line, 'sessions', 'MQTT sessions that outlive their connections', EXAMPLES);
-  addList<SessionItem>(line, sessions, {
-    description: 'each session',
-    searched: 'only identifiers that hold it',
-    nameMember: 'clientId',
+export function addSessionCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const sessions = addCommandGroup(cli, 'sessions', 'manage persistent MQTT sessions', EXAMPLES);
+  addList<SessionItem>(cli, sessions, {
+    description: 'list sessions',
+    nameField: 'clientId',
     path: '/api/v1/mqtt/sessions',
     headings: HEADINGS,
     cellsOf: sessionCells,
   });
-  addVerb(sessions, 'show', 'one session: subscriptions and positions', [
+  addAdminCommand(sessions, 'show', "show a session's subscriptions and offsets", [
     'sessions show boiler-7',
     "sessions show boiler-7 --output json | jq '[.partitions[].lag] | add'",
   ])
     .argument('<client>')
     .action(
-      asks(line, async (admin, options: AdminOptions, id: string) => {
-        const answer = await admin.ask<Session>('GET', `/api/v1/mqtt/sessions/${part(id)}`);
-        print(surroundings, options, answer, (session, columns) =>
+      adminAction(cli, async (admin, options: AdminOptions, id: string) => {
+        const response = await admin.request<Session>(
+          'GET',
+          `/api/v1/mqtt/sessions/${encodeURIComponent(id)}`,
+        );
+        print(io, options, response, (session, columns) =>
           [
             table(HEADINGS, [sessionCells(session)], columns),
             filterTable(session.filters, columns),
-            consumedTable(session.partitions, columns),
+            lagTable(session.partitions, columns),
           ].join('\n'),
         );
       }),
     );
-  addRemoval(line, sessions, {
+  addRemoval(cli, sessions, {
     verb: 'delete',
-    description: 'end a session, and the connection of its client',
+    description: 'delete a session and disconnect its client',
     argument: '<client>',
     example: 'boiler-7',
     done: 'deleted',
-    pathOf: (id) => `/api/v1/mqtt/sessions/${part(id)}`,
-    wording: (id) => `the session of ${id} is deleted`,
+    pathOf: (id) => `/api/v1/mqtt/sessions/${encodeURIComponent(id)}`,
+    format: (id) => `Deleted session ${id}.`,
   });
 }
 

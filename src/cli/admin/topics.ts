@@ -1,17 +1,16 @@
-// `polylog topics list·create·describe·alter·delete·add-partitions` and `polylog offsets`.
+// `polylog topics` and `polylog offsets`.
 
 import { InvalidArgumentError } from 'commander';
 import { DURATION_FORM, parseDuration, parseSize, SIZE_FORM } from '../../config/units.ts';
-import { AdminFailure, type AdminOptions } from '../admin-client.ts';
+import { type AdminOptions, CommandError } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import {
+  addAdminCommand,
+  addCommandGroup,
   addList,
-  addNoun,
   addRemoval,
-  addVerb,
-  asks,
+  adminAction,
   type CommandLine,
-  part,
   print,
   query,
   size,
@@ -45,89 +44,92 @@ Examples:
   polylog topics add-partitions orders 24
   polylog topics delete orders
 
-A topic that the configuration file declares is changed there; here the answer names file and line.
+A topic declared in the configuration file must be changed in that file.
 `;
 
-export function addTopicCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const topics = addNoun(line, 'topics', 'topics of a running hub', EXAMPLES);
+export function addTopicCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const topics = addCommandGroup(cli, 'topics', 'manage topics', EXAMPLES);
 
-  addList<TopicItem>(line, topics, {
-    description: 'each topic, with what is in it',
-    searched: 'only names that hold it',
-    nameMember: 'topic',
+  addList<TopicItem>(cli, topics, {
+    description: 'list topics',
+    nameField: 'topic',
     path: '/api/v1/topics',
     headings: HEADINGS,
     cellsOf,
   });
 
-  addVerb(topics, 'describe', 'one topic with its partitions and configuration', [
+  addAdminCommand(topics, 'describe', "show a topic's partitions and configuration", [
     'topics describe orders',
     'topics describe orders --output json | jq -r \'.config[] | select(.source == "topic").name\'',
   ])
     .argument('<topic>')
     .action(
-      asks(line, async (admin, options: AdminOptions, name: string) => {
-        const topic = await admin.ask<Topic>('GET', pathOf(name));
-        print(surroundings, options, topic, wordingOf);
+      adminAction(cli, async (admin, options: AdminOptions, name: string) => {
+        const topic = await admin.request<Topic>('GET', pathOf(name));
+        print(io, options, topic, formatTopic);
         if (options.output === 'json') return;
-        const offsets = await admin.ask<Offsets>('GET', `${pathOf(name)}/offsets?at=latest`);
+        const offsets = await admin.request<Offsets>('GET', `${pathOf(name)}/offsets?at=latest`);
         const partitions = offsets.partitions.map((partition) => ({ ...partition, at: [] }));
-        surroundings.out(`\n${offsetsTable({ partitions }, surroundings.columns)}`);
+        io.out(`\n${offsetsTable({ partitions }, io.columns)}`);
       }),
     );
 
-  addVerb(topics, 'create', 'make a topic', [
+  addAdminCommand(topics, 'create', 'create a topic', [
     'topics create orders',
     'topics create orders --partitions 12 --config retention.ms=7d --config cleanup.policy=compact',
   ])
     .argument('<topic>')
-    .option('-p, --partitions <number>', 'default: what the hub is configured with', parseInteger)
-    .option('-c, --config <name=value>', "one of Kafka's topic configs; may be repeated", addEntry)
+    .option('-p, --partitions <number>', "partition count (default: the hub's setting)", parseInteger)
+    .option('-c, --config <name=value>', 'set a topic config (repeatable)', addEntry)
     .action(
-      asks(line, async (admin, options: CreateOptions, topic: string) => {
+      adminAction(cli, async (admin, options: CreateOptions, topic: string) => {
         const { partitions, config = {} } = options;
         const body = { topic, ...(partitions === undefined ? {} : { partitions }), config };
-        const answer = await admin.ask<Topic>('POST', '/api/v1/topics', { body });
-        print(surroundings, options, answer, changedWording(Object.keys(config)));
+        const response = await admin.request<Topic>('POST', '/api/v1/topics', { body });
+        print(io, options, response, changeFormatter(Object.keys(config)));
       }),
     );
 
-  addVerb(topics, 'alter', 'change entries of its configuration', [
+  addAdminCommand(topics, 'alter', "change a topic's configuration", [
     'topics alter orders --config retention.bytes=10GiB',
     'topics alter orders --unset retention.ms --unset max.message.bytes',
   ])
     .argument('<topic>')
-    .option('-c, --config <name=value>', 'set an entry; may be repeated', addEntry)
-    .option('--unset <name>', 'let the hub say again; may be repeated', addUnset)
+    .option('-c, --config <name=value>', 'set a topic config (repeatable)', addEntry)
+    .option('--unset <name>', 'reset a topic config to its default (repeatable)', addUnset)
     .action(
-      asks(line, async (admin, options: AlterOptions, name: string) => {
+      adminAction(cli, async (admin, options: AlterOptions, name: string) => {
         const config = { ...options.config, ...options.unset };
         if (Object.keys(config).length === 0)
-          throw new AdminFailure('nothing to change: say --config or --unset', EXIT.wrongUsage);
-        const answer = await admin.ask<Topic>('PATCH', pathOf(name), { body: { config } });
-        print(surroundings, options, answer, changedWording(Object.keys(config)));
+          throw new CommandError('Nothing to change. Use --config or --unset.', EXIT.usage);
+        const response = await admin.request<Topic>('PATCH', pathOf(name), { body: { config } });
+        print(io, options, response, changeFormatter(Object.keys(config)));
       }),
     );
 
-  addVerb(topics, 'add-partitions', 'let it have more partitions', ['topics add-partitions orders 24'])
+  addAdminCommand(topics, 'add-partitions', "increase a topic's partition count", [
+    'topics add-partitions orders 24',
+  ])
     .argument('<topic>')
-    .argument('<count>', 'how many there are then', parseInteger)
+    .argument('<count>', 'new total partition count', parseInteger)
     .action(
-      asks(line, async (admin, options: AdminOptions, name: string, count: number) => {
-        const answer = await admin.ask<Topic>('POST', `${pathOf(name)}/partitions`, { body: { count } });
-        print(surroundings, options, answer, changedWording([]));
+      adminAction(cli, async (admin, options: AdminOptions, name: string, count: number) => {
+        const response = await admin.request<Topic>('POST', `${pathOf(name)}/partitions`, {
+          body: { count },
+        });
+        print(io, options, response, changeFormatter([]));
       }),
     );
 
-  addRemoval(line, topics, {
+  addRemoval(cli, topics, {
     verb: 'delete',
     description: 'delete a topic and its records',
     argument: '<topic>',
     example: 'orders',
     done: 'deleted',
     pathOf,
-    wording: (topic) => `${topic} is deleted`,
+    format: (topic) => `Deleted topic ${topic}.`,
   });
 }
 
@@ -164,68 +166,83 @@ Examples:
   polylog offsets telemetry --at earliest,latest,max-timestamp,-1h
   polylog offsets telemetry --at 2026-09-01T00:00:00Z --partition 3,4
 
-Each partition's ends, and for each --at the first offset at or after that time ("end": there is none yet). A bare number
+Each --at value adds a column with the first offset at or after that time, or "end" if there is none. A bare number
 is milliseconds since the epoch.
 `;
 
-export function addOffsetsCommand(line: CommandLine): void {
-  addVerb(line.program, 'offsets', 'ends of the log, and offsets by time', OFFSET_EXAMPLES)
+export function addOffsetsCommand(cli: CommandLine): void {
+  addAdminCommand(
+    cli.program,
+    'offsets',
+    'show partition offsets and look up offsets by time',
+    OFFSET_EXAMPLES,
+  )
     .argument('<topic>')
-    .option('--at <times>', 'earliest, latest, max-timestamp, -1h, RFC 3339, milliseconds; with commas')
-    .option('-p, --partition <numbers>', 'only these, with commas')
+    .option('--at <times>', 'comma-separated: earliest, latest, max-timestamp, -1h, RFC 3339 or epoch ms')
+    .option('-p, --partition <numbers>', 'comma-separated partitions (default: all)')
     .action(
-      asks(line, async (admin, options: AdminOptions & { at?: string; partition?: string }, name: string) => {
-        const { at, partition } = options;
-        const answer = await admin.ask<Offsets>('GET', `${pathOf(name)}/offsets${query({ at, partition })}`);
-        print(line.surroundings, options, answer, offsetsTable);
-      }),
+      adminAction(
+        cli,
+        async (admin, options: AdminOptions & { at?: string; partition?: string }, name: string) => {
+          const { at, partition } = options;
+          const response = await admin.request<Offsets>(
+            'GET',
+            `${pathOf(name)}/offsets${query({ at, partition })}`,
+          );
+          print(cli.io, options, response, offsetsTable);
+        },
+      ),
     );
 }
 
 function offsetsTable({ partitions }: Offsets, columns?: number): string {
-  const asked = partitions[0]?.at.map((each) => each.query.toUpperCase()) ?? [];
-  const rows = partitions.map((each) => [
-    each.partition,
-    each.logStart,
-    each.logEnd,
-    each.highWatermark,
-    each.lastStable,
-    size(each.bytes),
-    ...each.at.map(({ offset, reason, recordTimestampMs }) => {
+  const queries = partitions[0]?.at.map((row) => row.query.toUpperCase()) ?? [];
+  const rows = partitions.map((row) => [
+    row.partition,
+    row.logStart,
+    row.logEnd,
+    row.highWatermark,
+    row.lastStable,
+    size(row.bytes),
+    ...row.at.map(({ offset, reason, recordTimestampMs }) => {
       if (reason === 'end') return `${offset} (end)`;
       return recordTimestampMs === null ? offset : `${offset} (${time(recordTimestampMs)})`;
     }),
   ]);
-  return table(['PARTITION', 'START', 'END', 'HIGH WATERMARK', 'STABLE', 'SIZE', ...asked], rows, columns);
+  return table(
+    ['PARTITION', 'START', 'END', 'HIGH WATERMARK', 'LAST STABLE', 'SIZE', ...queries],
+    rows,
+    columns,
+  );
 }
 
-const pathOf = (topic: string): string => `/api/v1/topics/${part(topic)}`;
+const pathOf = (topic: string): string => `/api/v1/topics/${encodeURIComponent(topic)}`;
 
-const HEADINGS = ['TOPIC', 'PARTITIONS', 'RECORDS', 'SIZE', 'POLICY', 'OF'];
+const HEADINGS = ['TOPIC', 'PARTITIONS', 'RECORDS', 'SIZE', 'POLICY', 'MANAGED BY'];
 
 function cellsOf(item: TopicItem) {
   const { topic, partitions, records, bytes, cleanupPolicy, internal, declared } = item;
-  const of = internal ? 'the hub' : declared ? 'the file' : null;
-  return [topic, partitions, records, size(bytes), cleanupPolicy, of];
+  const managedBy = internal ? 'hub' : declared ? 'config file' : null;
+  return [topic, partitions, records, size(bytes), cleanupPolicy, managedBy];
 }
 
-function wordingOf(topic: Topic, columns?: number): string {
+function formatTopic(topic: Topic, columns?: number): string {
   const config = topic.config.map(({ name, value, source }) => [name, value, source]);
   const head = table(HEADINGS, [cellsOf(topic)], columns);
-  return config.length === 0 ? head : `${head}\n${table(['CONFIG', 'VALUE', 'FROM'], config, columns)}`;
+  return config.length === 0 ? head : `${head}\n${table(['CONFIG', 'VALUE', 'SOURCE'], config, columns)}`;
 }
 
-/** The topic, and of its configuration what was just said. */
-function changedWording(names: readonly string[]) {
+/** Returns a formatter that shows only the named configs. */
+function changeFormatter(names: readonly string[]) {
   return (topic: Topic, columns?: number): string =>
-    wordingOf({ ...topic, config: topic.config.filter(({ name }) => names.includes(name)) }, columns);
+    formatTopic({ ...topic, config: topic.config.filter(({ name }) => names.includes(name)) }, columns);
 }
 
-function addEntry(text: string, before: Readonly<Record<string, string>> | undefined) {
-  const at = text.indexOf('=');
-  if (at < 1) throw new InvalidArgumentError('It must be name=value.');
-  const name = text.slice(0, at);
-  return { ...before, [name]: expandUnits(name, text.slice(at + 1)) };
+function addEntry(text: string, previous: Readonly<Record<string, string>> | undefined) {
+  const separator = text.indexOf('=');
+  if (separator < 1) throw new InvalidArgumentError('It must be name=value.');
+  const name = text.slice(0, separator);
+  return { ...previous, [name]: expandUnits(name, text.slice(separator + 1)) };
 }
 
 /** Converts `7d` for a `*.ms` config and `1GiB` for a `*.bytes` config. The hub validates every other value. */
@@ -235,10 +252,10 @@ function expandUnits(name: string, value: string): string {
   const amount = isDuration ? parseDuration(value) : parseSize(value);
   if (amount !== undefined) return String(amount);
   throw new InvalidArgumentError(
-    `Use a whole number or a value such as ${isDuration ? DURATION_FORM : SIZE_FORM}.`,
+    `Use an integer or a value such as ${isDuration ? DURATION_FORM : SIZE_FORM}.`,
   );
 }
 
-function addUnset(name: string, before: Readonly<Record<string, null>> | undefined) {
-  return { ...before, [name]: null };
+function addUnset(name: string, previous: Readonly<Record<string, null>> | undefined) {
+  return { ...previous, [name]: null };
 }

@@ -1,7 +1,13 @@
-// `polylog transactions list·describe·abort`: what transactions there are, what an open one has written to, and the end
-// of one that its producer will not end.
 import type { AdminOptions } from '../admin-client.ts';
-import { addNoun, addVerb, asks, type CommandLine, part, print, printItems, time } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  adminAction,
+  type CommandLine,
+  print,
+  printItems,
+  time,
+} from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
 
 interface TransactionItem {
@@ -26,53 +32,50 @@ Examples:
   polylog transactions describe orders-7
   polylog transactions abort orders-7
 
-abort voids what is open and fences its producer: readers of committed records go on behind it.
+abort ends the open transaction and fences its producer, which unblocks read_committed consumers.
 `;
 
-export function addTransactionCommands(line: CommandLine): void {
-  const { surroundings } = line;
-  const transactions = addNoun(line, 'transactions', 'transactions of a running hub', EXAMPLES);
+export function addTransactionCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const transactions = addCommandGroup(cli, 'transactions', 'manage Kafka transactions', EXAMPLES);
 
-  addVerb(transactions, 'list', 'each transactional id with the state of its last transaction', [
+  addAdminCommand(transactions, 'list', 'list transactional IDs and their state', [
     'transactions list',
     'transactions list --output json | jq -r \'select(.state == "ongoing").transactionalId\'',
   ]).action(
-    asks(line, (admin, options: AdminOptions) =>
-      printItems(
-        surroundings,
-        options,
-        admin.items<TransactionItem>('/api/v1/transactions'),
-        HEADINGS,
-        cellsOf,
-      ),
+    adminAction(cli, (admin, options: AdminOptions) =>
+      printItems(io, options, admin.items<TransactionItem>('/api/v1/transactions'), HEADINGS, cellsOf),
     ),
   );
 
-  addVerb(
-    transactions,
-    'describe',
-    'one transactional id: its producer, and what its open transaction has written to',
-    ['transactions describe orders-7', 'transactions describe orders-7 --output json | jq .partitions'],
-  )
+  addAdminCommand(transactions, 'describe', 'show the producer, partitions and groups of a transaction', [
+    'transactions describe orders-7',
+    'transactions describe orders-7 --output json | jq .partitions',
+  ])
     .argument('<id>', 'transactional id')
     .action(
-      asks(line, async (admin, options: AdminOptions, id: string) =>
-        print(surroundings, options, await admin.ask<Transaction>('GET', pathOf(id)), wordingOf),
+      adminAction(cli, async (admin, options: AdminOptions, id: string) =>
+        print(io, options, await admin.request<Transaction>('GET', pathOf(id)), formatTransaction),
       ),
     );
 
-  addVerb(transactions, 'abort', 'abort the open transaction and fence its producer', [
+  addAdminCommand(transactions, 'abort', 'abort the open transaction and fence its producer', [
     'transactions abort orders-7',
   ])
     .argument('<id>', 'transactional id')
     .action(
-      asks(line, async (admin, options: AdminOptions, id: string) =>
-        print(surroundings, options, await admin.ask<Transaction>('POST', `${pathOf(id)}:abort`), wordingOf),
+      adminAction(cli, async (admin, options: AdminOptions, id: string) =>
+        print(
+          io,
+          options,
+          await admin.request<Transaction>('POST', `${pathOf(id)}:abort`),
+          formatTransaction,
+        ),
       ),
     );
 }
 
-const pathOf = (id: string): string => `/api/v1/transactions/${part(id)}`;
+const pathOf = (id: string): string => `/api/v1/transactions/${encodeURIComponent(id)}`;
 
 const HEADINGS = ['TRANSACTIONAL ID', 'STATE', 'PRODUCER', 'EPOCH', 'TIMEOUT', 'OPEN SINCE', 'UPDATED'];
 
@@ -89,11 +92,13 @@ function cellsOf(item: TransactionItem) {
   ];
 }
 
-function wordingOf(transaction: Transaction, columns?: number): string {
-  const places = [
+function formatTransaction(transaction: Transaction, columns?: number): string {
+  const participants = [
     ...transaction.partitions.map(({ topic, partition }) => ['topic', `${topic}:${partition}`]),
     ...transaction.groups.map((group) => ['group', group]),
   ];
   const head = table(HEADINGS, [cellsOf(transaction)], columns);
-  return places.length === 0 ? head : `${head}\n${table(['KIND', 'WRITTEN TO'], places, columns)}`;
+  return participants.length === 0
+    ? head
+    : `${head}\n${table(['KIND', 'WRITTEN TO'], participants, columns)}`;
 }

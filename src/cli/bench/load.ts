@@ -1,23 +1,21 @@
-// The load itself, whatever carries it: payloads that tell when they were sent, a window of what is not acknowledged, a
-// rate to keep, and what came out of it when they arrive.
+// A protocol-independent load generator: sends timestamped payloads and measures their end-to-end latency.
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 
-/** What takes payloads to the hub. */
 export interface Sender {
-  /** Most payloads that one call takes. */
+  /** Maximum payloads per `send`. */
   readonly batchMax: number;
-  /** Most payloads that are not acknowledged. */
+  /** Maximum unacknowledged payloads. */
   readonly windowMax: number;
-  /** Resolves once the hub has acknowledged them. */
+  /** Resolves when the hub has acknowledged the payloads. */
   send(payloads: readonly Buffer[]): Promise<void>;
 }
 
 export interface LoadOptions {
   readonly records: number;
-  /** Bytes of a value: at least {@link SIZE_MIN}. */
+  /** Payload size in bytes, at least {@link SIZE_MIN}. */
   readonly size: number;
-  /** Records a second; undefined = as fast as they are acknowledged. */
+  /** Records per second, or undefined for no limit. */
   readonly rate: number | undefined;
   readonly interrupted: AbortSignal | undefined;
   progress?(arrived: number): void;
@@ -29,22 +27,22 @@ export interface LoadResult {
   readonly seconds: number;
   readonly recordsPerSecond: number;
   readonly megabytesPerSecond: number;
-  /** From when a record was due to be sent until it arrived. */
+  /** Latencies run from the scheduled send time to arrival. */
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
   readonly maxMs: number | null;
 }
 
-const RUN_BYTES = 8;
-/** Which run, and when it was sent: 8 bytes each. */
-export const SIZE_MIN = RUN_BYTES + 8;
-/** Nothing arrived for so long: what is missing does not come. */
-const SILENCE_MS = 10_000;
-const PACE_MS = 1;
+const RUN_ID_BYTES = 8;
+/** The run ID and the send time. */
+const SIZE_MIN = RUN_ID_BYTES + 8;
+/** Outstanding records count as lost when nothing has arrived for this long. */
+const IDLE_TIMEOUT_MS = 10_000;
+const TICK_MS = 1;
 
 export class Load {
   readonly #options: LoadOptions;
-  readonly #run = randomBytes(RUN_BYTES);
+  readonly #runId = randomBytes(RUN_ID_BYTES);
   readonly #latenciesMs: Float32Array;
   #arrived = 0;
   #lastArrivalMs = 0;
@@ -57,13 +55,13 @@ export class Load {
     this.#latenciesMs = new Float32Array(options.records);
   }
 
-  /** A value arrived; those of others, and of former runs, are not counted. */
+  /** Records an arrival. Ignores payloads that this run did not send. */
   take(value: Uint8Array): void {
     if (value.length < SIZE_MIN || this.#arrived === this.#latenciesMs.length) return;
     const bytes = Buffer.from(value.buffer, value.byteOffset, value.length);
-    if (this.#run.compare(bytes, 0, RUN_BYTES) !== 0) return;
+    if (this.#runId.compare(bytes, 0, RUN_ID_BYTES) !== 0) return;
     this.#lastArrivalMs = performance.now();
-    this.#latenciesMs[this.#arrived++] = this.#lastArrivalMs - bytes.readDoubleBE(RUN_BYTES);
+    this.#latenciesMs[this.#arrived++] = this.#lastArrivalMs - bytes.readDoubleBE(RUN_ID_BYTES);
     if (this.#arrived === this.#latenciesMs.length) this.#wake();
   }
 
@@ -72,7 +70,7 @@ export class Load {
     this.#wake();
   }
 
-  /** Sends everything and waits until it has arrived; ends early when interrupted. Throws what a sender throws. */
+  /** Sends all records and waits for them to arrive. Returns a partial result when interrupted. */
   async run(sender: Sender): Promise<LoadResult> {
     const { progress, interrupted } = this.#options;
     const timer = setInterval(() => progress?.(this.#arrived), 1_000).unref();
@@ -82,7 +80,7 @@ export class Load {
     this.#lastArrivalMs = startMs;
     try {
       const sent = await this.#send(sender, startMs);
-      await this.#arrival(sent);
+      await this.#awaitArrivals(sent);
       return this.#result(sent, startMs);
     } finally {
       clearInterval(timer);
@@ -98,11 +96,11 @@ export class Load {
       const nowMs = performance.now();
       const due = rate === undefined ? records : Math.floor(((nowMs - startMs) * rate) / 1_000) + 1;
       const count = Math.min(due - sent, records - sent, sender.batchMax);
-      if (count <= 0) await delay(PACE_MS);
-      else if (this.#pending + count > sender.windowMax) await this.#change();
+      if (count <= 0) await delay(TICK_MS);
+      else if (this.#pending + count > sender.windowMax) await this.#nextEvent();
       else {
-        this.#sendSome(sender, count, (index) =>
-          // Late because the hub was slow counts as its latency, not as a pause of ours.
+        this.#sendBatch(sender, count, (index) =>
+          // Use the scheduled time to avoid coordinated omission.
           rate === undefined ? nowMs : startMs + ((sent + index) * 1_000) / rate,
         );
         sent += count;
@@ -111,11 +109,11 @@ export class Load {
     return sent;
   }
 
-  #sendSome(sender: Sender, count: number, dueMs: (index: number) => number): void {
-    const payloads = Array.from({ length: count }, (_each, index) => {
+  #sendBatch(sender: Sender, count: number, dueMs: (index: number) => number): void {
+    const payloads = Array.from({ length: count }, (_, index) => {
       const payload = Buffer.alloc(this.#options.size, '.');
-      this.#run.copy(payload);
-      payload.writeDoubleBE(dueMs(index), RUN_BYTES);
+      this.#runId.copy(payload);
+      payload.writeDoubleBE(dueMs(index), RUN_ID_BYTES);
       return payload;
     });
     this.#pending += count;
@@ -128,22 +126,21 @@ export class Load {
     );
   }
 
-  async #arrival(sent: number): Promise<void> {
+  async #awaitArrivals(sent: number): Promise<void> {
     const { interrupted } = this.#options;
     const sinceMs = performance.now();
     while (this.#arrived < sent || this.#pending > 0) {
       if (this.#failure !== undefined) throw this.#failure;
       const quietMs = performance.now() - Math.max(sinceMs, this.#lastArrivalMs);
-      if (interrupted?.aborted === true || quietMs >= SILENCE_MS) return;
-      await Promise.race([this.#change(), delay(SILENCE_MS - quietMs, undefined, { ref: false })]);
+      if (interrupted?.aborted === true || quietMs >= IDLE_TIMEOUT_MS) return;
+      await Promise.race([this.#nextEvent(), delay(IDLE_TIMEOUT_MS - quietMs, undefined, { ref: false })]);
     }
   }
 
-  /** An acknowledgement, the last arrival, an interruption or a failure. */
-  #change(): Promise<void> {
+  /** Resolves on an acknowledgement, the last arrival, an interrupt or a failure. */
+  #nextEvent(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
-      // What came before anybody waited.
       if (this.#failure !== undefined || this.#options.interrupted?.aborted === true) resolve();
     });
   }
@@ -152,8 +149,8 @@ export class Load {
     const seconds = (this.#lastArrivalMs - startMs) / 1_000;
     const sorted = this.#latenciesMs.subarray(0, this.#arrived).sort();
     const recordsPerSecond = seconds > 0 ? this.#arrived / seconds : 0;
-    const quantile = (share: number): number | null => {
-      const latencyMs = sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)];
+    const quantile = (fraction: number): number | null => {
+      const latencyMs = sorted[Math.max(0, Math.ceil(sorted.length * fraction) - 1)];
       return latencyMs === undefined ? null : rounded(latencyMs, 3);
     };
     return {

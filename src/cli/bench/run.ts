@@ -1,52 +1,66 @@
-// Runs one load between two ends, and prints the one line that came out of it.
+// Runs one benchmark and prints its result.
 import type { MqttClient } from 'mqtt';
-import { connectMqtt, MqttFailure } from '../messages/mqtt-client.ts';
+import { CommandError } from '../admin-client.ts';
+import { connectMqtt } from '../messages/mqtt-client.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
-import { type KafkaAddress, kafkaReceiver, kafkaSender } from './kafka-ends.ts';
+import { type KafkaAddress, kafkaReceiver, kafkaSender } from './kafka-clients.ts';
 import { Load, type LoadResult, type Sender } from './load.ts';
-import { mqttReceiver, mqttSender, watch } from './mqtt-ends.ts';
-import type { BenchOptions, BenchProtocol } from './options.ts';
+import { mqttReceiver, mqttSender, watch } from './mqtt-clients.ts';
+
+export type BenchProtocol = 'kafka' | 'mqtt' | 'bridge';
+
+export interface BenchOptions {
+  readonly records: number;
+  readonly size: number;
+  readonly topic: string;
+  readonly rate?: number;
+  readonly qos: 0 | 1 | 2;
+  readonly output: 'table' | 'json';
+  readonly url?: string;
+  readonly username?: string;
+  readonly kafka?: string;
+  readonly kafkaTopic?: string;
+}
 
 const DEFAULT_KAFKA = '127.0.0.1:9092';
 
 export async function bench(
   protocol: BenchProtocol,
   options: BenchOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): Promise<number> {
-  const ends = new OpenEnds(options, surroundings);
+  const clients = new BenchClients(options, io);
   try {
     const load = new Load({
       records: options.records,
       size: options.size,
       rate: options.rate,
-      interrupted: surroundings.interrupted,
-      progress: (arrived) => surroundings.progress?.(`${arrived} of ${options.records}`),
+      interrupted: io.interrupted,
+      progress: (arrived) => io.progress?.(`${arrived} of ${options.records}`),
     });
-    const result = await load.run(await ends.open(protocol, load)).finally(() => surroundings.progress?.(''));
-    surroundings.out(lineOf(protocol, options, result));
-    const isWhole = result.arrived === options.records;
-    return isWhole || surroundings.interrupted?.aborted === true ? EXIT.done : EXIT.failed;
+    const result = await load.run(await clients.open(protocol, load)).finally(() => io.progress?.(''));
+    io.out(formatResult(protocol, options, result));
+    const isComplete = result.arrived === options.records;
+    return isComplete || io.interrupted?.aborted === true ? EXIT.done : EXIT.failed;
   } catch (error) {
-    surroundings.err(`${error instanceof Error ? error.message : error}\n`);
-    return error instanceof MqttFailure ? error.exitCode : EXIT.failed;
+    io.err(`${error instanceof Error ? error.message : error}\n`);
+    return error instanceof CommandError ? error.exitCode : EXIT.failed;
   } finally {
-    ends.close();
+    clients.close();
   }
 }
 
-/** What is to be closed, however it ends. */
-class OpenEnds {
+class BenchClients {
   readonly #options: BenchOptions;
-  readonly #surroundings: Surroundings;
-  readonly #closing: (() => void)[] = [];
+  readonly #io: Surroundings;
+  readonly #closers: (() => void)[] = [];
 
-  constructor(options: BenchOptions, surroundings: Surroundings) {
+  constructor(options: BenchOptions, io: Surroundings) {
     this.#options = options;
-    this.#surroundings = surroundings;
+    this.#io = io;
   }
 
-  /** The receiver first, so that it misses nothing. */
+  /** Connects the receiver before the sender, so that it misses no record. */
   async open(protocol: BenchProtocol, load: Load): Promise<Sender> {
     const { topic, size, qos } = this.#options;
     if (protocol === 'mqtt') {
@@ -55,7 +69,7 @@ class OpenEnds {
       const kafkaTopic =
         protocol === 'kafka'
           ? topic
-          : (this.#options.kafkaTopic ?? topic.split('/').find((each) => each !== ''));
+          : (this.#options.kafkaTopic ?? topic.split('/').find((level) => level !== ''));
       await this.#kafka((address) => kafkaReceiver(address, kafkaTopic ?? topic, load));
       if (protocol === 'kafka') return this.#kafka((address) => kafkaSender(address, topic, size));
     }
@@ -63,44 +77,49 @@ class OpenEnds {
   }
 
   close(): void {
-    for (const close of this.#closing.splice(0)) close();
+    for (const close of this.#closers.splice(0)) close();
   }
 
   async #mqtt(load: Load): Promise<MqttClient> {
-    const client = await connectMqtt(this.#options, this.#surroundings);
+    const client = await connectMqtt(this.#options, this.#io);
     watch(client, load);
-    this.#closing.push(() => client.end(true));
+    this.#closers.push(() => client.end(true));
     return client;
   }
 
-  async #kafka<End extends { close(): void }>(open: (address: KafkaAddress) => Promise<End>): Promise<End> {
-    const told = this.#options.kafka ?? this.#surroundings.environment['POLYLOG_KAFKA'] ?? DEFAULT_KAFKA;
-    const address = addressOf(told);
+  async #kafka<Client extends { close(): void }>(
+    open: (address: KafkaAddress) => Promise<Client>,
+  ): Promise<Client> {
+    const text = this.#options.kafka ?? this.#io.environment['POLYLOG_KAFKA'] ?? DEFAULT_KAFKA;
+    const address = addressOf(text);
     if (address === undefined)
-      throw new MqttFailure(`${told} is no address such as ${DEFAULT_KAFKA}`, EXIT.wrongUsage);
+      throw new CommandError(
+        `Invalid Kafka address "${text}". Use host:port, such as ${DEFAULT_KAFKA}.`,
+        EXIT.usage,
+      );
     try {
-      const end = await open(address);
-      this.#closing.push(() => end.close());
-      return end;
+      const client = await open(address);
+      this.#closers.push(() => client.close());
+      return client;
     } catch (error) {
       const { code, message } = error as { code?: string; message: string };
       if (code === undefined) throw error;
-      throw new MqttFailure(
-        `${told} cannot be reached: ${message === '' ? code : message}`,
-        EXIT.notReachable,
+      throw new CommandError(
+        `${text} cannot be reached: ${message === '' ? code : message}`,
+        EXIT.unreachable,
       );
     }
   }
 }
 
-/** `host:port`, an IPv6 address in brackets. */
+/** Parses `host:port` or `[ipv6]:port`. */
 function addressOf(text: string): KafkaAddress | undefined {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? [];
   const host = bracketed ?? plain;
   return host === undefined || Number(port) > 65_535 ? undefined : { host, port: Number(port) };
 }
 
-function lineOf(
+function formatResult(
   protocol: BenchProtocol,
   { output, size, qos, rate }: BenchOptions,
   result: LoadResult,

@@ -1,5 +1,4 @@
-// `polylog log dump`: every frame of a log as a JSON object a line, in the order of the files. Streams: memory is that
-// of one batch, and a reader that has enough ends it.
+// `polylog log dump`: streams frames as JSON lines, holding one batch in memory at a time.
 import { isUtf8 } from 'node:buffer';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import {
@@ -13,65 +12,64 @@ import {
 } from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { bytesOf, LogProgress, sizeOf } from './progress.ts';
-import { type LogPlace, shownPath, withLogPlace } from './target.ts';
+import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 
 export interface DumpOptions {
   readonly from?: number;
   readonly to?: number;
   readonly limit?: number;
   readonly batches?: boolean;
-  readonly key: BytesForm;
-  readonly value: BytesForm;
+  readonly key: Encoding;
+  readonly value: Encoding;
 }
 
-type BytesForm = 'text' | 'hex' | 'base64' | 'none';
+type Encoding = 'text' | 'hex' | 'base64' | 'none';
 
-/** Lines are handed on in pieces of about this size. */
-const PIECE_CHARACTERS = 64 * 1024;
+const CHUNK_CHARACTERS = 64 * 1024;
 
 const ATTRIBUTES = ['transactional', 'control', 'append-time', 'aborts'] as const;
 
-export function dump(place: LogPlace, options: DumpOptions, surroundings: Surroundings): Promise<number> {
-  return withLogPlace(place, surroundings, async (target) => {
-    const lines = new Lines(surroundings, options.limit ?? Number.POSITIVE_INFINITY);
+export function dump(location: LogLocation, options: DumpOptions, io: Surroundings): Promise<number> {
+  return withLogTarget(location, io, async (target) => {
+    const lines = new LineWriter(io, options.limit ?? Number.POSITIVE_INFINITY);
     const files = await filesOf(target, options);
-    // On a terminal the lines themselves show how far it is.
-    const isWatched = surroundings.columns === undefined && surroundings.progress !== undefined;
-    const totalBytes = isWatched ? await bytesOf(files.map(({ file }) => file)) : 0;
-    const progress = new LogProgress(isWatched ? surroundings : {}, totalBytes);
+    // Show progress only when the output is redirected.
+    const showsProgress = io.columns === undefined && io.progress !== undefined;
+    const totalBytes = showsProgress ? await bytesOf(files.map(({ file }) => file)) : 0;
+    const progress = new LogProgress(showsProgress ? io : {}, totalBytes);
     let bytesBefore = 0;
-    let damaged = false;
+    let isCorrupt = false;
     for (const { file, isNewest } of files) {
       for await (const frame of dumpFrames(nodeFileSystem, file, rangeOf(options))) {
-        progress.at(bytesBefore + frame.position);
+        progress.update(bytesBefore + frame.position);
         if (frame.kind === 'damage') {
-          // The end of the newest file may be torn, or being written: nothing to exit with 1 for.
-          if (!frame.endsFile || !isNewest) damaged = true;
+          // A torn or in-progress write at the end of the newest segment is not a failure.
+          if (!frame.endsFile || !isNewest) isCorrupt = true;
           const { position, byteLength, reason } = frame;
-          const where = `${shownPath(file, surroundings)} byte ${position}`;
-          surroundings.err(`polylog: ${where}: ${reason}; ${byteLength} bytes are passed over\n`);
+          const prefix = `${displayPath(file, io)} byte ${position}`;
+          io.err(`polylog: ${prefix}: ${reason}; skipped ${byteLength} bytes\n`);
           continue;
         }
-        const line = lineOf(shownPath(file, surroundings), frame, options);
+        const line = lineOf(displayPath(file, io), frame, options);
         if (line !== undefined) await lines.add(line);
-        if (lines.enough) break;
+        if (lines.isDone) break;
       }
-      if (lines.enough) break;
-      if (isWatched) bytesBefore += await sizeOf(file);
+      if (lines.isDone) break;
+      if (showsProgress) bytesBefore += await sizeOf(file);
     }
     progress.clear();
     await lines.flush();
-    return damaged ? EXIT.failed : EXIT.done;
+    return isCorrupt ? EXIT.failed : EXIT.done;
   });
 }
 
 interface DumpedFile {
   readonly file: string;
-  /** Of its log: the only one that may end in a torn batch. */
+  /** Only the newest segment of a log may end in a torn write. */
   readonly isNewest: boolean;
 }
 
-/** Without the segments that end below what was asked for: where one ends, the next one's name says. */
+/** Skips segments that end before `from`, judging by the next segment's base offset. */
 async function filesOf(target: InspectionTarget, { from = 0 }: DumpOptions): Promise<DumpedFile[]> {
   if (target.kind === 'file') return [{ file: target.path, isNewest: true }];
   const files: DumpedFile[] = [];
@@ -91,34 +89,34 @@ function rangeOf({ from, to }: DumpOptions): { fromOffset: number; toOffset: num
   return { fromOffset: from ?? 0, toOffset: to ?? Number.POSITIVE_INFINITY };
 }
 
-/** Gathers lines, so that not each costs a write. */
-class Lines {
-  readonly #surroundings: Surroundings;
-  #left: number;
+/** Buffers lines into large writes and enforces `--limit`. */
+class LineWriter {
+  readonly #io: Surroundings;
+  #remaining: number;
   #text = '';
-  #gone = false;
+  #isClosed = false;
 
-  constructor(surroundings: Surroundings, limit: number) {
-    this.#surroundings = surroundings;
-    this.#left = limit;
+  constructor(io: Surroundings, limit: number) {
+    this.#io = io;
+    this.#remaining = limit;
   }
 
-  get enough(): boolean {
-    return this.#gone || this.#left <= 0;
+  get isDone(): boolean {
+    return this.#isClosed || this.#remaining <= 0;
   }
 
   async add(line: string): Promise<void> {
-    if (this.enough) return;
-    this.#left--;
+    if (this.isDone) return;
+    this.#remaining--;
     this.#text += `${line}\n`;
-    if (this.#text.length >= PIECE_CHARACTERS) await this.flush();
+    if (this.#text.length >= CHUNK_CHARACTERS) await this.flush();
   }
 
   async flush(): Promise<void> {
-    if (this.#text === '' || this.#gone) return;
+    if (this.#text === '' || this.#isClosed) return;
     const text = this.#text;
     this.#text = '';
-    this.#gone = !(await this.#surroundings.outMuch(text));
+    this.#isClosed = !(await this.#io.outMuch(text));
   }
 }
 
@@ -131,7 +129,7 @@ function lineOf(
   return options.batches ? undefined : recordLine(file, frame, options);
 }
 
-/** Integers of 64 bits are written by hand: JSON has no bound for them, JavaScript's numbers have. */
+/** Builds the JSON text directly, because JSON.stringify cannot write exact 64-bit integers. */
 function batchLine(file: string, batch: DumpedBatch): string {
   const attributes = ATTRIBUTES.filter((_, bit) => (batch.attributes & (1 << bit)) !== 0);
   const unknown = batch.attributes >>> ATTRIBUTES.length;
@@ -150,25 +148,25 @@ function batchLine(file: string, batch: DumpedBatch): string {
 
 function recordLine(file: string, record: DumpedRecord, { key, value }: DumpOptions): string {
   const pairs = (all: readonly DumpedPair[]): string =>
-    JSON.stringify(all.map(([name, item]) => [shown(name, 'text'), shown(item, value)]));
-  const shownKey = key === 'none' ? '' : `,"key":${JSON.stringify(shown(record.key, key))}`;
-  const shownValue =
+    JSON.stringify(all.map(([name, item]) => [encode(name, 'text'), encode(item, value)]));
+  const keyField = key === 'none' ? '' : `,"key":${JSON.stringify(encode(record.key, key))}`;
+  const valueFields =
     value === 'none'
       ? ''
       : `,"headers":${pairs(record.headers)},"sourceAttributes":${pairs(record.sourceAttributes)}` +
-        `,"value":${JSON.stringify(shown(record.value, value))}`;
+        `,"value":${JSON.stringify(encode(record.value, value))}`;
   return (
     `{"frame":"record","file":${JSON.stringify(file)},"position":${record.position},"offset":${record.offset}` +
     `,"totalLength":${record.totalLength},"metadataLength":${record.metadataLength}` +
     `,"protocolDataLength":${record.protocolDataLength},"dataLength":${record.dataLength}` +
-    `,"flags":${record.flags},"timestampMs":${record.timestampMs}${shownKey}${shownValue}}`
+    `,"flags":${record.flags},"timestampMs":${record.timestampMs}${keyField}${valueFields}}`
   );
 }
 
-/** Text is a string, other bytes are an object that says how they are written: nothing is lost or taken for another. */
-function shown(bytes: Buffer | null, form: BytesForm): unknown {
+/** Returns text as a string, and other bytes as an object that names the encoding. */
+function encode(bytes: Buffer | null, encoding: Encoding): unknown {
   if (bytes === null) return null;
-  if (form === 'hex') return { hex: bytes.toString('hex') };
-  if (form === 'text' && isUtf8(bytes)) return bytes.toString('utf8');
+  if (encoding === 'hex') return { hex: bytes.toString('hex') };
+  if (encoding === 'text' && isUtf8(bytes)) return bytes.toString('utf8');
   return { base64: bytes.toString('base64') };
 }

@@ -1,4 +1,4 @@
-// How far `polylog log` has read, on a line of the terminal: of all bytes in the segment files that are to be read.
+// Progress display for `polylog log`, in segment bytes read.
 import { stat } from 'node:fs/promises';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { type InspectionTarget, segmentFilesIn } from '../../../storage/inspect/index.ts';
@@ -10,26 +10,25 @@ export class LogProgress {
   readonly #progress: Progress;
   readonly #totalBytes: number;
 
-  constructor(surroundings: Pick<Surroundings, 'progress'>, totalBytes: number) {
-    this.#progress = new Progress(surroundings);
+  constructor(io: Pick<Surroundings, 'progress'>, totalBytes: number) {
+    this.#progress = new Progress(io);
     this.#totalBytes = totalBytes;
   }
 
-  /** @param bytes so far */
-  at(bytes: number): void {
-    this.#progress.at(() => {
+  update(bytes: number): void {
+    this.#progress.update(() => {
       const total = Math.max(this.#totalBytes, bytes, 1);
       return `${size(bytes)} of ${size(total)}, ${Math.floor((100 * bytes) / total)} %`;
     });
   }
 
-  /** Before something else is written to the terminal, and at the end. */
+  /** Call before any other terminal output, and when finished. */
   clear(): void {
     this.#progress.end();
   }
 }
 
-/** What cannot be read counts nothing: whoever reads it will tell. */
+/** Unreadable files count as 0 bytes; the command reports them later. */
 export async function segmentBytesOf({ logs }: InspectionTarget): Promise<number> {
   let bytes = 0;
   for (const { directory } of logs) {
@@ -41,7 +40,7 @@ export async function segmentBytesOf({ logs }: InspectionTarget): Promise<number
 
 export async function bytesOf(files: readonly string[]): Promise<number> {
   const sizes = files.map((file) => sizeOf(file));
-  return (await Promise.all(sizes)).reduce((sum, each) => sum + each, 0);
+  return (await Promise.all(sizes)).reduce((sum, bytes) => sum + bytes, 0);
 }
 
 export async function sizeOf(file: string): Promise<number> {

@@ -1,5 +1,4 @@
-// `polylog log rebuild-meta`: topics that the hub does not know any more, because meta/ was lost or damaged, from their
-// files. Holds the directory's lock while it works.
+// `polylog log rebuild-meta`: recreates a lost or corrupt meta/ from the topic directories.
 import { randomUUID } from 'node:crypto';
 import { rename } from 'node:fs/promises';
 import path from 'node:path';
@@ -17,48 +16,44 @@ import { openInspectedIndex } from '../../../storage/inspect/index.ts';
 import { TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 import { type FoundTopic, rebuildTopics } from '../../hub/topics/rebuild.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
-import { shownPath, withLogPlace } from './target.ts';
+import { displayPath, withLogTarget } from './target.ts';
 
 export interface RebuildOptions {
   readonly dryRun?: boolean;
 }
 
 export function rebuildMeta(
-  where: string,
+  dataPath: string,
   { dryRun = false }: RebuildOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): Promise<number> {
-  return withLogPlace(
-    { path: where, selection: undefined },
-    surroundings,
-    async ({ kind, path: directory }) => {
-      if (kind !== 'data') {
-        surroundings.err(`polylog: ${directory} is not a data directory\n`);
-        return EXIT.wrongUsage;
-      }
-      const lock = await lockDirectory(directory, 'tool');
-      let index: IndexDatabase | undefined;
+  return withLogTarget({ path: dataPath, selection: undefined }, io, async ({ kind, path: directory }) => {
+    if (kind !== 'data') {
+      io.err(`polylog: ${directory} is not a data directory\n`);
+      return EXIT.usage;
+    }
+    const lock = await lockDirectory(directory, 'tool');
+    let index: IndexDatabase | undefined;
+    try {
+      index = await openInspectedIndex(nodeFileSystem, directory);
+      const topics = await topicsIn(directory);
+      const metaStore = await openForRebuild(path.join(directory, 'meta'), dryRun, io);
       try {
-        index = await openInspectedIndex(nodeFileSystem, directory);
-        const topics = await topicsIn(directory);
-        const metaStore = await openLost(path.join(directory, 'meta'), dryRun, surroundings);
-        try {
-          if (metaStore !== undefined && !dryRun) {
-            // Rows are found by log ids, which are others from now on; an opening makes them anew.
-            await index?.clear(Buffer.alloc(1), Buffer.alloc(32, 0xff));
-            await rebuild(metaStore, topics);
-          }
-        } finally {
-          await metaStore?.close();
+        if (metaStore !== undefined && !dryRun) {
+          // Index rows are keyed by log ID, and the IDs are about to change. The next start rebuilds the index.
+          await index?.clear(Buffer.alloc(1), Buffer.alloc(32, 0xff));
+          await rebuild(metaStore, topics);
         }
-        tell(topics, dryRun, surroundings);
       } finally {
-        await index?.close();
-        await lock.close();
+        await metaStore?.close();
       }
-      return EXIT.done;
-    },
-  );
+      printSummary(topics, dryRun, io);
+    } finally {
+      await index?.close();
+      await lock.close();
+    }
+    return EXIT.done;
+  });
 }
 
 async function topicsIn(directory: string): Promise<readonly FoundTopic[]> {
@@ -69,13 +64,13 @@ async function topicsIn(directory: string): Promise<readonly FoundTopic[]> {
 }
 
 /**
- * A MetaStore without topics; undefined when there is none and none is to be made. What is damaged is set aside.
- * @throws StorageError data-directory: it has topics; locked, io
+ * Opens a MetaStore without topics, renaming a corrupt one first. A dry run returns undefined instead of creating one.
+ * @throws StorageError data-directory (the store has topics), locked, io
  */
-async function openLost(
+async function openForRebuild(
   directory: string,
   dryRun: boolean,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): Promise<MetaStore | undefined> {
   try {
     if (dryRun && !(await levelDatabaseExists(nodeFileSystem, directory))) return undefined;
@@ -83,11 +78,9 @@ async function openLost(
   } catch (error) {
     if (!(error instanceof StorageError) || error.code !== 'corrupt') throw error;
     if (dryRun) return undefined;
-    const aside = `${directory}.damaged-${Date.now()}`;
-    await rename(directory, aside);
-    surroundings.out(
-      `${shownPath(directory, surroundings)} is damaged, and is ${path.basename(aside)} now\n`,
-    );
+    const backup = `${directory}.damaged-${Date.now()}`;
+    await rename(directory, backup);
+    io.out(`${displayPath(directory, io)} is corrupt; renamed it to ${path.basename(backup)}\n`);
     return openWithoutTopics(directory);
   }
 }
@@ -99,7 +92,7 @@ async function openWithoutTopics(directory: string): Promise<MetaStore> {
     if (length === 0) return metaStore;
     throw new StorageError(
       'data-directory',
-      `${directory} knows of ${length} topics: it is not lost, and nothing was done. To make it anew all the same, move it away`,
+      `${directory} is intact and lists ${length} topics, so nothing was changed. To rebuild it anyway, move it away first.`,
     );
   } catch (error) {
     await metaStore.close();
@@ -110,16 +103,16 @@ async function openWithoutTopics(directory: string): Promise<MetaStore> {
 async function rebuild(metaStore: MetaStore, topics: readonly FoundTopic[]): Promise<void> {
   const result = await rebuildTopics(metaStore, topics, Date.now());
   if (result.outcome === 'unknown') throw result.cause;
-  // Nobody else has it open.
-  if (result.outcome === 'refused') throw new Error(`${result.key} came to be there meanwhile`);
+  if (result.outcome === 'refused')
+    throw new Error(`${result.key} was created concurrently despite the directory lock`);
 }
 
-function tell(topics: readonly FoundTopic[], dryRun: boolean, surroundings: Surroundings): void {
+function printSummary(topics: readonly FoundTopic[], dryRun: boolean, io: Surroundings): void {
   for (const { name, partitions } of topics)
-    surroundings.out(`${name}: ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}\n`);
-  const does = dryRun ? 'would be' : 'are';
-  surroundings.out(`${topics.length} topics ${does} known again, with all their records.\n`);
-  surroundings.out(
-    'What they were configured to is lost: nothing of them is deleted or compacted until `polylog topics alter`, or the file, says what they keep.\n',
+    io.out(`${name}: ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}\n`);
+  const verb = dryRun ? 'would be' : 'were';
+  io.out(`${topics.length} topics ${verb} recovered with all their records.\n`);
+  io.out(
+    'Topic configs are lost. Retention and compaction stay off until you set them with `polylog topics alter` or in the configuration file.\n',
   );
 }

@@ -1,5 +1,4 @@
-// What the `polylog log` commands share: from the words on the command line to a place in a data directory, and how
-// what keeps a command from working is told.
+// Resolves the DIR and TOPIC[:PARTITION] arguments of the `polylog log` commands.
 import path from 'node:path';
 import { nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
@@ -9,36 +8,35 @@ import {
 } from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 
-export interface LogPlace {
-  /** DIR */
+export interface LogLocation {
   readonly path: string;
   /** TOPIC[:PARTITION] */
   readonly selection: string | undefined;
 }
 
-/** Runs `work` on what the words stand for; what goes wrong in the world is a line on stderr. */
-export async function withLogPlace(
-  place: LogPlace,
-  surroundings: Surroundings,
+/** Runs `work` on the resolved target and reports a StorageError on stderr. */
+export async function withLogTarget(
+  location: LogLocation,
+  io: Surroundings,
   work: (target: InspectionTarget) => Promise<number>,
 ): Promise<number> {
-  const selection = place.selection === undefined ? undefined : parseLogSelection(place.selection);
-  if (place.selection !== undefined && selection === undefined) {
-    surroundings.err(`polylog: ${place.selection} is not TOPIC or TOPIC:PARTITION\n`);
-    return EXIT.wrongUsage;
+  const selection = location.selection === undefined ? undefined : parseLogSelection(location.selection);
+  if (location.selection !== undefined && selection === undefined) {
+    io.err(`polylog: ${location.selection} is not TOPIC or TOPIC:PARTITION\n`);
+    return EXIT.usage;
   }
   try {
-    const where = path.resolve(surroundings.workingDirectory, place.path);
-    return await work(await findInspectionTarget(nodeFileSystem, where, selection));
+    const absolutePath = path.resolve(io.workingDirectory, location.path);
+    return await work(await findInspectionTarget(nodeFileSystem, absolutePath, selection));
   } catch (error) {
     if (!(error instanceof StorageError)) throw error;
-    surroundings.err(`polylog: ${error.message.replace(/\s*\n\s*/g, ' ')}\n`);
+    io.err(`polylog: ${error.message.replace(/\s*\n\s*/g, ' ')}\n`);
     return EXIT.failed;
   }
 }
 
-/** A file as it is shown: from the working directory where that is short, else whole. */
-export function shownPath(file: string, surroundings: Surroundings): string {
-  const relative = path.relative(surroundings.workingDirectory, file);
+/** Returns a relative path for a file under the working directory, otherwise the absolute path. */
+export function displayPath(file: string, io: Surroundings): string {
+  const relative = path.relative(io.workingDirectory, file);
   return relative === '' || relative.startsWith('..') ? file : relative;
 }

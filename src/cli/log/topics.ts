@@ -1,5 +1,4 @@
-// What the MetaStore of a data directory says of the logs in it: which of the index's rows are theirs, and whether they
-// are compacted. For the offline tools; the directory's lock is held.
+// Reads topic metadata for the offline tools. The caller holds the data directory lock.
 import path from 'node:path';
 import { levelDatabaseExists, nodeFileSystem, openMetaStore } from '../../../storage/index.ts';
 import type { InspectedLog } from '../../../storage/inspect/index.ts';
@@ -13,10 +12,10 @@ export interface KnownTopic {
 
 export type KnownTopics = ReadonlyMap<string, KnownTopic>;
 
-/** By name; undefined when there is no MetaStore, as in a copy of some topics. @throws StorageError */
+/** Returns topics by name, or undefined if the MetaStore is missing or has no topics. @throws StorageError */
 export async function readKnownTopics(dataDirectory: string): Promise<KnownTopics | undefined> {
   const directory = path.join(dataDirectory, 'meta');
-  // Opening would make it.
+  // Opening would create the database.
   if (!(await levelDatabaseExists(nodeFileSystem, directory))) return undefined;
   const metaStore = await openMetaStore(directory);
   try {

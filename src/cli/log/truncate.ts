@@ -1,4 +1,3 @@
-// `polylog log cut`: a log loses everything from an offset on. Holds the directory's lock while it looks and cuts.
 import path from 'node:path';
 import { type IndexDatabase, lockDirectory, nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
@@ -9,21 +8,21 @@ import {
   planCut,
 } from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
-import { type LogPlace, shownPath, withLogPlace } from './target.ts';
+import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 import { logIdOf, readKnownTopics } from './topics.ts';
 
-export interface CutOptions {
-  /** The first offset that goes. */
+export interface TruncateOptions {
+  /** The first offset to remove. */
   readonly at: number;
   readonly dryRun?: boolean;
 }
 
-export function cut(place: LogPlace, options: CutOptions, surroundings: Surroundings): Promise<number> {
-  return withLogPlace(place, surroundings, async ({ kind, dataDirectory, logs, path: where }) => {
+export function truncate(location: LogLocation, options: TruncateOptions, io: Surroundings): Promise<number> {
+  return withLogTarget(location, io, async ({ kind, dataDirectory, logs, path: targetPath }) => {
     const [log] = logs;
     if (kind !== 'partition' || log === undefined) {
-      surroundings.err(`polylog: ${where} is not one partition: name its directory, or TOPIC:PARTITION\n`);
-      return EXIT.wrongUsage;
+      io.err(`polylog: ${targetPath} is not a partition. Give a partition directory or TOPIC:PARTITION.\n`);
+      return EXIT.usage;
     }
     const lock = dataDirectory === undefined ? undefined : await lockDirectory(dataDirectory, 'tool');
     let index: IndexDatabase | undefined;
@@ -35,11 +34,11 @@ export function cut(place: LogPlace, options: CutOptions, surroundings: Surround
           ? undefined
           : { database: index, logId: await logIdIn(dataDirectory, log) };
       if (plan.cutBytes > 0 && options.dryRun !== true) {
-        // A Ctrl-C waits until all of it is done.
-        void surroundings.interrupted;
+        // Reading `interrupted` installs a SIGINT handler, so Ctrl-C cannot stop the truncation halfway.
+        void io.interrupted;
         await cutLog(nodeFileSystem, plan, rows);
       }
-      tellCut(plan, options, surroundings);
+      printPlan(plan, options, io);
     } finally {
       await index?.close();
       await lock?.close();
@@ -48,42 +47,39 @@ export function cut(place: LogPlace, options: CutOptions, surroundings: Surround
   });
 }
 
-/** Of the rows that go with what is cut: left where they are, they could answer for what is appended later. */
+/** The log ID is required: stale index rows would misdirect reads of records appended later. */
 async function logIdIn(dataDirectory: string, log: InspectedLog): Promise<number> {
   const logId = logIdOf(await readKnownTopics(dataDirectory), log);
   if (logId !== undefined) return logId;
   throw new StorageError(
     'data-directory',
-    `meta/ does not say which rows of the index are this log's: remove ${path.join(dataDirectory, 'index')}, ` +
-      'which the next start makes anew, and cut again',
+    `meta/ has no log ID for this partition, so its index cannot be updated. Remove ${path.join(dataDirectory, 'index')} ` +
+      'and retry; the next start rebuilds the index.',
   );
 }
 
-function tellCut(plan: CutPlan, { at, dryRun }: CutOptions, surroundings: Surroundings): void {
+function printPlan(plan: CutPlan, { at, dryRun }: TruncateOptions, io: Surroundings): void {
   const { endOffset, shortened, removed, cutBytes } = plan;
-  const directory = shownPath(plan.directory, surroundings);
+  const directory = displayPath(plan.directory, io);
   if (cutBytes === 0) {
-    surroundings.out(`${directory} ends at offset ${endOffset}: nothing to cut
-`);
+    io.out(`${directory} ends at offset ${endOffset}: nothing to truncate\n`);
     return;
   }
   if (endOffset < at) {
-    surroundings.err(`polylog: offset ${at} is inside a batch or behind a hole: the cut is at ${endOffset}
-`);
+    io.err(`polylog: offset ${at} is inside a batch or after a gap; truncating at ${endOffset}\n`);
   }
-  const does = dryRun ? 'would be' : 'is';
+  const verb = dryRun ? 'would be' : 'was';
   for (const { path: file, byteSize } of removed) {
-    surroundings.out(`${shownPath(file, surroundings)} ${does} set aside, ${byteSize} bytes
-`);
+    io.out(`${displayPath(file, io)} ${verb} removed (${byteSize} bytes)\n`);
   }
   if (shortened !== undefined) {
     const { segment, position } = shortened;
     const bytes = segment.byteSize - position;
-    const file = shownPath(segment.path, surroundings);
-    surroundings.out(`${file} ${does} cut at byte ${position}, ${bytes} bytes are set aside
-`);
+    const file = displayPath(segment.path, io);
+    io.out(`${file} ${verb} truncated at byte ${position} (${bytes} bytes removed)\n`);
   }
   const ends = dryRun ? 'would end' : 'ends';
-  surroundings.out(`${directory} ${ends} at offset ${endOffset}; ${cutBytes} bytes ${dryRun ? 'would be' : 'are'} kept as *.cut
-`);
+  io.out(
+    `${directory} ${ends} at offset ${endOffset}; ${cutBytes} bytes ${dryRun ? 'would be' : 'are'} kept as *.cut\n`,
+  );
 }

@@ -1,5 +1,4 @@
-// `polylog log verify`: checks the logs of a place one after the other, and tells what is wrong, a line each. With the
-// index it holds the directory's lock, so that what it looks at stands still.
+// `polylog log verify`. Holds the data directory lock unless --no-index is given.
 import path from 'node:path';
 import {
   type DirectoryLock,
@@ -22,7 +21,7 @@ import {
 } from '../../../storage/inspect/index.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { LogProgress, segmentBytesOf } from './progress.ts';
-import { type LogPlace, shownPath, withLogPlace } from './target.ts';
+import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 import { type KnownTopics, logIdOf, readKnownTopics } from './topics.ts';
 
 const LOST_METADATA =
@@ -34,20 +33,20 @@ export interface VerifyOptions {
   readonly output: 'text' | 'json';
 }
 
-export function verify(place: LogPlace, options: VerifyOptions, surroundings: Surroundings): Promise<number> {
-  return withLogPlace(place, surroundings, async (target) => {
+export function verify(location: LogLocation, options: VerifyOptions, io: Surroundings): Promise<number> {
+  return withLogTarget(location, io, async (target) => {
     if (target.kind === 'file') {
-      surroundings.err(`polylog: ${target.path} is a file: verify its partition's directory\n`);
+      io.err(`polylog: ${target.path} is a file: verify its partition's directory\n`);
       return EXIT.failed;
     }
-    const isWatched = surroundings.progress !== undefined;
-    const progress = new LogProgress(surroundings, isWatched ? await segmentBytesOf(target) : 0);
+    const showsProgress = io.progress !== undefined;
+    const progress = new LogProgress(io, showsProgress ? await segmentBytesOf(target) : 0);
     const findings = new Findings((finding) => {
       progress.clear();
-      tell(finding, options, surroundings);
+      printFinding(finding, options, io);
     });
     const totals = noTotals();
-    const { lock, index, topics } = await openBeside(target, options, findings, surroundings);
+    const { lock, index, topics } = await openDatabases(target, options, findings, io);
     try {
       await verifyTarget(target, { index, topics, progress }, findings, totals);
     } finally {
@@ -55,40 +54,40 @@ export function verify(place: LogPlace, options: VerifyOptions, surroundings: Su
       await index?.close();
       await lock?.close();
     }
-    summarize(findings, totals, index !== undefined, options, surroundings);
+    summarize(findings, totals, index !== undefined, options, io);
     return findings.errors === 0 ? EXIT.done : EXIT.failed;
   });
 }
 
-/** What helps to judge the logs: undefined where it is not there, or not asked for. */
-interface Beside {
+/** Each is undefined if it is unavailable or --no-index was given. */
+interface Databases {
   readonly index: IndexDatabase | undefined;
   readonly topics: KnownTopics | undefined;
 }
 
-interface Judging extends Beside {
+interface VerifyContext extends Databases {
   readonly progress: LogProgress;
 }
 
-/** A damaged index or MetaStore is a finding; a directory that a hub has open ends the command. */
-async function openBeside(
+/** Reports a corrupt index or MetaStore as a finding. Throws if the directory is locked. */
+async function openDatabases(
   { dataDirectory, logs }: InspectionTarget,
   options: VerifyOptions,
   findings: Findings,
-  surroundings: Surroundings,
-): Promise<Beside & { readonly lock?: DirectoryLock | undefined }> {
-  const nothing = { index: undefined, topics: undefined };
-  if (!options.index || dataDirectory === undefined) return nothing;
-  const reportAs = (code: Finding['code'], where: string) => (error: unknown) => {
+  io: Surroundings,
+): Promise<Databases & { readonly lock?: DirectoryLock | undefined }> {
+  const none = { index: undefined, topics: undefined };
+  if (!options.index || dataDirectory === undefined) return none;
+  const reportAs = (code: Finding['code'], file: string) => (error: unknown) => {
     if (!(error instanceof StorageError) || error.code === 'locked') throw error;
-    findings.error(code, { path: where }, error.message);
+    findings.error(code, { path: file }, error.message);
     return undefined;
   };
   let lock: DirectoryLock | undefined;
   let index: IndexDatabase | undefined;
   try {
     lock = await lockDirectory(dataDirectory, 'tool').catch(reportAs('io', dataDirectory));
-    if (lock === undefined) return nothing;
+    if (lock === undefined) return none;
     index = await openInspectedIndex(nodeFileSystem, dataDirectory).catch(reportAs('index', dataDirectory));
     const topics = await readKnownTopics(dataDirectory)
       .then((known) => {
@@ -97,42 +96,42 @@ async function openBeside(
       })
       .catch(reportAs('meta', path.join(dataDirectory, 'meta')));
     if (index !== undefined && topics === undefined && logs.length > 0) {
-      surroundings.err('polylog: skipping the index check, which needs the log IDs in meta/\n');
+      io.err('polylog: skipping the index check, which needs the log IDs in meta/\n');
     }
     return { lock, index, topics };
   } catch (error) {
     await index?.close();
     await lock?.close();
     if (!(error instanceof StorageError)) throw error;
-    throw new StorageError('locked', `${error.message}: stop the hub, or leave the index out (--no-index)`);
+    throw new StorageError('locked', `${error.message}: stop the hub or use --no-index`);
   }
 }
 
 async function verifyTarget(
   target: InspectionTarget,
-  beside: Judging,
+  context: VerifyContext,
   findings: Findings,
   totals: InspectionTotals,
 ): Promise<void> {
   if (target.kind === 'data') {
     await checkNodeFile(nodeFileSystem, target.path, findings);
-    if (beside.topics !== undefined) checkPresence(target, beside.topics, findings);
+    if (context.topics !== undefined) checkPresence(target, context.topics, findings);
   }
   let directory: string | undefined;
   for (const log of target.logs) {
     const topicDirectory = path.dirname(log.directory);
-    const known = beside.topics?.get(log.topic ?? '');
+    const known = context.topics?.get(log.topic ?? '');
     if (topicDirectory !== directory) {
       directory = topicDirectory;
       await checkTopicFile(nodeFileSystem, topicDirectory, known?.topicId, findings);
     }
-    await verifyOne(log, beside, findings, totals);
+    await verifyPartition(log, context, findings, totals);
   }
 }
 
-async function verifyOne(
+async function verifyPartition(
   log: InspectedLog,
-  { index, topics, progress }: Judging,
+  { index, topics, progress }: VerifyContext,
   findings: Findings,
   totals: InspectionTotals,
 ): Promise<void> {
@@ -142,12 +141,12 @@ async function verifyOne(
     directory: log.directory,
     index: index !== undefined && logId !== undefined ? { database: index, logId } : undefined,
     compacts: topics?.get(log.topic ?? '')?.compacts ?? false,
-    onRead: (bytes: number) => progress.at(bytes),
+    onRead: (bytes: number) => progress.update(bytes),
   };
   await verifyLog(options, findings, totals);
 }
 
-/** Topics that only one of the two knows, the MetaStore or the disk. A crash while one is made may leave that. */
+/** Warns about partitions that exist only in the MetaStore or only on disk, as after a crash during creation. */
 function checkPresence(
   { path: data, logs }: InspectionTarget,
   topics: KnownTopics,
@@ -159,26 +158,26 @@ function checkPresence(
     const directory = directories.get(name) ?? path.join(data, 'topics', name);
     for (const partition of logIds.keys()) {
       if (onDisk.delete(`${name}:${partition}`)) continue;
-      const made = `meta/ knows ${name}:${partition}, and it is not there; the next start makes it, empty`;
-      findings.warning('records-missing', { path: path.join(directory, `${partition}`) }, made);
+      const message = `${name}:${partition} is in meta/ but not on disk; the next start creates it empty`;
+      findings.warning('records-missing', { path: path.join(directory, `${partition}`) }, message);
     }
   }
   for (const [log, directory] of onDisk) {
-    const unknown = `meta/ does not know ${log}; nobody serves it`;
-    findings.warning('left-over', { path: directory }, unknown);
+    const message = `${log} is on disk but not in meta/, so the hub does not serve it`;
+    findings.warning('left-over', { path: directory }, message);
   }
 }
 
-function tell(finding: Finding, { output }: VerifyOptions, surroundings: Surroundings): void {
+function printFinding(finding: Finding, { output }: VerifyOptions, io: Surroundings): void {
   const { severity, code, position, offset, message } = finding;
-  const file = shownPath(finding.path, surroundings);
+  const file = displayPath(finding.path, io);
   if (output === 'json') {
-    surroundings.out(`${JSON.stringify({ severity, code, file, position, offset, message })}\n`);
+    io.out(`${JSON.stringify({ severity, code, file, position, offset, message })}\n`);
     return;
   }
-  const at = position === undefined ? '' : ` byte ${position}`;
-  const of = offset === undefined ? '' : ` offset ${offset}`;
-  surroundings.out(`${severity} ${code}: ${file}${at}${of}: ${message}\n`);
+  const atByte = position === undefined ? '' : ` byte ${position}`;
+  const atOffset = offset === undefined ? '' : ` offset ${offset}`;
+  io.out(`${severity} ${code}: ${file}${atByte}${atOffset}: ${message}\n`);
 }
 
 function summarize(
@@ -186,16 +185,16 @@ function summarize(
   totals: InspectionTotals,
   withIndex: boolean,
   { output }: VerifyOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): void {
   if (output === 'json') {
-    surroundings.out(`${JSON.stringify({ summary: { ...totals, withIndex, errors, warnings } })}\n`);
+    io.out(`${JSON.stringify({ summary: { ...totals, withIndex, errors, warnings } })}\n`);
     return;
   }
   const { logs, segments, batches, records, bytes, indexEntries } = totals;
-  const index = withIndex ? `${indexEntries} index entries` : 'the index left out';
-  const seen = `${logs} logs, ${segments} segments, ${batches} batches, ${records} records, ${bytes} bytes, ${index}`;
-  const wrong = errors === 0 ? 'nothing is wrong' : `${errors} wrong`;
-  const warned = warnings === 0 ? '' : `, ${warnings} warnings`;
-  surroundings.out(`${seen}: ${wrong}${warned}\n`);
+  const index = withIndex ? `${indexEntries} index entries` : 'index skipped';
+  const counts = `${logs} logs, ${segments} segments, ${batches} batches, ${records} records, ${bytes} bytes, ${index}`;
+  const errorText = errors === 0 ? 'no errors' : `${errors} ${errors === 1 ? 'error' : 'errors'}`;
+  const warningText = warnings === 0 ? '' : `, ${warnings} warnings`;
+  io.out(`${counts}: ${errorText}${warningText}\n`);
 }

@@ -1,12 +1,12 @@
-// `polylog sub` and `polylog pub`: over MQTT 5 itself, as any client. The client library is imported when one of them runs.
+// `polylog sub` and `polylog pub`: ordinary MQTT 5 clients. MQTT.js is imported lazily.
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { IClientOptions, IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
 import { parseTimeSpec } from '../../../protocols/time-spec.ts';
-import { parseAddress } from '../admin-client.ts';
-import { collect, parsePositiveInteger } from '../arguments.ts';
+import { CommandError, parseAddress } from '../admin-client.ts';
+import { collect, outputOption, parsePositiveInteger } from '../arguments.ts';
 import type { CommandLine } from '../subcommands.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { inputLines } from '../terminal/input-lines.ts';
@@ -35,17 +35,17 @@ interface PubOptions extends MqttOptions {
 }
 
 const DEFAULT_URL = 'mqtt://127.0.0.1:1883';
-const CONNECT_MS = 10_000;
+const CONNECT_TIMEOUT_MS = 10_000;
 /** The protocol's limit (MQTT 5 §2.1.4), for a server that announces none. */
 const PACKET_BYTES_MAX = 256 * 1024 * 1024;
 
-const FROM_PLACES = 'earliest, an offset, a time such as 2026-09-01T00:00:00Z, or -1h';
+const FROM_FORMATS = 'earliest, an offset, a time such as 2026-09-01T00:00:00Z, or -1h';
 
 const SUB_EXAMPLES = `
 Examples:
   polylog sub '#'
   polylog sub 'plant/+/temp' 'plant/+/state' --qos 1
-  polylog sub 'plant/#' --from -1h                  an hour of history first, then what comes
+  polylog sub 'plant/#' --from -1h                  an hour of history first, then live messages
   polylog sub alarms --output json --count 1 | jq .payload
 `;
 
@@ -57,38 +57,34 @@ Examples:
   tail -f readings.txt | polylog pub plant/7/temp --lines
 
 With --qos 1 or 2, exit code 0 means that the hub stored every message. With QoS 0 it means only that the hub received
-them: MQTT does not report a refused QoS 0 message.
+them: MQTT does not report a rejected QoS 0 message.
 `;
 
-const EXIT_CODES = '\nExit codes: 0 done, 1 failed or refused, 2 wrong usage, 3 the hub cannot be reached.\n';
+const EXIT_CODES = '\nExit codes: 0 success, 1 failure, 2 usage error, 3 the hub cannot be reached.\n';
 
-export function addMqttClientCommands({ program, surroundings, finish }: CommandLine): void {
+export function addMqttClientCommands({ program, io, finish }: CommandLine): void {
   addOptions(program.command('sub'))
-    .description('subscribe over MQTT and print what comes')
+    .description('subscribe over MQTT and print messages')
     .argument('<filter...>', 'topic filters')
-    .option('--from <place>', 'history first: earliest, an offset, a time, -1h')
+    .option('--from <position>', 'replay history from earliest, an offset, a time or -1h')
     .addOption(new Option('--from-beginning', 'same as --from earliest').implies({ from: 'earliest' }))
-    .option('-c, --count <messages>', 'stop after so many', parsePositiveInteger)
-    .option('--new-only', 'no retained messages')
-    .addOption(
-      new Option('-o, --output <form>', 'topic and text, or JSON').choices(['text', 'json']).default('text'),
-    )
+    .option('-c, --count <messages>', 'exit after this many messages', parsePositiveInteger)
+    .option('--new-only', 'skip retained messages')
+    .addOption(outputOption('text'))
     .addHelpText('after', SUB_EXAMPLES + EXIT_CODES)
     .action(async (filters: readonly string[], options: SubOptions) =>
-      finish(await subscribe(filters, options, surroundings)),
+      finish(await subscribe(filters, options, io)),
     );
   addOptions(program.command('pub'))
-    .description('publish over MQTT; without -m and -f what the standard input holds')
+    .description('publish over MQTT; reads standard input unless -m or -f is given')
     .argument('<topic>')
-    .option('-m, --message <text>', 'the message')
-    .option('-f, --file <file>', 'its bytes are the message')
-    .option('-l, --lines', 'each line of the standard input is a message')
-    .option('-r, --retain', 'keep it for those who subscribe later')
-    .option('--property <name=value>', 'user property; may be repeated', collect)
+    .option('-m, --message <text>', 'message payload')
+    .option('-f, --file <file>', 'read the payload from a file')
+    .option('-l, --lines', 'publish each line of standard input as a message')
+    .option('-r, --retain', 'set the retain flag')
+    .option('--property <name=value>', 'add a user property (repeatable)', collect)
     .addHelpText('after', PUB_EXAMPLES + EXIT_CODES)
-    .action(async (topic: string, options: PubOptions) =>
-      finish(await publish(topic, options, surroundings)),
-    );
+    .action(async (topic: string, options: PubOptions) => finish(await publish(topic, options, io)));
 }
 
 function addOptions(command: Command): Command {
@@ -99,10 +95,8 @@ function addOptions(command: Command): Command {
     )
     .option('-p, --port <port>', 'replaces the port of the URL', portOf)
     .option('-q, --qos <level>', '0, 1 or 2', qosOf, 0)
-    .option('-i, --id <client>', 'client identifier (default: one of the hub)')
-    .option('-u, --username <name>', 'with the password in POLYLOG_MQTT_PASSWORD')
-    .showHelpAfterError(`(polylog ${command.name()} --help shows what there is)`)
-    .exitOverride();
+    .option('-i, --id <client>', 'client identifier (default: assigned by the hub)')
+    .option('-u, --username <name>', 'user name; set the password in POLYLOG_MQTT_PASSWORD');
 }
 
 function portOf(text: string): number {
@@ -117,36 +111,25 @@ function qosOf(text: string): 0 | 1 | 2 {
   throw new InvalidArgumentError('It must be 0, 1 or 2.');
 }
 
-/** What the client library rejects with when a SUBACK refuses. */
-interface RefusedSubscribe extends Error {
+/** The MQTT.js error for a SUBACK with a failure code. */
+interface SubscribeError extends Error {
   readonly packet?: {
     readonly granted?: readonly unknown[];
     readonly properties?: { readonly reasonString?: string };
   };
 }
 
-/** Reason codes of SUBACK (MQTT 5 §3.9.3) for what was typed: the hub's own, of `polylog.from`, and of a filter. */
-const WRONG_USAGE_CODES: readonly unknown[] = [0x83, 0x8f];
-
-/** What ends a command. */
-export class MqttFailure extends Error {
-  readonly exitCode: number;
-
-  constructor(message: string, exitCode: number = EXIT.failed) {
-    super(message);
-    this.name = 'MqttFailure';
-    this.exitCode = exitCode;
-  }
-}
+/** SUBACK reason codes (MQTT 5 §3.9.3) for an invalid `polylog.from` and an invalid filter. */
+const USAGE_ERROR_CODES: readonly unknown[] = [0x83, 0x8f];
 
 async function withClient(
   options: MqttOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
   run: (client: MqttClient) => Promise<void>,
 ): Promise<number> {
   let client: MqttClient | undefined;
   try {
-    client = await connectMqtt(options, surroundings);
+    client = await connectMqtt(options, io);
     const ended = connectionEnd(client);
     const failure = await Promise.race([run(client), ended]);
     if (failure !== undefined) throw failure;
@@ -154,21 +137,21 @@ async function withClient(
     return EXIT.done;
   } catch (error) {
     client?.end(true);
-    surroundings.err(`${error instanceof Error ? error.message : error}\n`);
-    return error instanceof MqttFailure ? error.exitCode : EXIT.failed;
+    io.err(`${error instanceof Error ? error.message : error}\n`);
+    return error instanceof CommandError ? error.exitCode : EXIT.failed;
   }
 }
 
 /** Resolves with the reason when the connection ends. MQTT.js leaves unacknowledged publishes pending forever then. */
-function connectionEnd(client: MqttClient): Promise<MqttFailure> {
+function connectionEnd(client: MqttClient): Promise<CommandError> {
   return new Promise((resolve) => {
     client.once('disconnect', ({ reasonCode, properties }) => {
-      resolve(new MqttFailure(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
+      resolve(new CommandError(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
     });
     client.on('error', ({ message }) =>
-      resolve(new MqttFailure(`the connection was lost: ${message}`, EXIT.notReachable)),
+      resolve(new CommandError(`the connection was lost: ${message}`, EXIT.unreachable)),
     );
-    client.once('close', () => resolve(new MqttFailure('the connection was lost', EXIT.notReachable)));
+    client.once('close', () => resolve(new CommandError('the connection was lost', EXIT.unreachable)));
   });
 }
 
@@ -176,19 +159,19 @@ export async function connectMqtt(
   { url, port, id, username }: Pick<MqttOptions, 'url' | 'port' | 'id' | 'username'>,
   { environment }: Surroundings,
 ): Promise<MqttClient> {
-  const given = url ?? environment['POLYLOG_MQTT'] ?? DEFAULT_URL;
-  const address = parseAddress(given, 'mqtt');
+  const text = url ?? environment['POLYLOG_MQTT'] ?? DEFAULT_URL;
+  const address = parseAddress(text, 'mqtt');
   if (address === undefined || !/^(?:mqtts?|wss?):$/.test(address.protocol))
-    throw new MqttFailure(`${given} is no URL such as ${DEFAULT_URL}`, EXIT.wrongUsage);
+    throw new CommandError(`Invalid MQTT URL "${text}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
   if (port !== undefined) address.port = String(port);
-  const told = `${address.protocol}//${address.host}`;
+  const origin = `${address.protocol}//${address.host}`;
   const { connectAsync } = await import('mqtt');
   const password = environment['POLYLOG_MQTT_PASSWORD'];
   const settings: IClientOptions = {
     protocolVersion: 5,
     clean: true,
     reconnectPeriod: 0,
-    connectTimeout: CONNECT_MS,
+    connectTimeout: CONNECT_TIMEOUT_MS,
     ...(id === undefined ? { clientId: '' } : { clientId: id }),
     ...(username === undefined ? {} : { username }),
     ...(username === undefined || password === undefined ? {} : { password }),
@@ -199,18 +182,18 @@ export async function connectMqtt(
     return await connectAsync(address.href, settings, allowRetries);
   } catch (error) {
     const { code, message } = error as { code?: string | number; message: string };
-    if (typeof code === 'number') throw new MqttFailure(`${told} refuses: ${message}`);
-    throw new MqttFailure(
-      `${told} cannot be reached: ${message === '' ? code : message}. Check that it is the hub's MQTT listener.`,
-      EXIT.notReachable,
+    if (typeof code === 'number') throw new CommandError(`${origin} rejected the connection: ${message}`);
+    throw new CommandError(
+      `${origin} cannot be reached: ${message === '' ? code : message}. Check that it is the hub's MQTT listener.`,
+      EXIT.unreachable,
     );
   }
 }
 
-function warnIfZoneIsMissing(from: string, surroundings: Surroundings): void {
+function warnIfZoneIsMissing(from: string, io: Surroundings): void {
   const time = parseTimeSpec(from, Date.now());
   if (!('isLocal' in time && time.isLocal)) return;
-  surroundings.err(
+  io.err(
     `warning: --from ${from} has no time zone, so the hub's is used. Add Z or an offset such as +02:00.\n`,
   );
 }
@@ -218,24 +201,25 @@ function warnIfZoneIsMissing(from: string, surroundings: Surroundings): void {
 function subscribe(
   filters: readonly string[],
   { from, count = Number.POSITIVE_INFINITY, output, newOnly, ...options }: SubOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): Promise<number> {
-  if (from !== undefined) warnIfZoneIsMissing(from, surroundings);
-  return withClient(options, surroundings, async (client) => {
-    let left = count;
+  if (from !== undefined) warnIfZoneIsMissing(from, io);
+  return withClient(options, io, async (client) => {
+    let remaining = count;
     const ended = new Promise<void>((resolve, reject) => {
-      // One after the other: a reader that is slow lets the hub wait.
-      client.handleMessage = (packet, taken) => {
-        if (left <= 0) return;
-        left--;
-        const isLast = left <= 0;
-        surroundings
-          .outMuch(output === 'json' ? jsonOf(packet) : textOf(packet))
-          .then((isRead) => (isLast || !isRead ? resolve() : taken()), reject);
+      // Handle one message at a time, so that slow output applies backpressure to the hub.
+      client.handleMessage = (packet, done) => {
+        if (remaining <= 0) return;
+        remaining--;
+        const isLast = remaining <= 0;
+        io.outMuch(output === 'json' ? jsonOf(packet) : textOf(packet)).then(
+          (isOpen) => (isLast || !isOpen ? resolve() : done()),
+          reject,
+        );
       };
-      surroundings.interrupted?.addEventListener('abort', () => resolve());
+      io.interrupted?.addEventListener('abort', () => resolve());
     });
-    // Whoever waits for it comes later.
+    // Avoid an unhandled rejection before the await below.
     ended.catch(() => undefined);
     const rh = newOnly === true ? 2 : 0;
     await client
@@ -243,18 +227,21 @@ function subscribe(
         Object.fromEntries(filters.map((filter) => [filter, { qos: options.qos, rap: true, rh }])),
         from === undefined ? {} : { properties: { userProperties: { 'polylog.from': from } } },
       )
-      .catch((error: RefusedSubscribe) => {
-        // The library's own, of a filter that it does not send.
+      .catch((error: SubscribeError) => {
+        // MQTT.js validates filters before sending them.
         if (/^Invalid topic /.test(error.message))
-          throw new MqttFailure(
-            `${error.message.slice('Invalid topic '.length)} is no topic filter`,
-            EXIT.wrongUsage,
+          throw new CommandError(
+            `Invalid topic filter "${error.message.slice('Invalid topic '.length)}".`,
+            EXIT.usage,
           );
-        const told = error.packet?.properties?.reasonString;
-        if (told === undefined) throw error;
-        const places = from === undefined ? '' : ` (--from takes ${FROM_PLACES})`;
-        const isTyped = error.packet?.granted?.some((code) => WRONG_USAGE_CODES.includes(code)) === true;
-        throw new MqttFailure(`the hub refuses: ${told}${places}`, isTyped ? EXIT.wrongUsage : EXIT.failed);
+        const reason = error.packet?.properties?.reasonString;
+        if (reason === undefined) throw error;
+        const hint = from === undefined ? '' : ` (--from takes ${FROM_FORMATS})`;
+        const isUsageError = error.packet?.granted?.some((code) => USAGE_ERROR_CODES.includes(code)) === true;
+        throw new CommandError(
+          `Subscription rejected: ${reason}${hint}`,
+          isUsageError ? EXIT.usage : EXIT.failed,
+        );
       });
     await ended;
   });
@@ -263,34 +250,32 @@ function subscribe(
 async function publish(
   topic: string,
   { message, file, lines, retain = false, property = [], ...options }: PubOptions,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): Promise<number> {
-  // With QoS 0 no answer would tell.
+  // Validate here, because QoS 0 has no response that could carry the error.
   if (/[+#\0]/.test(topic) || topic === '') {
-    surroundings.err(
-      `${JSON.stringify(topic)} is no topic to publish to: it has no wildcards, and is not empty\n`,
-    );
-    return EXIT.wrongUsage;
+    io.err(`Invalid topic ${JSON.stringify(topic)}: it must not be empty or contain wildcards or NUL.\n`);
+    return EXIT.usage;
   }
   if ([message, file, lines].filter((source) => source !== undefined).length > 1)
-    surroundings.err(
+    io.err(
       `warning: -m, -f and --lines are alternatives; only ${message === undefined ? '-f' : '-m'} is used.\n`,
     );
   let sent = 0;
-  const exitCode = await withClient(options, surroundings, async (client) => {
+  const exitCode = await withClient(options, io, async (client) => {
     const userProperties: Record<string, string[]> = Object.create(null);
-    for (const each of property) {
-      const at = each.indexOf('=');
-      if (at < 1) throw new MqttFailure(`--property ${each}: it must be name=value`, EXIT.wrongUsage);
-      userProperties[each.slice(0, at)] ??= [];
-      userProperties[each.slice(0, at)]?.push(each.slice(at + 1));
+    for (const pair of property) {
+      const separator = pair.indexOf('=');
+      if (separator < 1) throw new CommandError(`--property ${pair}: it must be name=value`, EXIT.usage);
+      userProperties[pair.slice(0, separator)] ??= [];
+      userProperties[pair.slice(0, separator)]?.push(pair.slice(separator + 1));
     }
     const properties = property.length === 0 ? {} : { properties: { userProperties } };
     const bytesMax = client.serverProperties?.maximumPacketSize ?? PACKET_BYTES_MAX;
     const send = async (payload: Buffer): Promise<void> => {
       // The hub would close the connection during the write, which can lose its DISCONNECT and the reason.
       if (payload.length > bytesMax) {
-        throw new MqttFailure(
+        throw new CommandError(
           `The message has ${payload.length} bytes; the hub accepts packets of up to ${bytesMax} (mqtt.max_packet_size).`,
         );
       }
@@ -298,29 +283,27 @@ async function publish(
       sent++;
     };
     if (message !== undefined) await send(Buffer.from(message));
-    else if (file !== undefined) await send(readFileSync(path.resolve(surroundings.workingDirectory, file)));
-    else if (lines === true) await sendLines(surroundings, bytesMax, send);
-    else await send(Buffer.concat(await bytesOf(surroundings)));
+    else if (file !== undefined) await send(readFileSync(path.resolve(io.workingDirectory, file)));
+    else if (lines === true) await sendLines(io, bytesMax, send);
+    else await send(Buffer.concat(await readInput(io)));
     // QoS 0 has no acknowledgement. Packets are handled in order, so an UNSUBACK proves that all earlier ones arrived.
     if (options.qos === 0) await client.unsubscribeAsync(topic);
   });
   if (exitCode !== EXIT.done && lines === true && sent > 0)
-    surroundings.err(
-      `Lines ${options.qos === 0 ? 'sent without acknowledgement' : 'acknowledged'}: ${sent}.\n`,
-    );
+    io.err(`Lines ${options.qos === 0 ? 'sent without acknowledgement' : 'acknowledged'}: ${sent}.\n`);
   return exitCode;
 }
 
 async function sendLines(
-  surroundings: Surroundings,
+  io: Surroundings,
   bytesMax: number,
   send: (line: Buffer) => Promise<void>,
 ): Promise<void> {
-  const { interrupted } = surroundings;
-  for await (const lines of inputLines(surroundings, bytesMax)) {
+  const { interrupted } = io;
+  for await (const lines of inputLines(io, bytesMax)) {
     for (const line of lines) if (interrupted?.aborted !== true) await send(line);
   }
-  if (interrupted?.aborted === true) throw new MqttFailure('interrupted before the end of the input');
+  if (interrupted?.aborted === true) throw new CommandError('interrupted before the end of the input');
 }
 
 /** Like `publishAsync`, but keeps the reason string of a negative acknowledgement. */
@@ -335,15 +318,15 @@ function publishMessage(
       if (!error) return resolve();
       const reason =
         packet?.cmd === 'puback' || packet?.cmd === 'pubrec' ? packet.properties?.reasonString : undefined;
-      reject(new MqttFailure(reason === undefined ? error.message : `${error.message}: ${reason}`));
+      reject(new CommandError(reason === undefined ? error.message : `${error.message}: ${reason}`));
     });
   });
 }
 
-async function bytesOf({ input }: Surroundings): Promise<Uint8Array[]> {
-  const pieces: Uint8Array[] = [];
-  for await (const piece of input ?? []) pieces.push(piece);
-  return pieces;
+async function readInput({ input }: Surroundings): Promise<Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of input ?? []) chunks.push(chunk);
+  return chunks;
 }
 
 function textOf({ topic, payload }: IPublishPacket): Buffer {

@@ -1,12 +1,12 @@
-// `polylog produce`: lines of the standard input to records. What has come goes out together; each part is on disk before
-// the next is sent, so that an end in between leaves whole lines and their order.
+// `polylog produce`. Each batch of lines is acknowledged before the next is sent, so an interruption leaves complete
+// records in input order.
 
 import { isUtf8 } from 'node:buffer';
 import { InvalidArgumentError, Option } from 'commander';
 import { jsonLine, memberTexts } from '../../admin/http/json-text.ts';
-import { type AdminClient, AdminFailure, type AdminOptions } from '../admin-client.ts';
+import { type AdminClient, type AdminOptions, CommandError } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
-import { addVerb, asks, type CommandLine, part, print } from '../subcommands.ts';
+import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
 import { InputError, inputLines } from '../terminal/input-lines.ts';
 import { Progress } from '../terminal/progress.ts';
@@ -24,7 +24,7 @@ interface Header {
   readonly value: string;
 }
 
-interface Appended {
+interface AppendResponse {
   readonly records: readonly {
     readonly partition: number;
     readonly offset?: number;
@@ -32,7 +32,7 @@ interface Appended {
   }[];
 }
 
-/** Lines of one request, and their bytes: well below what the API takes in one body. */
+/** Limits per request, well below the API's. */
 const LINES_MAX = 5_000;
 const BYTES_MAX = 512 * 1024;
 /** The API's limit for a request body. */
@@ -44,33 +44,33 @@ Examples:
   polylog produce orders --key 17 --header source=import < lines.txt
   polylog consume orders | polylog produce orders-copy --json
 
-Each line is a value; it ends with LF or with CR LF, neither of which is part of it. With --json each is a record as
+Each line, without its LF or CR LF, is a record value. With --json each line is a record as
 polylog consume prints it: key, value, headers, partition. Use --json for a value that contains a line end.
 Bytes are stored unchanged; only UTF-16 with a byte order mark is converted to UTF-8.
 A copied record keeps its partition number, modulo the partition count of the target. If the counts differ and other
 producers write the same keys, add --repartition so that each key stays in one partition.
-What has come is sent at once: Ctrl-C leaves whole records in their order, and says how many.
+Lines are sent as they arrive. After Ctrl-C the command reports how many records were stored.
 `;
 
-export function addProduceCommand(line: CommandLine): void {
-  addVerb(line.program, 'produce', 'append lines of the standard input, a record each', EXAMPLES)
+export function addProduceCommand(cli: CommandLine): void {
+  addAdminCommand(cli.program, 'produce', 'append each line of standard input as a record', EXAMPLES)
     .argument('<topic>')
-    .option('-k, --key <key>', 'of every record')
-    .option('-H, --header <name=value>', 'of every record; may be repeated', addHeader)
-    .option('-p, --partition <number>', 'default: that of the key', parseInteger)
-    .option('--json', 'lines are records in JSON')
+    .option('-k, --key <key>', 'key for every record')
+    .option('-H, --header <name=value>', 'header for every record (repeatable)', addHeader)
+    .option('-p, --partition <number>', 'target partition (default: chosen by key)', parseInteger)
+    .option('--json', 'parse each line as a JSON record')
     .addOption(
       new Option('--repartition', 'like --json, but partition the records by key').implies({ json: true }),
     )
     .action(
-      asks(line, async (admin, options: ProduceOptions, topic: string) => {
+      adminAction(cli, async (admin, options: ProduceOptions, topic: string) => {
         if (options.json === true && (options.key ?? options.header ?? options.partition) !== undefined)
-          line.surroundings.err(
+          cli.io.err(
             'warning: --key, --header and --partition have no effect with --json. Set them in each record.\n',
           );
         const producer = new Producer(admin, options, topic);
-        await producer.run(line.surroundings);
-        print(line.surroundings, options, producer.summary, ({ records }) => `${recordsOf(records)}\n`);
+        await producer.run(cli.io);
+        print(cli.io, options, producer.summary, ({ records }) => `${formatCount(records)}\n`);
       }),
     );
 }
@@ -81,7 +81,7 @@ class Producer {
   readonly #topic: string;
   #records = 0;
   #lines = 0;
-  readonly #last = new Map<number, number>();
+  readonly #lastOffsets = new Map<number, number>();
 
   constructor(admin: AdminClient, options: ProduceOptions, topic: string) {
     this.#admin = admin;
@@ -90,75 +90,74 @@ class Producer {
   }
 
   get summary() {
-    const partitions = [...this.#last].map(([partition, lastOffset]) => ({ partition, lastOffset }));
+    const partitions = [...this.#lastOffsets].map(([partition, lastOffset]) => ({ partition, lastOffset }));
     return { topic: this.#topic, records: this.#records, partitions };
   }
 
-  async run(surroundings: Surroundings): Promise<void> {
-    const { interrupted } = surroundings;
-    const progress = new Progress(surroundings.isTyped === true ? {} : surroundings);
+  async run(io: Surroundings): Promise<void> {
+    const { interrupted } = io;
+    const progress = new Progress(io.isTyped === true ? {} : io);
     try {
-      for await (const lines of inputLines(surroundings, LINE_BYTES_MAX)) {
-        for (const part of partsOf(lines)) {
+      for await (const lines of inputLines(io, LINE_BYTES_MAX)) {
+        for (const batch of batchesOf(lines)) {
           if (interrupted?.aborted === true) break;
-          await this.#send(part);
-          progress.at(() => recordsOf(this.#records));
+          await this.#send(batch);
+          progress.update(() => formatCount(this.#records));
         }
       }
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      throw new AdminFailure(`after ${recordsOf(this.#records)}: ${error.message}`, EXIT.failed);
+      throw new CommandError(`after ${formatCount(this.#records)}: ${error.message}`);
     } finally {
       progress.end();
     }
     if (interrupted?.aborted === true)
-      throw new AdminFailure(`interrupted after ${recordsOf(this.#records)}`, EXIT.failed);
+      throw new CommandError(`interrupted after ${formatCount(this.#records)}`);
   }
 
   async #send(lines: readonly Buffer[]): Promise<void> {
-    const numbers: number[] = [];
+    const lineNumbers: number[] = [];
     const records: string[] = [];
     for (const line of lines) {
       this.#lines++;
       const record = this.#options.json === true ? this.#jsonRecordOf(line) : this.#recordOf(line);
       if (record.trim() === '') continue;
-      numbers.push(this.#lines);
+      lineNumbers.push(this.#lines);
       records.push(record);
     }
     if (records.length === 0) return;
-    const path = `/api/v1/topics/${part(this.#topic)}/records`;
+    const path = `/api/v1/topics/${encodeURIComponent(this.#topic)}/records`;
     const body = records.map((record) => `${record}\n`).join('');
     const request = { body, contentType: 'application/x-ndjson' };
-    const answer = await this.#admin.ask<Appended>('POST', path, request).catch((error) => {
-      throw error instanceof AdminFailure ? this.#withLine(error, numbers) : error;
+    const response = await this.#admin.request<AppendResponse>('POST', path, request).catch((error) => {
+      throw error instanceof CommandError ? this.#withLine(error, lineNumbers) : error;
     });
-    if (answer?.records?.length !== records.length)
-      throw new AdminFailure(
-        `after ${recordsOf(this.#records)}: the response does not confirm the records sent`,
-        EXIT.failed,
+    if (response?.records?.length !== records.length)
+      throw new CommandError(
+        `after ${formatCount(this.#records)}: the response does not confirm the records sent`,
       );
-    for (const { partition, offset, error } of answer.records) {
+    for (const { partition, offset, error } of response.records) {
       if (error !== undefined || offset === undefined) {
-        const told = error?.message ?? 'a record was not appended';
-        throw new AdminFailure(`after ${recordsOf(this.#records)}: ${told}`, EXIT.failed);
+        const reason = error?.message ?? 'a record was not appended';
+        throw new CommandError(`after ${formatCount(this.#records)}: ${reason}`);
       }
       this.#records++;
-      this.#last.set(partition, offset);
+      this.#lastOffsets.set(partition, offset);
     }
   }
 
-  /** The API names a record by its place in the request, where it names one. */
-  #withLine({ message, exitCode, field }: AdminFailure, numbers: readonly number[]): AdminFailure {
-    const told = message.replace(/^records\.(\d+)(\.[^:]+)?: /, (_all, at: string, member = '') => {
+  /** Replaces the record index in an API error with the input line number. */
+  #withLine({ message, exitCode, field }: CommandError, lineNumbers: readonly number[]): CommandError {
+    const reason = message.replace(/^records\.(\d+)(\.[^:]+)?: /, (_all, index: string, member = '') => {
       const name = member === '' ? '' : `${member.slice(1)}: `;
-      return `line ${numbers[Number(at)]}: ${name}`;
+      return `line ${lineNumbers[Number(index)]}: ${name}`;
     });
-    const done = this.#records === 0 ? '' : `after ${recordsOf(this.#records)}: `;
-    // What is wrong with a line is no wrong usage: the command is as it should be.
-    const isOfLine = field?.startsWith('records.') === true || field === 'body';
-    return new AdminFailure(
-      `${done}${told}`,
-      isOfLine ? EXIT.failed : exitCode,
+    const prefix = this.#records === 0 ? '' : `after ${formatCount(this.#records)}: `;
+    // Invalid input is a failure, not a usage error.
+    const isInputError = field?.startsWith('records.') === true || field === 'body';
+    return new CommandError(
+      `${prefix}${reason}`,
+      isInputError ? EXIT.failed : exitCode,
       field === undefined ? {} : { field },
     );
   }
@@ -189,26 +188,25 @@ function withoutPartition(record: string): string {
   return `{${[...members].map(([name, text]) => `${JSON.stringify(name)}:${text}`).join(',')}}`;
 }
 
-/** As many lines as go together. */
-function* partsOf(lines: readonly Buffer[]): Generator<readonly Buffer[]> {
+function* batchesOf(lines: readonly Buffer[]): Generator<readonly Buffer[]> {
   let start = 0;
   let bytes = 0;
-  for (const [at, line] of lines.entries()) {
+  for (const [index, line] of lines.entries()) {
     bytes += line.length;
-    if (at + 1 - start < LINES_MAX && bytes < BYTES_MAX) continue;
-    yield lines.slice(start, at + 1);
-    start = at + 1;
+    if (index + 1 - start < LINES_MAX && bytes < BYTES_MAX) continue;
+    yield lines.slice(start, index + 1);
+    start = index + 1;
     bytes = 0;
   }
   if (start < lines.length) yield lines.slice(start);
 }
 
-function recordsOf(count: number): string {
+function formatCount(count: number): string {
   return `${count} ${count === 1 ? 'record' : 'records'}`;
 }
 
-function addHeader(text: string, before: readonly Header[] = []): readonly Header[] {
-  const at = text.indexOf('=');
-  if (at < 1) throw new InvalidArgumentError('It must be name=value.');
-  return [...before, { name: text.slice(0, at), value: text.slice(at + 1) }];
+function addHeader(text: string, previous: readonly Header[] = []): readonly Header[] {
+  const index = text.indexOf('=');
+  if (index < 1) throw new InvalidArgumentError('It must be name=value.');
+  return [...previous, { name: text.slice(0, index), value: text.slice(index + 1) }];
 }

@@ -1,18 +1,17 @@
-// The RANGE of `polylog consume`: where to begin, where to stop. `start`, `end`, `-10`, `100:200`, `@-1h:end`,
-// `@2026-01-01:+50`. Places are the admin API's; the API says what is wrong with one.
+// Splits the range argument of `polylog consume`, such as `100:200` or `@-1h:+50`. The admin API validates the bounds.
 
 export interface Range {
   readonly from: string;
   readonly to?: string;
-  /** Records at most. */
+  /** Maximum number of records. */
   readonly limit?: number;
 }
 
-/** A time may have colons of its own: 2026-09-01T10:00:00+02:00. */
+/** A timestamp can contain colons: 2026-09-01T10:00:00+02:00. */
 const TIME = String.raw`@?\d{4}-\d\d-\d\d[Tt ][\d:.]+(?:[Zz]|[ +-]\d\d:?\d\d)?`;
 const RANGE = new RegExp(`^(${TIME}|[^:]*)(?::(${TIME}|[^:]*))?$`);
 
-/** Undefined: it is none. */
+/** Returns undefined for invalid syntax. */
 export function parseRange(text: string): Range | undefined {
   const [, from = '', to] = RANGE.exec(text) ?? [];
   if (!RANGE.test(text)) return undefined;

@@ -1,7 +1,7 @@
-// How `polylog consume` prints a record: the API's own line where it can, so that no number loses a digit; else as a
-// format or a form of bytes asks for.
+// Formats records for `polylog consume`. The API's JSON is passed through when possible, which keeps large numbers
+// exact.
 
-interface Shown {
+interface PrintOptions {
   readonly key: string;
   readonly value: string;
   readonly format?: string;
@@ -23,12 +23,12 @@ interface PrintedRecord {
   }[];
 }
 
-/** @returns what makes a line to print, with its end, of a line of the API. */
-export function recordPrinter({ key, value, format }: Shown): (line: string) => string | Buffer {
+/** Returns a function that converts an API line to a newline-terminated output line. */
+export function recordPrinter({ key, value, format }: PrintOptions): (line: string) => string | Buffer {
   const isHex = key === 'hex' || value === 'hex';
   if (!isHex && format === undefined) return (line) => `${line}\n`;
   return (line) => {
-    const record = JSON.parse(line) as PrintedRecord; // the API's schema says so
+    const record = JSON.parse(line) as PrintedRecord;
     if (key === 'hex') {
       record.key = hexOf(record.key, record.keyEncoding);
       record.keyEncoding = record.key === null ? null : 'hex';
@@ -49,18 +49,21 @@ function bytesOf(value: unknown, encoding: string | null): Buffer {
   return Buffer.from(textOf(value), encoding === 'base64' ? 'base64' : 'utf8');
 }
 
-const PLACEHOLDERS: Readonly<Record<string, (record: PrintedRecord, shown: Shown) => string | Buffer>> = {
+const PLACEHOLDERS: Readonly<
+  Record<string, (record: PrintedRecord, options: PrintOptions) => string | Buffer>
+> = {
   '%t': ({ topic }) => topic,
   '%p': ({ partition }) => String(partition),
   '%o': ({ offset }) => String(offset),
   '%T': ({ timestampMs }) => String(timestampMs),
-  '%k': ({ key, keyEncoding }, shown) => (shown.key === 'base64' ? textOf(key) : bytesOf(key, keyEncoding)),
-  '%v': ({ value, valueEncoding }, shown) =>
-    shown.value === 'base64' ? textOf(value) : bytesOf(value, valueEncoding),
+  '%k': ({ key, keyEncoding }, options) =>
+    options.key === 'base64' ? textOf(key) : bytesOf(key, keyEncoding),
+  '%v': ({ value, valueEncoding }, options) =>
+    options.value === 'base64' ? textOf(value) : bytesOf(value, valueEncoding),
   '%h': ({ headers }) =>
     concat(
-      headers.flatMap(({ name, value, valueEncoding }, at) => [
-        `${at === 0 ? '' : ','}${name}=`,
+      headers.flatMap(({ name, value, valueEncoding }, index) => [
+        `${index === 0 ? '' : ','}${name}=`,
         bytesOf(value, valueEncoding),
       ]),
     ),
@@ -70,11 +73,11 @@ const PLACEHOLDERS: Readonly<Record<string, (record: PrintedRecord, shown: Shown
 };
 
 /** A formatted line cannot say that a value is base64, so binary data is written as its original bytes. */
-function formatted(record: PrintedRecord, format: string, shown: Shown): Buffer {
+function formatted(record: PrintedRecord, format: string, options: PrintOptions): Buffer {
   // Splitting on a capture group puts the placeholders at the odd indexes.
   const parts = `${format}\n`.split(/(%.|\\[nt])/u);
   return concat(
-    parts.map((part, at) => (at % 2 === 0 ? part : (PLACEHOLDERS[part]?.(record, shown) ?? part))),
+    parts.map((part, index) => (index % 2 === 0 ? part : (PLACEHOLDERS[part]?.(record, options) ?? part))),
   );
 }
 

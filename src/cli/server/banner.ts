@@ -1,5 +1,4 @@
-// What `polylog start` prints once it serves, in plain words: where it listens, where the data is, how long recovery
-// took, and a line each to try it.
+// The startup banner of `polylog start`.
 import type { ListenerView } from '../../../protocols/port/index.ts';
 import { formatAddress, isWildcard } from '../../config/address.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
@@ -13,57 +12,55 @@ export interface BannerFacts {
   readonly recovery: Recovery;
 }
 
-const SPOKEN: Readonly<Record<string, string>> = {
+const PROTOCOL_LABELS: Readonly<Record<string, string>> = {
   kafka: 'Kafka clients',
   mqtt: 'MQTT 3.1, 3.1.1 and 5 clients',
   'mqtt-ws': 'MQTT over WebSocket, path /mqtt',
   http: 'admin HTTP',
 };
 
-export function banner(facts: BannerFacts): string {
+export function banner(info: BannerFacts): string {
   const lines = [
-    `Polylog ${facts.version} is ready after ${Math.round(facts.readyAfterMs)} ms.`,
+    `Polylog ${info.version} is ready after ${Math.round(info.readyAfterMs)} ms.`,
     '',
-    ...facts.listeners.map(listenerLine),
+    ...info.listeners.map(listenerLine),
     '',
-    `Data is in ${facts.dataDirectory}; ${recoveryPhrase(facts.recovery)}.`,
-    `Configured by ${facts.configFile}.`,
-    ...tryLines(facts.listeners),
+    `Data directory: ${info.dataDirectory}; ${formatRecovery(info.recovery)}.`,
+    `Configuration: ${info.configFile}`,
+    ...exampleLines(info.listeners),
     '',
-    'Ctrl-C stops it.',
+    'Press Ctrl-C to stop.',
   ];
   return `${lines.join('\n')}\n`;
 }
 
 function listenerLine({ name, protocol, host, port }: ListenerView): string {
-  return `  ${name.padEnd(8)} ${formatAddress({ host, port }).padEnd(21)} ${SPOKEN[protocol] ?? protocol}`;
+  return `  ${name.padEnd(8)} ${formatAddress({ host, port }).padEnd(21)} ${PROTOCOL_LABELS[protocol] ?? protocol}`;
 }
 
-function recoveryPhrase({
+function formatRecovery({
   durationMs,
   partitions,
   recoveredBytes,
   cutBytes,
   previousStopWasClean,
 }: Recovery): string {
-  const opened = `recovery took ${durationMs} ms (${partitions} ${partitions === 1 ? 'partition' : 'partitions'}`;
-  if (previousStopWasClean && recoveredBytes === 0 && cutBytes === 0)
-    return `${opened}, nothing to read again)`;
-  const cut = cutBytes === 0 ? '' : `, ${cutBytes} bytes of torn batches cut`;
-  return `${opened}, ${recoveredBytes} bytes read again${cut})`;
+  const prefix = `recovery took ${durationMs} ms (${partitions} ${partitions === 1 ? 'partition' : 'partitions'}`;
+  if (previousStopWasClean && recoveredBytes === 0 && cutBytes === 0) return `${prefix}, nothing to replay)`;
+  const truncated = cutBytes === 0 ? '' : `, ${cutBytes} bytes of torn writes truncated`;
+  return `${prefix}, ${recoveredBytes} bytes replayed${truncated})`;
 }
 
-/** In the order in which to type them: a subscriber, a producer, a look at the log. */
-function tryLines(listeners: readonly ListenerView[]): string[] {
-  const at = (protocol: string) => {
-    const listener = listeners.find((each) => each.protocol === protocol);
+function exampleLines(listeners: readonly ListenerView[]): string[] {
+  const addressOf = (protocol: string) => {
+    const listener = listeners.find((candidate) => candidate.protocol === protocol);
     if (!listener) return undefined;
     return { host: isWildcard(listener.host) ? '127.0.0.1' : listener.host, port: listener.port };
   };
-  const [kafka, mqtt, http] = [at('kafka'), at('mqtt'), at('http')];
+  const [kafka, mqtt, http] = [addressOf('kafka'), addressOf('mqtt'), addressOf('http')];
   const lines: string[] = [];
   if (mqtt) lines.push(`  mosquitto_sub -h ${mqtt.host} -p ${mqtt.port} -t '#' -v`);
   if (kafka) lines.push(`  echo 'hello from Kafka' | kcat -P -b ${formatAddress(kafka)} -t hello`);
   if (http) lines.push(`  curl -s http://${formatAddress(http)}/api/v1/topics/hello/offsets`);
-  return lines.length === 0 ? [] : ['', 'Try it, a terminal each:', ...lines];
+  return lines.length === 0 ? [] : ['', 'Try these, each in its own terminal:', ...lines];
 }

@@ -1,21 +1,20 @@
-// SIGTERM and SIGINT: the first asks for a stop and bounds it, the second ends the process at once. Neither loses a
-// record: what was acknowledged is on disk. A Ctrl-C arrives twice under npm: the terminal sends it to npm and to the
-// hub, and npm passes its own on; the echo is not the second.
+// The first SIGTERM or SIGINT starts a graceful shutdown with a deadline, and the second exits immediately. Neither
+// loses acknowledged records.
 import type { HubLog } from '../../logging/logger.ts';
 import { EXIT } from '../terminal/cli-io.ts';
 
 export interface SignalOptions {
-  /** `process`, or what a test gives. */
+  /** `process`, or a test double. */
   readonly source: { on(signal: 'SIGTERM' | 'SIGINT', listener: (signal: string) => void): unknown };
   readonly exit: (code: number) => void;
   readonly log: Pick<HubLog, 'fatal'>;
 }
 
-/** Above what the broker gives itself to stop, below the 5 s that a stop may take. */
-const STOP_MS = 4_800;
+/** Longer than the broker's own shutdown timeout and shorter than the documented 5 s. */
+const STOP_TIMEOUT_MS = 4_800;
 
-/** The same signal again within this time is the echo. */
-const ECHO_MS = 1_000;
+/** Under npm, Ctrl-C arrives twice: from the terminal and from npm. A repeat within this window is ignored. */
+const DUPLICATE_WINDOW_MS = 1_000;
 
 /** Resolves with the first signal's name. */
 export function listenForSignals({ source, exit, log }: SignalOptions): Promise<string> {
@@ -23,16 +22,16 @@ export function listenForSignals({ source, exit, log }: SignalOptions): Promise<
     let first: { readonly signal: string; readonly atMs: number } | undefined;
     const onSignal = (signal: string) => {
       if (first !== undefined) {
-        if (signal === first.signal && performance.now() - first.atMs < ECHO_MS) return;
+        if (signal === first.signal && performance.now() - first.atMs < DUPLICATE_WINDOW_MS) return;
         log.fatal('stopped-at-once', { signal });
         exit(EXIT.failed);
         return;
       }
       first = { signal, atMs: performance.now() };
       setTimeout(() => {
-        log.fatal('stop-took-too-long', { afterMs: STOP_MS });
+        log.fatal('stop-took-too-long', { afterMs: STOP_TIMEOUT_MS });
         exit(EXIT.failed);
-      }, STOP_MS).unref();
+      }, STOP_TIMEOUT_MS).unref();
       resolve(signal);
     };
     source.on('SIGTERM', onSignal);

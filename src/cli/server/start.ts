@@ -1,5 +1,4 @@
-// `polylog start`: configuration → log → broker → a word to the user → a signal → stop. Everything heavy is imported
-// once the configuration is known to be right.
+// `polylog start`. The broker is imported only after the configuration has been validated.
 
 import { Configuration } from '../../config/configuration.ts';
 import type { LoadedConfig } from '../../config/load.ts';
@@ -14,12 +13,12 @@ import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { supervisor } from './systemd.ts';
 
-export async function start(told: ConfigOptions, surroundings: Surroundings): Promise<number> {
-  const options = loadOptionsOf(told, surroundings);
-  const config = await configFromOptions(options, surroundings);
+export async function start(flags: ConfigOptions, io: Surroundings): Promise<number> {
+  const options = loadOptionsOf(flags, io);
+  const config = await configFromOptions(options, io);
   if (!config) return EXIT.failed;
   const log = await openLog({ ...config.log, output: process.stderr });
-  endOnFault(log);
+  exitOnUncaughtError(log);
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const running: { broker?: Broker } = {};
@@ -34,14 +33,14 @@ export async function start(told: ConfigOptions, surroundings: Surroundings): Pr
     },
   });
   process.on('SIGHUP', () => void configuration.reload());
-  const broker = await openBroker(config, log, configuration, surroundings);
+  const broker = await openBroker(config, log, configuration, io);
   if (!broker) return EXIT.failed;
   running.broker = broker;
-  announce(config, broker, log, surroundings);
-  const watching = supervisor(surroundings.environment, log);
-  watching.ready();
+  announce(config, broker, log, io);
+  const systemd = supervisor(io.environment, log);
+  systemd.ready();
   log.info('stopping', { signal: await firstSignal });
-  watching.stopping();
+  systemd.stopping();
   await broker.stop();
   log.close();
   return EXIT.done;
@@ -51,7 +50,7 @@ async function openBroker(
   config: LoadedConfig,
   log: HubLog,
   configuration: Configuration,
-  surroundings: Surroundings,
+  io: Surroundings,
 ): Promise<Broker | undefined> {
   const { startBroker } = await import('../../broker.ts');
   const version = packageVersion();
@@ -74,13 +73,13 @@ async function openBroker(
     const problem = startupProblem(error);
     if (!problem.isExpected) log.fatal('start-failed', { error });
     log.close();
-    surroundings.err(`polylog: ${problem.line}\n`);
+    io.err(`polylog: ${problem.line}\n`);
     return undefined;
   }
 }
 
-/** Words for people; where the log is for machines, an event. */
-function announce(config: LoadedConfig, broker: Broker, log: HubLog, surroundings: Surroundings): void {
+/** Prints the banner, or logs a `ready` event if the log format is JSON. */
+function announce(config: LoadedConfig, broker: Broker, log: HubLog, io: Surroundings): void {
   const listeners = broker.listeners();
   const readyAfterMs = performance.now();
   if (config.log.format === 'json') {
@@ -90,7 +89,7 @@ function announce(config: LoadedConfig, broker: Broker, log: HubLog, surrounding
   }
   const { dataDirectory } = config.broker;
   const { recovery } = broker;
-  surroundings.out(
+  io.out(
     banner({
       version: packageVersion(),
       readyAfterMs,
@@ -103,11 +102,11 @@ function announce(config: LoadedConfig, broker: Broker, log: HubLog, surrounding
 }
 
 /** An unhandled rejection arrives here too: Node raises it as an uncaught exception. */
-function endOnFault(log: HubLog): void {
+function exitOnUncaughtError(log: HubLog): void {
   process.on('uncaughtException', (error, origin) => {
     log.fatal('crashed', { origin, error });
     process.exit(EXIT.failed);
   });
-  // Whoever reads our words may go away; the hub stays.
+  // Keep running if the reader of stdout or stderr exits.
   for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 }

@@ -1,22 +1,20 @@
-// Why the hub did not start, as the one line that its user reads. What is expected to go wrong has a sentence and no
-// stack; anything else is a fault of ours and keeps its stack.
+// Turns a startup failure into a one-line message.
 
 export interface StartupProblem {
   readonly line: string;
-  /** False = a fault of ours, to be logged whole. */
+  /** False for an internal error, which should be logged with its stack. */
   readonly isExpected: boolean;
 }
 
-/** Node's errors of listening, in words. */
 const LISTEN_REASONS: Readonly<Record<string, string>> = {
-  EADDRINUSE: 'another program listens there already (stop it, or choose another port)',
-  EADDRNOTAVAIL: 'this machine has no such address',
-  EACCES: 'this user may not (ports below 1024 need a privilege)',
-  ENOTFOUND: 'the host name is not known',
-  EAI_AGAIN: 'the host name cannot be looked up now',
+  EADDRINUSE: 'address already in use (stop the other program or choose another port)',
+  EADDRNOTAVAIL: 'address not available on this machine',
+  EACCES: 'permission denied (ports below 1024 require privileges)',
+  ENOTFOUND: 'host name not found',
+  EAI_AGAIN: 'temporary failure in name resolution',
 };
 
-/** Codes that the store, the hub and the broker give to what their user can do something about. */
+/** Codes of errors that the operator can fix. */
 const EXPECTED = new Set([
   'listen',
   'protocol',
@@ -30,25 +28,25 @@ const EXPECTED = new Set([
   'corrupt',
 ]);
 
-/** Only the MetaStore keeps a hub from starting when it is damaged: a log that is answers for itself. */
-const DAMAGED =
-  ': put back a copy of it, or let `polylog log rebuild-meta` make it anew from what the topics say';
+/** Only a corrupt MetaStore prevents startup. A corrupt log affects only its partition. */
+const CORRUPTION_HINT =
+  ': restore it from a backup or run `polylog log rebuild-meta` (see docs/troubleshooting.md)';
 
 export function startupProblem(error: unknown): StartupProblem {
-  const { message, code, cause } = partsOf(error);
-  const reason = code === 'listen' ? LISTEN_REASONS[partsOf(cause).code ?? ''] : undefined;
-  const nodeWords = partsOf(cause).message;
-  const told =
-    reason !== undefined && message.endsWith(nodeWords)
-      ? message.slice(0, message.length - nodeWords.length) + reason
+  const { message, code, cause } = errorFields(error);
+  const reason = code === 'listen' ? LISTEN_REASONS[errorFields(cause).code ?? ''] : undefined;
+  const causeMessage = errorFields(cause).message;
+  const text =
+    reason !== undefined && message.endsWith(causeMessage)
+      ? message.slice(0, message.length - causeMessage.length) + reason
       : message;
   return {
-    line: `cannot start: ${told.replace(/\s*\n\s*/g, ' ')}${code === 'corrupt' ? DAMAGED : ''}`,
+    line: `cannot start: ${text.replace(/\s*\n\s*/g, ' ')}${code === 'corrupt' ? CORRUPTION_HINT : ''}`,
     isExpected: code !== undefined && EXPECTED.has(code),
   };
 }
 
-function partsOf(error: unknown): { message: string; code: string | undefined; cause: unknown } {
+function errorFields(error: unknown): { message: string; code: string | undefined; cause: unknown } {
   if (!(error instanceof Error)) return { message: String(error), code: undefined, cause: undefined };
   const code = 'code' in error && typeof error.code === 'string' ? error.code : undefined;
   return { message: error.message, code, cause: error.cause };

@@ -1,26 +1,23 @@
-// What a command gets from the process, so that tests can give something else; and the exit codes.
+// The process environment of a command, replaceable in tests.
 import type { Environment } from '../../config/interpolation.ts';
 
 export interface Surroundings {
-  /** Data. */
   out(text: string): void;
-  /** Data without end: resolves when there is room for more, with false once nobody reads any more. */
+  /** Writes to stdout with backpressure. Resolves to false once stdout is closed. */
   outMuch(data: string | Buffer): Promise<boolean>;
-  /** Everything else. */
   err(text: string): void;
-  /** Of the terminal; absent = the output is no terminal. */
+  /** The terminal width. Absent if stdout is not a terminal. */
   readonly columns?: number;
   readonly input?: AsyncIterable<Uint8Array>;
-  /** Somebody types it, on the terminal where progress would be shown. */
   readonly isTyped?: boolean;
-  /** All that was put out has been taken: true, or false where nobody reads, or nothing can be written. */
+  /** Waits for buffered output. Resolves to false if it could not be written. */
   taken?(): Promise<boolean>;
-  /** How far long work is, on a line of the terminal that the next one replaces; absent = there is no terminal. */
+  /** Replaces the progress line. Absent without a terminal. */
   progress?(text: string): void;
-  /** From the first look on, Ctrl-C ends what is under way instead of the process. */
+  /** After the first access, Ctrl-C aborts this signal instead of terminating the process. */
   readonly interrupted?: AbortSignal;
   readonly environment: Environment;
   readonly workingDirectory: string;
 }
 
-export const EXIT = { done: 0, failed: 1, wrongUsage: 2, notReachable: 3 } as const;
+export const EXIT = { done: 0, failed: 1, usage: 2, unreachable: 3 } as const;

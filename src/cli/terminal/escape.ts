@@ -2,15 +2,15 @@
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { Surroundings } from './cli-io.ts';
 
-/** Wraps `surroundings` to escape standard error, and standard output when it is a terminal. */
-export function withTerminalEscaping(surroundings: Surroundings): Surroundings {
-  const isTerminal = surroundings.columns !== undefined;
+/** Wraps `io` to escape standard error, and standard output when it is a terminal. */
+export function withTerminalEscaping(io: Surroundings): Surroundings {
+  const isTerminal = io.columns !== undefined;
   const escaped = (data: string | Buffer): string => escapeControlCharacters(data.toString(), '\n\t');
   const writers: Pick<Surroundings, 'out' | 'outMuch' | 'err'> = {
-    out: (text) => surroundings.out(isTerminal ? escaped(text) : text),
-    outMuch: (data) => surroundings.outMuch(isTerminal ? escaped(data) : data),
-    err: (text) => surroundings.err(escaped(text)),
+    out: (text) => io.out(isTerminal ? escaped(text) : text),
+    outMuch: (data) => io.outMuch(isTerminal ? escaped(data) : data),
+    err: (text) => io.err(escaped(text)),
   };
   // Inherit instead of copying: reading `input` opens stdin, and reading `interrupted` installs a SIGINT handler.
-  return Object.setPrototypeOf(writers, surroundings);
+  return Object.setPrototypeOf(writers, io);
 }

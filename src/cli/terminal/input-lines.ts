@@ -16,10 +16,10 @@ export class InputError extends Error {}
  * @throws InputError
  */
 export async function* inputLines(
-  surroundings: Pick<Surroundings, 'input' | 'interrupted' | 'err'>,
+  io: Pick<Surroundings, 'input' | 'interrupted' | 'err'>,
   pendingBytesMax: number,
 ): AsyncGenerator<readonly Buffer[]> {
-  const { input, interrupted, err } = surroundings;
+  const { input, interrupted, err } = io;
   let pending: Buffer[] = [];
   let pendingBytes = 0;
   let count = 0;
@@ -103,14 +103,14 @@ function utf16Converter(encoding: 'utf-16le' | 'utf-16be'): Converter {
   };
 }
 
-/** What comes until the signal; the piece that is waited for then is nobody's. */
+/** Yields chunks until the signal aborts, abandoning the pending read. */
 async function* untilInterrupted(
   input: AsyncIterable<Uint8Array> | undefined,
   interrupted: AbortSignal | undefined,
 ): AsyncGenerator<Uint8Array> {
   if (input === undefined) return;
-  const pieces = input[Symbol.asyncIterator]();
-  // Of the piece that is waited for. A race with one promise for all of them would hold every piece until that settles.
+  const chunks = input[Symbol.asyncIterator]();
+  // Racing every read against one shared promise would retain all chunks until that promise settled.
   let stopWaiting = (): void => {};
   const onAbort = (): void => stopWaiting();
   interrupted?.addEventListener('abort', onAbort);
@@ -118,7 +118,7 @@ async function* untilInterrupted(
     while (interrupted?.aborted !== true) {
       const next = await new Promise<IteratorResult<Uint8Array> | undefined>((resolve, reject) => {
         stopWaiting = () => resolve(undefined);
-        pieces.next().then(resolve, reject);
+        chunks.next().then(resolve, reject);
       });
       if (next === undefined || next.done === true) return;
       yield next.value;

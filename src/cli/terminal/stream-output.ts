@@ -1,58 +1,57 @@
-// The standard output. Much data goes to it as fast as its reader takes it. A reader that has enough (`head`) and goes away
-// is no fault: the writer is told to stop. Where it cannot be written (a full disk behind `>`), that is told once.
+// Standard output with backpressure. EPIPE, as from `| head`, ends the output without an error.
 import type { Writable } from 'node:stream';
 
 export class StreamOutput {
   readonly #stream: Writable;
   readonly #onFailure: (error: Error) => void;
-  #gone = false;
-  #waiting: (() => void) | undefined;
+  #isClosed = false;
+  #onDrain: (() => void) | undefined;
 
-  /** @param onFailure called once, when the stream fails otherwise than by its reader's going. */
+  /** @param onFailure called at most once, for an error other than EPIPE */
   constructor(stream: Writable, onFailure: (error: Error) => void) {
     this.#stream = stream;
     this.#onFailure = onFailure;
-    stream.on('drain', () => this.#goOn());
+    stream.on('drain', () => this.#resume());
     stream.on('close', () => this.#end());
     stream.on('error', (error: NodeJS.ErrnoException) => {
-      const isFailure = error.code !== 'EPIPE' && !this.#gone;
+      const isFailure = error.code !== 'EPIPE' && !this.#isClosed;
       this.#end();
       if (isFailure) this.#onFailure(error);
     });
   }
 
   put(text: string): void {
-    if (!this.#gone) this.#stream.write(text);
+    if (!this.#isClosed) this.#stream.write(text);
   }
 
-  /** Resolves when there is room for more: true, or false once nothing is taken any more. One call at a time. */
+  /** Waits for the stream to drain. Resolves to false once it is closed. Calls must not overlap. */
   async write(data: string | Buffer): Promise<boolean> {
-    if (!this.#gone && !this.#stream.write(data) && !this.#gone) {
+    if (!this.#isClosed && !this.#stream.write(data) && !this.#isClosed) {
       await new Promise<void>((resolve) => {
-        this.#waiting = resolve;
+        this.#onDrain = resolve;
       });
     }
-    return !this.#gone;
+    return !this.#isClosed;
   }
 
-  /** Resolves when what was written before is out: true, or false when it is not and never will be. */
+  /** Waits for all earlier writes. Resolves to false if the stream closed first. */
   async taken(): Promise<boolean> {
-    if (!this.#gone) {
-      // An error is told by its event, which comes behind the callback.
+    if (!this.#isClosed) {
+      // The error event is emitted after the write callback.
       await new Promise<void>((resolve) => {
         this.#stream.write('', () => setImmediate(resolve));
       });
     }
-    return !this.#gone;
+    return !this.#isClosed;
   }
 
   #end(): void {
-    this.#gone = true;
-    this.#goOn();
+    this.#isClosed = true;
+    this.#resume();
   }
 
-  #goOn(): void {
-    this.#waiting?.();
-    this.#waiting = undefined;
+  #resume(): void {
+    this.#onDrain?.();
+    this.#onDrain = undefined;
   }
 }

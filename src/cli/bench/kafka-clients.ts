@@ -1,4 +1,4 @@
-// Both ends of a load over Kafka: batches to a topic's partitions in turn, and what arrives in any of them.
+// The benchmark's Kafka producer and consumer.
 import { setTimeout as delay } from 'node:timers/promises';
 import { KafkaConnection, recordBatch } from './kafka-connection.ts';
 import type { Load, Sender } from './load.ts';
@@ -10,13 +10,13 @@ export interface KafkaAddress {
 
 const BATCH_RECORDS_MAX = 1_000;
 const BATCH_BYTES_MAX = 256 * 1_024;
-/** As many requests as clients have under way by default. */
+/** Kafka's default max.in.flight.requests.per.connection. */
 const REQUESTS_MAX = 5;
 const FETCH_WAIT_MS = 500;
 const TOPIC_ATTEMPTS = 50;
 const TOPIC_PAUSE_MS = 100;
 
-/** @param size bytes of a value */
+/** Produces batches to the topic's partitions round-robin. `size` is the payload size in bytes. */
 export async function kafkaSender(
   { host, port }: KafkaAddress,
   topic: string,
@@ -39,7 +39,7 @@ export async function kafkaSender(
   };
 }
 
-/** Reads from the end as it is now; what comes goes to the load until it is closed. */
+/** Consumes all partitions from their current end offsets until closed. */
 export async function kafkaReceiver(
   { host, port }: KafkaAddress,
   topic: string,
@@ -64,7 +64,7 @@ export async function kafkaReceiver(
   };
 }
 
-/** Asking for the topic makes it, where the hub makes topics by first use. */
+/** Retries while the topic is being auto-created. */
 async function partitionsOf(connection: KafkaConnection, topic: string): Promise<readonly number[]> {
   for (let attempt = 0; attempt < TOPIC_ATTEMPTS; attempt++) {
     const partitions = await connection.partitions(topic);
@@ -72,5 +72,5 @@ async function partitionsOf(connection: KafkaConnection, topic: string): Promise
     await delay(TOPIC_PAUSE_MS);
   }
   connection.close();
-  throw new Error(`there is no topic ${topic}: polylog topics create ${topic}`);
+  throw new Error(`Topic "${topic}" does not exist. Create it with polylog topics create ${topic}.`);
 }
