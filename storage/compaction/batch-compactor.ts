@@ -1,6 +1,6 @@
-// Takes records out of a batch. What stays keeps its bytes, offsets and order; the batch keeps its base offset, last
-// offset delta, leader epoch, producer identity and attributes, but that it may leave its transaction. Its record count,
-// byte length, timestamps and checksum are those of what stays. Bytes in, bytes out: what may go is decided by whoever calls.
+// Copies batches without the records that the caller drops. Surviving records keep their bytes, offsets and order. The
+// batch keeps its base offset, last offset delta, leader epoch, producer identity and attributes (but see
+// `leaveTransaction`). Its record count, length, timestamps and checksum are recomputed.
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -20,11 +20,11 @@ import {
 
 const NO_TIMESTAMP_MS = -1;
 
-/** Copies one batch at a time into `bytes`, of which those below `length` count. */
+/** The output is `bytes[0, length)`. */
 export class BatchCompactor {
   bytes: Buffer;
   length = 0;
-  /** Of the batch that `end` finished. */
+  /** These three fields describe the batch most recently finished by `end`. */
   firstTimestampMs = NO_TIMESTAMP_MS;
   maxTimestampMs = NO_TIMESTAMP_MS;
   recordCount = 0;
@@ -32,9 +32,8 @@ export class BatchCompactor {
   #view: DataView;
   #batchAt = 0;
   #at = 0;
-  /** Neighbouring records that stay are copied together: from here … */
+  /** The source range of adjacent surviving records, which are copied in one call. */
   #runStart = 0;
-  /** … to here, in the source. */
   #runEnd = 0;
 
   constructor(bytes: Buffer) {
@@ -42,7 +41,7 @@ export class BatchCompactor {
     this.#view = viewOf(bytes);
   }
 
-  /** Goes on in another buffer; what is in the old one counts no more. */
+  /** Discards the output and continues in `bytes`. */
   reset(bytes: Buffer): void {
     if (bytes !== this.bytes) {
       this.bytes = bytes;
@@ -51,12 +50,11 @@ export class BatchCompactor {
     this.length = 0;
   }
 
-  /** Whether a batch of so many bytes has room. */
   hasRoomFor(byteLength: number): boolean {
     return this.length + byteLength <= this.bytes.length;
   }
 
-  /** Begins with the batch that the cursor stands on, for which there must be room. */
+  /** Starts copying the cursor's current batch, which must fit. */
   begin(cursor: BatchCursor): void {
     this.#batchAt = this.length;
     this.#at = this.length + BATCH_FRAME_BYTES;
@@ -69,7 +67,7 @@ export class BatchCompactor {
     cursor.bytes.copy(this.bytes, this.#batchAt, cursor.batchStart, cursor.batchStart + BATCH_FRAME_BYTES);
   }
 
-  /** The record that the cursor stands on stays. */
+  /** Keeps the cursor's current record. */
   keep(cursor: BatchCursor): void {
     const { timestampMs } = cursor;
     if (this.recordCount === 0) {
@@ -88,21 +86,18 @@ export class BatchCompactor {
     this.#runEnd = cursor.recordEnd;
   }
 
-  /** The batch is of no transaction any more: called between `begin` and `end`. */
+  /** Clears the batch's transactional flag. Call between `begin` and `end`. */
   leaveTransaction(): void {
     this.#clear(ATTRIBUTE_TRANSACTIONAL);
     this.#isChanged = true;
   }
 
-  /**
-   * Ends the batch; returns its bytes. One without records is dropped, and takes 0, unless it has to stay as an empty
-   * batch.
-   */
-  end(cursor: BatchCursor, staysWhenEmpty: boolean): number {
+  /** Finishes the batch and returns its length. An empty batch is dropped (length 0) unless `keepIfEmpty` is set. */
+  end(cursor: BatchCursor, keepIfEmpty: boolean): number {
     this.#copyRun(cursor);
-    if (this.recordCount === 0 && !staysWhenEmpty) return 0;
+    if (this.recordCount === 0 && !keepIfEmpty) return 0;
     const byteLength = this.#at - this.#batchAt;
-    // A batch that nothing was taken out of is the same batch, its checksum included.
+    // An unchanged batch keeps its checksum.
     if (this.#isChanged || this.recordCount < cursor.batchRecordCount) this.#seal(byteLength);
     if (this.recordCount === cursor.batchRecordCount) {
       this.firstTimestampMs = cursor.batchFirstTimestampMs;
@@ -112,7 +107,7 @@ export class BatchCompactor {
     return byteLength;
   }
 
-  /** The batch that `frame` began, without records; there must be room for the frame. */
+  /** Appends the batch frame `frame` as an empty batch, which must fit. */
   addEmpty(frame: Buffer): void {
     this.#batchAt = this.length;
     this.recordCount = 0;
@@ -129,7 +124,6 @@ export class BatchCompactor {
     this.#view.setUint16(at, this.#view.getUint16(at) & ~attributes);
   }
 
-  /** Makes the frame one of what the batch holds now. */
   #seal(byteLength: number): void {
     const at = this.#batchAt;
     const view = this.#view;

@@ -1,31 +1,26 @@
-// How far a log is compacted, and since when: compaction-checkpoint.json. When it is lost everything counts as not
-// compacted yet, and tombstones are kept for another while.
+// compaction-checkpoint.json. If the file is lost, the whole log counts as dirty and tombstone retention restarts.
 import { join } from 'node:path';
 import { COMPACTION_CHECKPOINT_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { asFields, isOffset, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
 import { COMPACTION_ROUNDS_MAX } from '../limits.ts';
 
-/** A round that has left tombstones: those below `endOffset` were the latest of their keys then. */
-export interface CompactionRound {
+/** A compaction run that kept tombstones below `endOffset`. */
+interface CompactionRound {
   readonly endOffset: number;
-  /** Wall clock. */
   readonly cleanedAtMs: number;
 }
 
 export interface CompactionCheckpoint {
-  /** Below it each key has one record. */
+  /** Below this offset, each key has at most one record. */
   readonly cleanedOffset: number;
-  /** Both of their fields rise. */
+  /** In ascending order of both fields. */
   readonly rounds: readonly CompactionRound[];
 }
 
 export const NOTHING_COMPACTED: CompactionCheckpoint = { cleanedOffset: 0, rounds: [] };
 
-/**
- * Tombstones below it may go: what they removed went in a round that is `deleteRetentionMs` old. (Those between two
- * rounds belong to the later one.)
- */
+/** Returns the end offset of the newest run at least `deleteRetentionMs` old. Tombstones below it can be removed. */
 export function tombstonesExpireBelow(
   rounds: readonly CompactionRound[],
   nowMs: number,
@@ -40,20 +35,20 @@ export function tombstonesExpireBelow(
 }
 
 /**
- * After a round that went up to `endOffset`: what has expired is gone, and its own tombstones wait from now on.
- * @param expiredBelow what `tombstonesExpireBelow` said when it began
- * @param leftTombstones whether there are any between the last round and `endOffset`
+ * Returns the checkpoint after a run that compacted up to `endOffset`.
+ * @param expiredBelow the result of `tombstonesExpireBelow` when the run began
+ * @param keptTombstones whether tombstones remain between the previous run's end and `endOffset`
  */
 export function afterRound(
   before: CompactionCheckpoint,
   endOffset: number,
   nowMs: number,
   expiredBelow: number,
-  leftTombstones: boolean,
+  keptTombstones: boolean,
 ): CompactionCheckpoint {
   const rounds = before.rounds.filter((round) => round.endOffset > expiredBelow);
-  if (leftTombstones) {
-    // A clock that went backwards makes tombstones wait longer, not shorter.
+  if (keptTombstones) {
+    // If the clock moves backwards, tombstones are kept longer, never shorter.
     const cleanedAtMs = Math.max(nowMs, rounds.at(-1)?.cleanedAtMs ?? nowMs);
     if (rounds.length === COMPACTION_ROUNDS_MAX) rounds.shift();
     rounds.push({ endOffset, cleanedAtMs });
@@ -61,7 +56,7 @@ export function afterRound(
   return { cleanedOffset: endOffset, rounds };
 }
 
-/** `NOTHING_COMPACTED` when it is missing or unreadable. */
+/** Returns `NOTHING_COMPACTED` if the file is missing or invalid. */
 export async function readCompactionCheckpoint(
   fileSystem: FileSystem,
   directory: string,
@@ -70,19 +65,19 @@ export async function readCompactionCheckpoint(
   if (fields === undefined) return NOTHING_COMPACTED;
   const { cleanedOffset, rounds } = fields;
   if (!isOffset(cleanedOffset) || !Array.isArray(rounds)) return NOTHING_COMPACTED;
-  const read: CompactionRound[] = [];
+  const parsed: CompactionRound[] = [];
   for (const round of rounds.slice(-COMPACTION_ROUNDS_MAX)) {
     const [endOffset, cleanedAtMs]: unknown[] = Array.isArray(round) ? round : [];
-    const last = read.at(-1);
-    const rises =
+    const last = parsed.at(-1);
+    const isValid =
       isOffset(endOffset) &&
       isOffset(cleanedAtMs) &&
       endOffset <= cleanedOffset &&
       (last === undefined || (endOffset > last.endOffset && cleanedAtMs >= last.cleanedAtMs));
-    if (!rises) return NOTHING_COMPACTED;
-    read.push({ endOffset, cleanedAtMs });
+    if (!isValid) return NOTHING_COMPACTED;
+    parsed.push({ endOffset, cleanedAtMs });
   }
-  return { cleanedOffset, rounds: read };
+  return { cleanedOffset, rounds: parsed };
 }
 
 export function writeCompactionCheckpoint(

@@ -1,5 +1,4 @@
-// Steps through a closed segment batch by batch with a cursor, for compaction. What stands there has been flushed and
-// checked once: anything but good batches of the segment's epoch is damage.
+// Iterates over the batches of a closed segment. It is fully flushed, so any invalid batch is corruption.
 
 import type { RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
@@ -9,18 +8,17 @@ import { BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt } from '../format/frame.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
 import type { Segment } from '../segments/segment.ts';
 
-/** One range for all batches, not one each. */
 type Writable<Range> = { -readonly [Field in keyof Range]: Range[Field] };
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export class ClosedSegmentScan {
-  /** Stands on the batch that `step` found; its positions are in `view`. */
+  /** Positioned on the batch found by `step`. Its positions refer to `view`. */
   readonly cursor = new BatchCursor();
   readonly #segment: Segment;
   readonly #scan: BatchScan;
   readonly #range: Writable<RecordRange> = { bytes: NO_BYTES, start: 0, end: 0, nextOffset: 0 };
-  #takenTo = 0;
+  #reportedPosition = 0;
 
   constructor(segment: Segment) {
     this.#segment = segment;
@@ -37,10 +35,10 @@ export class ClosedSegmentScan {
     const step = scan.step();
     if (step === 'more' || step === 'end') return step;
     const { view, at, position } = scan;
-    // What lies behind the offset where the next segment begins does not count.
+    // Ignore batches at or after the next segment's base offset.
     if (step === 'good' && batchBaseOffsetAt(view, at) >= this.#segment.endOffset) return 'end';
     if (step !== 'good' || view.getUint32(at + BATCH_LEADER_EPOCH_AT) !== this.#segment.leaderEpoch) {
-      throw new StorageError('corrupt', `${this.#segment.path}: the batch at byte ${position} is damaged`);
+      throw new StorageError('corrupt', `${this.#segment.path}: the batch at byte ${position} is corrupt`);
     }
     const range = this.#range;
     range.bytes = scan.bytes;
@@ -55,11 +53,11 @@ export class ClosedSegmentScan {
     await this.#scan.load(file);
   }
 
-  /** Bytes stepped over since the last call. */
+  /** Returns the bytes scanned since the last call. */
   takeBytes(): number {
     const position = this.#scan.position + this.#scan.byteLength;
-    const bytes = position - this.#takenTo;
-    this.#takenTo = position;
+    const bytes = position - this.#reportedPosition;
+    this.#reportedPosition = position;
     return bytes;
   }
 }

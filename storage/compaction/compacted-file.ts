@@ -1,6 +1,5 @@
-// The file that compaction writes in the place of a segment, or of several neighbours: beside the segments, under a name
-// that is not one of theirs, with its index entries as it grows. It is whole and on disk when `finish` resolves; before
-// that it may be thrown away at any time.
+// The temporary file that will replace one or more adjacent segments. It is complete and durable when `finish`
+// resolves, and can be discarded at any time before that.
 import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
 import { cleanedFileName, segmentFileName } from '../files/file-names.ts';
@@ -17,49 +16,48 @@ const NO_TIMESTAMP_MS = -1;
 
 export class CompactedFile {
   readonly path: string;
-  readonly #parts: StoreParts;
-  readonly #pace: Pace;
+  readonly #context: StoreParts;
+  readonly #throttle: Pace;
   readonly #directory: string;
   readonly #first: Segment;
   readonly #index: SegmentIndex;
   readonly #batches: BatchCompactor;
-  /** Where in the file the compactor's buffer begins, and what of the file is on disk. */
+  /** The file position at which the compactor's buffer starts. */
   #position = 0;
   #flushedBytes = 0;
-  /** The frame of the last batch that was left out, when none followed: the last of all stays, without records. */
+  /** The frame of the most recently dropped batch. The final batch is always kept, even if it is empty. */
   readonly #lastFrame = Buffer.alloc(BATCH_FRAME_BYTES);
-  #lastIsLeftOut = false;
+  #lastWasDropped = false;
 
-  /** @param first the segment whose name it gets */
-  constructor(parts: StoreParts, pace: Pace, directory: string, first: Segment) {
-    this.#parts = parts;
-    this.#pace = pace;
+  /** @param first the oldest replaced segment, whose name the file will take */
+  constructor(context: StoreParts, throttle: Pace, directory: string, first: Segment) {
+    this.#context = context;
+    this.#throttle = throttle;
     this.#directory = directory;
     this.#first = first;
     this.path = join(directory, cleanedFileName(segmentFileName(first.leaderEpoch, first.baseOffset)));
-    this.#index = new SegmentIndex(parts.indexIntervalBytes, 0);
-    this.#batches = new BatchCompactor(parts.pool.take(COMPACTION_BUFFER_BYTES));
+    this.#index = new SegmentIndex(context.indexIntervalBytes, 0);
+    this.#batches = new BatchCompactor(context.pool.take(COMPACTION_BUFFER_BYTES));
   }
 
-  /** Bytes so far. */
   get byteSize(): number {
     return this.#position + this.#batches.length;
   }
 
-  /** Makes the file; what an earlier attempt has left goes. */
+  /** Creates the file, replacing one left by an earlier attempt. */
   async create(): Promise<void> {
     await this.#unlink();
-    await this.#parts.files.create(this.path);
+    await this.#context.files.create(this.path);
   }
 
-  /** Whether `begin` may be called for the batch that the cursor stands on; else `makeRoom` comes first. */
+  /** If the cursor's batch does not fit, call `ensureCapacity` before `begin`. */
   hasRoomFor(cursor: BatchCursor): boolean {
     return this.#batches.hasRoomFor(cursor.batchByteLength);
   }
 
   async makeRoom(cursor: BatchCursor): Promise<void> {
     await this.#write();
-    const { pool } = this.#parts;
+    const { pool } = this.#context;
     const { bytes } = this.#batches;
     if (cursor.batchByteLength <= bytes.length) return;
     pool.giveBack(bytes);
@@ -78,12 +76,12 @@ export class CompactedFile {
     this.#batches.leaveTransaction();
   }
 
-  /** Whether the batch stays. @param staysWhenEmpty though all of its records are gone */
-  end(cursor: BatchCursor, staysWhenEmpty: boolean): boolean {
+  /** Finishes the batch and returns whether it was kept. */
+  end(cursor: BatchCursor, keepIfEmpty: boolean): boolean {
     const batches = this.#batches;
     const position = this.byteSize;
-    const byteLength = batches.end(cursor, staysWhenEmpty);
-    this.#lastIsLeftOut = byteLength === 0;
+    const byteLength = batches.end(cursor, keepIfEmpty);
+    this.#lastWasDropped = byteLength === 0;
     if (byteLength > 0) {
       this.#index.note(cursor.batchBaseOffset, position, batches.firstTimestampMs, batches.maxTimestampMs);
       const { batchBaseOffset, batchProducerId, batchAborts, controlRecord } = cursor;
@@ -97,11 +95,12 @@ export class CompactedFile {
   }
 
   /**
-   * Writes and flushes the rest. It is a segment from now on, under the path that the file has, with its index in memory.
-   * @param replaced whose place it takes, oldest first; @param appendedAtMs wall clock of the last append to them
+   * Flushes the file and returns it as a segment, still under its temporary path and with its index in memory.
+   * @param replaced the source segments, oldest first
+   * @param appendedAtMs the wall-clock time of their last append
    */
   async finish(replaced: readonly Segment[], appendedAtMs: number): Promise<Segment> {
-    if (this.#lastIsLeftOut) await this.#addLastFrame();
+    if (this.#lastWasDropped) await this.#addLastFrame();
     await this.#write();
     await this.#flush();
     const { leaderEpoch, baseOffset, firstAppendMonotonicMs } = this.#first;
@@ -116,23 +115,21 @@ export class CompactedFile {
     return segment;
   }
 
-  /** The file goes, if it can. */
   async discard(): Promise<void> {
-    this.#parts.files.drop(this.path);
+    this.#context.files.drop(this.path);
     try {
       await this.#unlink();
     } catch (error) {
-      // The next attempt, or the next opening, removes it.
-      this.#parts.log.warn('compaction.file-not-removed', { path: this.path, error });
+      // The next attempt or recovery removes it.
+      this.#context.log.warn('compaction.file-not-removed', { path: this.path, error });
     }
   }
 
-  /** The buffer is not used any more. */
   release(): void {
-    this.#parts.pool.giveBack(this.#batches.bytes);
+    this.#context.pool.giveBack(this.#batches.bytes);
   }
 
-  /** So that the segment's file alone tells where it ends, and an epoch does not vanish. */
+  /** The empty final batch preserves the segment's end offset and leader epoch. */
   async #addLastFrame(): Promise<void> {
     if (!this.#batches.hasRoomFor(BATCH_FRAME_BYTES)) await this.#write();
     const position = this.byteSize;
@@ -148,24 +145,24 @@ export class CompactedFile {
   async #write(): Promise<void> {
     const { bytes, length } = this.#batches;
     if (length === 0) return;
-    this.#parts.disk.appended(length);
-    await this.#parts.files.with(this.path, (file) => file.write(bytes, 0, length, this.#position));
+    this.#context.disk.appended(length);
+    await this.#context.files.with(this.path, (file) => file.write(bytes, 0, length, this.#position));
     this.#batches.reset(bytes);
     this.#position += length;
-    this.#parts.counters.compactedBytes += length;
-    this.#pace.spend(length);
+    this.#context.counters.compactedBytes += length;
+    this.#throttle.spend(length);
     if (this.#position - this.#flushedBytes >= COMPACTION_FLUSH_BYTES) await this.#flush();
-    if (this.#pace.isSpent()) await this.#pace.rest();
+    if (this.#throttle.isSpent()) await this.#throttle.rest();
   }
 
   async #flush(): Promise<void> {
-    await this.#parts.files.with(this.path, (file) => file.datasync());
+    await this.#context.files.with(this.path, (file) => file.datasync());
     this.#flushedBytes = this.#position;
   }
 
   async #unlink(): Promise<void> {
     try {
-      await this.#parts.fileSystem.unlink(this.path);
+      await this.#context.fileSystem.unlink(this.path);
     } catch (error) {
       if (errorCodeOf(error) !== 'ENOENT') throw error;
     }

@@ -1,6 +1,5 @@
-// Compaction: of each key the latest record is kept. Chooses the logs that are worth it, dirtiest first, and runs one
-// after the other, one pass at a time (pass.ts). A log whose compaction fails is left as it is and tried
-// again ever later; the others go on. One that is damaged is told of and left alone until it is opened again.
+// Schedules log compaction, one log at a time. A failed log is retried with exponential backoff, and a corrupt log is
+// skipped until it is reopened.
 
 import type { Random } from '../base/environment.ts';
 import { storageErrorOf } from '../errors.ts';
@@ -25,105 +24,103 @@ import { removeLeftovers } from './segment-swap.ts';
 
 export interface CompactionOptions {
   readonly random: Random;
-  /** For the latest offset of each key, while a compaction runs. */
+  /** Memory limit of the key-to-offset map. */
   readonly mapBytes: number;
-  /** Read and written together. */
+  /** Combined read and write limit. */
   readonly bytesPerSecond: number;
 }
 
-/** A log that compaction looks at when its settings say so. */
-export interface Compactable {
+interface Compactable {
   readonly config: LogConfig;
   readonly compacted: CompactedLog;
 }
 
-/** What is known of a log between rounds. */
 interface LogState {
   checkpoint: CompactionCheckpoint | undefined;
-  /** Replaced files that are still there. */
+  /** Replaced segment files that have not been deleted yet. */
   readonly leftovers: string[];
   failures: number;
   retryAtMonotonicMs: number;
 }
 
 export class Compaction {
-  readonly #parts: StoreParts;
+  readonly #context: StoreParts;
   readonly #options: CompactionOptions;
-  readonly #pace: Pace;
+  readonly #throttle: Pace;
   readonly #states = new WeakMap<CompactedLog, LogState>();
 
-  constructor(parts: StoreParts, options: CompactionOptions) {
-    this.#parts = parts;
+  constructor(context: StoreParts, options: CompactionOptions) {
+    this.#context = context;
     this.#options = options;
-    this.#pace = new Pace(parts.clock, options.bytesPerSecond);
+    this.#throttle = new Pace(context.clock, options.bytesPerSecond);
   }
 
-  /** Compacts what is worth it, dirtiest first, until all is done or `stopped` says so. Never rejects. */
+  /** Compacts eligible logs, overdue ones first and then the dirtiest. Never rejects. */
   async run(logs: readonly Compactable[], stopped: () => boolean): Promise<void> {
     const due: { readonly log: CompactedLog; readonly plan: CompactionPlan }[] = [];
-    for (const each of logs) {
+    for (const candidate of logs) {
       if (stopped()) return;
-      if (!each.config.compacts) continue;
-      const log = each.compacted;
+      if (!candidate.config.compacts) continue;
+      const log = candidate.compacted;
       if (!log.isWritable()) continue;
       const plan = await this.#attempt(log, () => this.#plan(log));
       if (plan !== undefined) due.push({ log, plan });
-      if (this.#pace.isSpent()) await this.#pace.rest();
+      if (this.#throttle.isSpent()) await this.#throttle.rest();
     }
     due.sort(
       (a, b) => Number(b.plan.isOverdue) - Number(a.plan.isOverdue) || b.plan.dirtyRatio - a.plan.dirtyRatio,
     );
     for (const { log } of due) {
       if (stopped()) return;
-      // A log that closes waits for it, and so stops it soon.
+      // Closing the log cancels this work and waits for it.
       const compacting = this.#attempt(log, () => this.#compact(log, stopped)).then(() => {});
       log.background.add('compacting', compacting);
       await compacting;
     }
   }
 
-  /** Undefined also when it failed: that is told here, and the log is left alone for a while. */
+  /** Returns undefined if `work` fails or the log is in backoff. */
   async #attempt<Result>(log: CompactedLog, work: () => Promise<Result>): Promise<Result | undefined> {
     const state = this.#stateOf(log);
-    if (this.#parts.clock.monotonic() < state.retryAtMonotonicMs) return undefined;
+    if (this.#context.clock.monotonic() < state.retryAtMonotonicMs) return undefined;
     try {
       return await work();
     } catch (error) {
-      // One that closes takes its files along.
-      if (log.isWritable()) this.#failed(log, state, error);
+      // Errors are expected while a log closes its files.
+      if (log.isWritable()) this.#onFailure(log, state, error);
       return undefined;
     }
   }
 
-  #failed(log: CompactedLog, state: LogState, error: unknown): void {
+  #onFailure(log: CompactedLog, state: LogState, error: unknown): void {
     const failure = storageErrorOf(error, `compacting ${log.name}`);
     if (failure.code === 'closed') return;
     if (failure.code === 'corrupt') {
       state.retryAtMonotonicMs = Number.POSITIVE_INFINITY;
-      this.#parts.log.error('compaction.damaged', { log: log.name, error: failure });
+      this.#context.log.error('compaction.damaged', { log: log.name, error: failure });
       return;
     }
     const delayMs = Math.min(COMPACTION_RETRY_MIN_MS * 2 ** state.failures, COMPACTION_RETRY_MAX_MS);
     state.failures++;
-    state.retryAtMonotonicMs = this.#parts.clock.monotonic() + delayMs;
-    this.#parts.log.warn('compaction.failed', { log: log.name, retryInMs: delayMs, error: failure });
+    state.retryAtMonotonicMs = this.#context.clock.monotonic() + delayMs;
+    this.#context.log.warn('compaction.failed', { log: log.name, retryInMs: delayMs, error: failure });
   }
 
   async #plan(log: CompactedLog): Promise<CompactionPlan | undefined> {
     const checkpoint = await this.#checkpointOf(log);
-    const now = momentOf(this.#parts.clock);
+    const now = momentOf(this.#context.clock);
     return planCompaction(log, checkpoint, now, (segment) => log.completion.timesOf(segment));
   }
 
   async #compact(log: CompactedLog, stopped: () => boolean): Promise<void> {
-    const { fileSystem, clock } = this.#parts;
+    const { fileSystem, clock } = this.#context;
     const { leftovers } = this.#stateOf(log);
-    await removeLeftovers(this.#parts, log.directory, leftovers);
+    await removeLeftovers(this.#context, log.directory, leftovers);
     const startedAtMs = clock.monotonic();
     let passes = 0;
     let map: KeyOffsetMap | undefined;
     for (;;) {
-      // Planned anew: others went first, and the last pass may not have taken all.
+      // Plan again: the log may have changed, and the previous pass may have filled the map.
       const plan = await this.#plan(log);
       if (plan === undefined || stopped() || !log.isWritable()) break;
       const before = await this.#checkpointOf(log);
@@ -132,12 +129,12 @@ export class Compaction {
       map.clear();
       const { wallMs } = momentOf(clock);
       const expired = tombstonesExpireBelow(before.rounds, wallMs, log.config().deleteRetentionMs);
-      const pass = new CompactionPass(this.#parts, {
+      const pass = new CompactionPass(this.#context, {
         log,
         segments: plan.segments,
         cleanedOffset: before.cleanedOffset,
         map,
-        pace: this.#pace,
+        pace: this.#throttle,
         tombstonesExpireBelow: expired,
         tombstonesKnownBelow: before.rounds.at(-1)?.endOffset ?? 0,
         leftovers,
@@ -150,7 +147,7 @@ export class Compaction {
       state.checkpoint = after;
       state.failures = 0;
       passes++;
-      this.#parts.log.debug('compaction.pass', {
+      this.#context.log.debug('compaction.pass', {
         log: log.name,
         endOffset,
         bytesBefore,
@@ -158,20 +155,20 @@ export class Compaction {
       });
     }
     if (passes === 0) return;
-    this.#parts.counters.compactions++;
+    this.#context.counters.compactions++;
     const tookMs = Math.round(clock.monotonic() - startedAtMs);
-    this.#parts.log.info('compaction.done', { log: log.name, passes, tookMs });
+    this.#context.log.info('compaction.done', { log: log.name, passes, tookMs });
   }
 
   async #checkpointOf(log: CompactedLog): Promise<CompactionCheckpoint> {
     const state = this.#stateOf(log);
     if (state.checkpoint === undefined) {
-      const read = await readCompactionCheckpoint(this.#parts.fileSystem, log.directory);
-      // A log that has been cut shorter has other records there now.
+      const stored = await readCompactionCheckpoint(this.#context.fileSystem, log.directory);
+      // A checkpoint past the offset at which the log was opened is stale: the log has been truncated.
       const openedAt = log.segments.all.find(
         ({ leaderEpoch }) => leaderEpoch === log.leaderEpoch,
       )?.baseOffset;
-      state.checkpoint = read.cleanedOffset > (openedAt ?? log.stableOffset()) ? NOTHING_COMPACTED : read;
+      state.checkpoint = stored.cleanedOffset > (openedAt ?? log.stableOffset()) ? NOTHING_COMPACTED : stored;
     }
     return state.checkpoint;
   }
@@ -190,7 +187,7 @@ export class Compaction {
     return state;
   }
 
-  /** Another one each time: nobody has the time to learn it. */
+  /** A fresh hash key for each run prevents producers from crafting collisions. */
   #secret(): Buffer {
     const hex = this.#options.random.uuid().replaceAll('-', '');
     const secret = Buffer.alloc(16);

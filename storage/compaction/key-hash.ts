@@ -1,29 +1,28 @@
-// A keyed hash of 128 bits: Chaskey-12 (Mouha and others, SAC 2014; ISO/IEC 29192-6), a message authentication code
-// made for 32-bit machines, so that it needs no 64-bit arithmetic and no object per call. A key of 12 or 32 bytes
-// takes some 110 ns here, where one call of node:crypto takes 2 500 to 5 000 (Node 20, measured side by side).
+// Chaskey-12 (Mouha et al., SAC 2014; ISO/IEC 29192-6), a 128-bit keyed hash that needs no 64-bit arithmetic and no
+// allocation. A 12- or 32-byte key takes about 110 ns, against 2,500 to 5,000 ns with node:crypto (Node 20).
 //
-// It is keyed with a secret, so that nobody can make two keys with the same hash. For random functions of 128 bits the
-// odds that any two of n keys collide are n² / 2^129: for a thousand million keys 1.5 in 10^21.
+// The secret prevents crafted collisions. The chance of a random collision among n keys is n² / 2^129, or 1.5e-21 for a
+// billion keys.
 
 const BLOCK_BYTES = 16;
 const ROUNDS = 12;
-/** The byte behind the end of a message that does not end with a block. */
+/** The first padding byte of an incomplete last block. */
 const PADDING = 1;
 
 export class KeyHash {
-  /** The hash of the last `of`. */
+  /** The four words of the most recent hash. */
   a = 0;
   b = 0;
   c = 0;
   d = 0;
   readonly #key: Int32Array;
-  /** What the last block is mixed with: the first when it is whole, the second when it is padded. */
+  /** Subkeys for a complete and for a padded last block. */
   readonly #wholeKey: Int32Array;
   readonly #paddedKey: Int32Array;
   readonly #rounds: number;
   readonly #block = new DataView(new ArrayBuffer(BLOCK_BYTES));
 
-  /** @param secret 16 bytes; @param rounds 12, but for the published vectors of the first version, which has 8 */
+  /** `secret` has 16 bytes. Tests pass 8 rounds to check the published vectors of the original Chaskey. */
   constructor(secret: Uint8Array, rounds = ROUNDS) {
     const view = new DataView(secret.buffer, secret.byteOffset, BLOCK_BYTES);
     this.#key = Int32Array.from([0, 4, 8, 12], (at) => view.getInt32(at, true));
@@ -32,10 +31,10 @@ export class KeyHash {
     this.#rounds = rounds;
   }
 
-  /** Leaves the hash of the bytes from `start` to `end` in `a`, `b`, `c`, `d`. */
+  /** Hashes `view[start, end)` into `a`, `b`, `c` and `d`. */
   of(view: DataView, start: number, end: number): void {
     const key = this.#key;
-    let a = key[0]!; // the key has four words
+    let a = key[0]!;
     let b = key[1]!;
     let c = key[2]!;
     let d = key[3]!;
@@ -43,9 +42,9 @@ export class KeyHash {
     let source = view;
     let last = this.#wholeKey;
     for (let isLast = false; !isLast; at += BLOCK_BYTES) {
-      const left = end - at;
-      isLast = left <= BLOCK_BYTES;
-      if (left < BLOCK_BYTES) {
+      const remaining = end - at;
+      isLast = remaining <= BLOCK_BYTES;
+      if (remaining < BLOCK_BYTES) {
         this.#pad(view, at, end);
         source = this.#block;
         at = 0;
@@ -88,7 +87,7 @@ export class KeyHash {
   }
 }
 
-/** In the field of 2^128 elements, by x^128 + x^7 + x^2 + x + 1. */
+/** Doubles in GF(2^128), modulo x^128 + x^7 + x^2 + x + 1. */
 function timesTwo(key: Int32Array): Int32Array {
   const [a = 0, b = 0, c = 0, d = 0] = key;
   const carry = d < 0 ? 0x87 : 0;

@@ -1,13 +1,13 @@
-// The latest offset of each key, for a round of compaction: open addressing in one buffer of a fixed size, so that a
-// log of any number of keys is compacted in bounded memory. It holds hashes and not keys (key-hash.ts has the odds).
+// Maps each key to its latest offset. A fixed-size open-addressing table bounds the memory of compaction. It stores key
+// hashes rather than keys; see key-hash.ts for the collision probability.
 //
-//   slot   hash 16 bytes | offset + 1, high u32, low u32; a slot of zeros is free
+//   slot   hash 16 bytes | offset + 1, high u32, low u32; an all-zero slot is free
 import { KeyHash } from './key-hash.ts';
 
 const HASH_WORDS = 4;
 const SLOT_WORDS = HASH_WORDS + 2;
 export const SLOT_BYTES = 4 * SLOT_WORDS;
-/** Linear probing looks at some two slots for a key that is there, at some eight for one that is not. */
+/** At this load factor, linear probing visits about two slots for a hit and eight for a miss. */
 const LOAD_MAX = 0.75;
 const SLOTS_MIN = 16;
 
@@ -18,11 +18,7 @@ export class KeyOffsetMap {
   readonly #entriesMax: number;
   #entries = 0;
 
-  /**
-   * @param bytesMax what it may take
-   * @param entriesExpected it takes no more than these need
-   * @param secret 16 bytes
-   */
+  /** Sizes the table for `entriesExpected`, up to `bytesMax`. `secret` is the 16-byte hash key. */
   constructor(bytesMax: number, entriesExpected: number, secret: Uint8Array) {
     const wanted = Math.ceil((entriesExpected + 1) / LOAD_MAX);
     this.#slots = Math.max(SLOTS_MIN, Math.min(Math.floor(bytesMax / SLOT_BYTES), wanted));
@@ -39,7 +35,7 @@ export class KeyOffsetMap {
     return this.#entries >= this.#entriesMax;
   }
 
-  /** Keeps the larger of `offset` and what is there. False when the key is new and there is no room for it. */
+  /** Keeps the highest offset for the key. Returns false if the key is new and the map is full. */
   put(view: DataView, keyStart: number, keyEnd: number, offset: number): boolean {
     const at = this.#find(view, keyStart, keyEnd);
     const words = this.#words;
@@ -59,7 +55,7 @@ export class KeyOffsetMap {
     return true;
   }
 
-  /** −1 when the key is not there. */
+  /** Returns -1 for an unknown key. */
   latest(view: DataView, keyStart: number, keyEnd: number): number {
     return this.#offsetAt(this.#find(view, keyStart, keyEnd));
   }
@@ -69,7 +65,7 @@ export class KeyOffsetMap {
     this.#entries = 0;
   }
 
-  /** Where the key is, or the free slot where it would go: there always is one. */
+  /** Returns the key's slot or the next free one. LOAD_MAX guarantees a free slot. */
   #find(view: DataView, keyStart: number, keyEnd: number): number {
     const hash = this.#hash;
     hash.of(view, keyStart, keyEnd);
@@ -87,6 +83,6 @@ export class KeyOffsetMap {
 
   #offsetAt(at: number): number {
     const words = this.#words;
-    return words[at + HASH_WORDS]! * 4294967296 + (words[at + HASH_WORDS + 1]! >>> 0) - 1; // `at` is a slot's
+    return words[at + HASH_WORDS]! * 4294967296 + (words[at + HASH_WORDS + 1]! >>> 0) - 1;
   }
 }

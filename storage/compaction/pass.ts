@@ -1,9 +1,8 @@
-// One pass of compaction over one log: reads the keys of as many uncompacted records as the map has room for, then
-// writes anew every segment that begins below the last of them, without the records that a later one replaces.
+// One compaction pass: maps the keys of as many dirty records as fit, then rewrites the segments up to that offset
+// without superseded records.
 //
-// A pass has done its work when every file that it replaced is gone, durably: only then may the checkpoint say so. For a
-// tombstone goes because an earlier pass, by the checkpoint, has left nothing that it removes; nothing must bring that
-// back.
+// The checkpoint may advance only after every replaced file is durably deleted. A later pass drops tombstones on the
+// strength of the checkpoint, so a file that reappeared after a crash would resurrect deleted keys.
 
 import { StorageError } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
@@ -18,82 +17,79 @@ import { CompactedFile } from './compacted-file.ts';
 import type { KeyOffsetMap } from './key-offset-map.ts';
 import { replaceSegments } from './segment-swap.ts';
 
-/** Records between two looks at the clock. */
-const RECORDS_PER_LOOK = 32;
+const RECORDS_PER_YIELD_CHECK = 32;
 
-export interface PassOptions {
+interface PassOptions {
   readonly log: CompactedLog;
-  /** The oldest segments of the log, as many as may be compacted. */
+  /** The compactable prefix of the log. */
   readonly segments: readonly Segment[];
-  /** Below it each key has one record already. */
   readonly cleanedOffset: number;
-  /** Empty. */
+  /** Must be empty. */
   readonly map: KeyOffsetMap;
   readonly pace: Pace;
-  /** Tombstones below it go, if nothing has replaced them, and ends of transactions. */
+  /** Tombstones and transaction markers below this offset are removed. */
   readonly tombstonesExpireBelow: number;
-  /** An earlier pass waits for tombstones below it. */
+  /** Tombstones below this offset are already tracked by the checkpoint. */
   readonly tombstonesKnownBelow: number;
-  /** Paths of files that were replaced and could not be removed are added. */
+  /** Collects replaced files that could not be deleted. */
   readonly leftovers: string[];
-  /** Whether to give up; asked often. */
+  /** Polled to cancel the pass. */
   stopped(): boolean;
 }
 
-export interface PassResult {
-  /** The log is compacted up to here. */
+interface PassResult {
+  /** The log is compacted below this offset. */
   readonly endOffset: number;
-  /** Tombstones or ends of transactions are left that no earlier pass waits for. */
+  /** Whether the pass kept tombstones or transaction markers that the checkpoint does not track yet. */
   readonly leftTombstones: boolean;
 }
 
-/** Between segments and the file made of them. */
-interface Differences {
+interface Changes {
   readonly records: number;
   readonly batches: number;
 }
 
 export class CompactionPass {
-  readonly #parts: StoreParts;
+  readonly #context: StoreParts;
   readonly #options: PassOptions;
   #endOffset = 0;
-  #leftTombstones = false;
+  #keptTombstones = false;
 
-  constructor(parts: StoreParts, options: PassOptions) {
-    this.#parts = parts;
+  constructor(context: StoreParts, options: PassOptions) {
+    this.#context = context;
     this.#options = options;
   }
 
-  /** @throws StorageError corrupt; closed when it was given up, which is nobody's fault; what the file system throws */
+  /** @throws StorageError corrupt, or closed if cancelled; file system errors */
   async run(): Promise<PassResult> {
     this.#endOffset = await this.#mapKeys();
     let segments = this.#options.segments.filter(({ baseOffset }) => baseOffset < this.#endOffset);
-    while (segments.length > 0) segments = segments.slice(await this.#compactSome(segments));
-    return { endOffset: this.#endOffset, leftTombstones: this.#leftTombstones };
+    while (segments.length > 0) segments = segments.slice(await this.#compactGroup(segments));
+    return { endOffset: this.#endOffset, leftTombstones: this.#keptTombstones };
   }
 
-  /** Where the pass ends: at the end of the segments, or where the map was full. */
+  /** Fills the map and returns the end offset of the pass. */
   async #mapKeys(): Promise<number> {
     const { segments, cleanedOffset } = this.#options;
     let endOffset = cleanedOffset;
     for (const segment of segments) {
       if (segment.endOffset <= cleanedOffset) continue;
       const fullAt = await this.#mapSegment(segment);
-      // A segment that did not fit is left to the next pass; the first is compacted as far as it went.
+      // Leave a partly mapped segment to the next pass, unless it is the first dirty one.
       if (fullAt >= 0) return endOffset > cleanedOffset ? endOffset : fullAt;
       endOffset = segment.endOffset;
     }
     return endOffset;
   }
 
-  /** Offset of the first record that the map had no room for; −1 when it had room for all. */
+  /** Returns the offset of the first record that did not fit in the map, or -1 if all did. */
   async #mapSegment(segment: Segment): Promise<number> {
     const { cleanedOffset, map } = this.#options;
     let fullAt = -1;
     let records = 0;
-    await this.#eachBatch(segment, async (batches, isVoid) => {
+    await this.#forEachBatch(segment, async (batches, isAborted) => {
       const { cursor } = batches;
-      if (cursor.batchLastOffset < cleanedOffset || cursor.batchIsControl || isVoid) return true;
+      if (cursor.batchLastOffset < cleanedOffset || cursor.batchIsControl || isAborted) return true;
       while (cursor.nextRecord()) {
         const { keyStart, offset } = cursor;
         if (keyStart < 0 || offset < cleanedOffset) continue;
@@ -101,20 +97,17 @@ export class CompactionPass {
           fullAt = offset;
           return false;
         }
-        if (++records % RECORDS_PER_LOOK === 0 && this.#isTimeToRest) await this.#rest(batches);
+        if (++records % RECORDS_PER_YIELD_CHECK === 0 && this.#shouldYield) await this.#yield(batches);
       }
       return true;
     });
     return fullAt;
   }
 
-  /**
-   * Calls `visit` with each batch of a segment, and with whether its transaction was aborted, until it says that it is
-   * enough.
-   */
-  #eachBatch(
+  /** Visits the batches of a segment until `visit` returns false. */
+  #forEachBatch(
     segment: Segment,
-    visit: (batches: ClosedSegmentScan, isVoid: boolean) => Promise<boolean>,
+    visit: (batches: ClosedSegmentScan, isAborted: boolean) => Promise<boolean>,
   ): Promise<void> {
     return this.#read(segment, async (file) => {
       const batches = new ClosedSegmentScan(segment);
@@ -125,59 +118,60 @@ export class CompactionPass {
           await batches.load(file);
           continue;
         }
-        if (this.#isTimeToRest) await this.#rest(batches);
-        let isVoid = false;
+        if (this.#shouldYield) await this.#yield(batches);
+        let isAborted = false;
         if (cursor.batchIsTransactional && !cursor.batchIsControl) {
           aborted ??= await this.#abortedFrom(segment, cursor.batchBaseOffset);
-          isVoid = aborted.has(cursor.batchProducerId, cursor.batchBaseOffset);
+          isAborted = aborted.has(cursor.batchProducerId, cursor.batchBaseOffset);
         }
-        if (!(await visit(batches, isVoid))) break;
+        if (!(await visit(batches, isAborted))) break;
       }
-      await this.#rest(batches);
+      await this.#yield(batches);
     });
   }
 
-  /** All transactions in the segment have ended: it lies below the first that has not. */
+  /** The segment is below the last stable offset, so all its transactions have ended. */
   async #abortedFrom(segment: Segment, first: number): Promise<AbortedBatches> {
     const found = await this.#options.log.aborted.find(segment, { first, last: segment.endOffset - 1 });
-    if (found === 'gone') throw this.#givenUp();
+    if (found === 'gone') throw this.#cancelledError();
     return new AbortedBatches(found ?? []);
   }
 
-  /** Whatever comes of a segment that has left the list is nobody's fault. */
+  /** Treats a read error on a removed segment as cancellation. */
   async #read(segment: Segment, use: (file: OpenFile) => Promise<void>): Promise<void> {
     try {
-      await this.#parts.files.with(segment.path, use);
+      await this.#context.files.with(segment.path, use);
     } catch (error) {
-      throw segment.gone ? this.#givenUp() : error;
+      throw segment.gone ? this.#cancelledError() : error;
     }
   }
 
-  /** Writes the first of the segments anew, with as many of the next as one file may hold. Returns how many. */
-  async #compactSome(segments: readonly Segment[]): Promise<number> {
+  /** Rewrites as many leading segments as fit in one file, and returns their count. */
+  async #compactGroup(segments: readonly Segment[]): Promise<number> {
     const { log, pace, leftovers } = this.#options;
-    const { counters } = this.#parts;
-    const first = segments[0]!; // there is one
-    await this.#refuseWithoutRoom(segments);
-    const file = new CompactedFile(this.#parts, pace, log.directory, first);
+    const { counters } = this.#context;
+    const first = segments[0]!;
+    await this.#requireFreeSpace(segments);
+    const file = new CompactedFile(this.#context, pace, log.directory, first);
     try {
       await file.create();
-      const taken: Segment[] = [];
-      const differences = { records: 0, batches: 0 };
+      const group: Segment[] = [];
+      const changes = { records: 0, batches: 0 };
       for (const segment of segments) {
         const fits = file.byteSize + segment.byteSize <= log.config().segmentBytes;
-        if (taken.length > 0 && (segment.leaderEpoch !== first.leaderEpoch || !fits)) break;
+        if (group.length > 0 && (segment.leaderEpoch !== first.leaderEpoch || !fits)) break;
         const { records, batches } = await this.#compactSegment(segment, file);
-        differences.records += records;
-        differences.batches += batches;
-        taken.push(segment);
+        changes.records += records;
+        changes.batches += batches;
+        group.push(segment);
       }
-      const isSame = taken.length === 1 && differences.records + differences.batches === 0;
+      const isSame = group.length === 1 && changes.records + changes.batches === 0;
       if (!isSame) {
-        const next = await file.finish(taken, await this.#appendedAtMs(taken));
-        if (!(await replaceSegments(this.#parts, log, taken, next, leftovers))) throw this.#givenUp();
-        counters.compactedRecords += differences.records;
-        return taken.length;
+        const next = await file.finish(group, await this.#appendedAtMs(group));
+        if (!(await replaceSegments(this.#context, log, group, next, leftovers)))
+          throw this.#cancelledError();
+        counters.compactedRecords += changes.records;
+        return group.length;
       }
     } catch (error) {
       await file.discard();
@@ -189,104 +183,106 @@ export class CompactionPass {
     return 1;
   }
 
-  /** What is replaced goes when the new file is whole: until then both take room. */
-  async #refuseWithoutRoom(segments: readonly Segment[]): Promise<void> {
+  /** The old and new files coexist until the swap. */
+  async #requireFreeSpace(segments: readonly Segment[]): Promise<void> {
     const { log } = this.#options;
     const allBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
     const fileBytes = Math.max(log.config().segmentBytes, segments[0]?.byteSize ?? 0);
     const neededBytes = Math.min(allBytes, fileBytes);
-    if (await this.#parts.disk.hasRoomFor(neededBytes)) return;
-    throw new StorageError('disk-full', `compacting ${log.name} takes ${neededBytes} bytes for a while`);
+    if (await this.#context.disk.hasRoomFor(neededBytes)) return;
+    throw new StorageError(
+      'disk-full',
+      `compacting ${log.name} needs ${neededBytes} bytes of temporary disk space`,
+    );
   }
 
-  /** Returns in how much the new file differs: records and empty batches left out, batches that left their transactions. */
-  async #compactSegment(segment: Segment, into: CompactedFile): Promise<Differences> {
-    const differences = { records: 0, batches: 0 };
+  /** Counts dropped records, and batches that were dropped while empty or lost their transactional flag. */
+  async #compactSegment(segment: Segment, output: CompactedFile): Promise<Changes> {
+    const changes = { records: 0, batches: 0 };
     let records = 0;
-    await this.#eachBatch(segment, async (batches, isVoid) => {
+    await this.#forEachBatch(segment, async (batches, isAborted) => {
       const { cursor } = batches;
-      if (!into.hasRoomFor(cursor)) await into.makeRoom(cursor);
-      into.begin(cursor);
+      if (!output.hasRoomFor(cursor)) await output.makeRoom(cursor);
+      output.begin(cursor);
       while (cursor.nextRecord()) {
-        if (this.#stays(batches, isVoid)) into.keep(cursor);
-        else differences.records++;
-        if (++records % RECORDS_PER_LOOK === 0 && this.#isTimeToRest) await this.#rest(batches);
+        if (this.#keepsRecord(batches, isAborted)) output.keep(cursor);
+        else changes.records++;
+        if (++records % RECORDS_PER_YIELD_CHECK === 0 && this.#shouldYield) await this.#yield(batches);
       }
       if (this.#leavesTransaction(cursor)) {
-        into.leaveTransaction();
-        differences.batches++;
+        output.leaveTransaction();
+        changes.batches++;
       }
       const { batchProducerId, batchBaseOffset } = cursor;
       const isNewest = batchProducerId >= 0 && this.#options.log.isNewestOf(batchProducerId, batchBaseOffset);
-      const stays = into.end(cursor, isNewest);
-      // The last one comes back when the file is finished.
+      const isKept = output.end(cursor, isNewest);
+      // `CompactedFile.finish` restores the final batch.
       const isLast = cursor.batchLastOffset + 1 >= segment.endOffset;
-      if (!stays && cursor.batchRecordCount === 0 && !isLast) differences.batches++;
+      if (!isKept && cursor.batchRecordCount === 0 && !isLast) changes.batches++;
       return true;
     });
-    return differences;
+    return changes;
   }
 
   /**
-   * What is left of a transaction when the pass is done counts, so it need not say any more that it was one: then the
-   * transaction's end may go, and no opening takes the transaction for open.
+   * Only committed records survive the pass, so their batches can drop the transactional flag. The marker can then be
+   * removed without recovery mistaking the transaction for an open one.
    */
   #leavesTransaction(cursor: BatchCursor): boolean {
     return cursor.batchIsTransactional && !cursor.batchIsControl && cursor.batchLastOffset < this.#endOffset;
   }
 
-  /** Whether the record that the cursor stands on stays. */
-  #stays({ cursor, view }: ClosedSegmentScan, isVoid: boolean): boolean {
+  #keepsRecord({ cursor, view }: ClosedSegmentScan, isAborted: boolean): boolean {
     const { map, tombstonesExpireBelow, tombstonesKnownBelow } = this.#options;
     const { offset, keyStart } = cursor;
-    if (isVoid) return false;
+    if (isAborted) return false;
     if (offset >= this.#endOffset) return true;
-    if (cursor.batchIsControl) return this.#endStays(cursor);
-    // Without a key it is no key's latest. (The front ends refuse such a record on a compacted topic.)
+    if (cursor.batchIsControl) return this.#keepsMarker(cursor);
+    // The front ends reject records without a key on a compacted topic.
     if (keyStart < 0) return false;
     if (map.latest(view, keyStart, cursor.keyEnd) > offset) return false;
     if (cursor.valueStart >= 0) return true;
     if (offset < tombstonesExpireBelow) return false;
-    if (offset >= tombstonesKnownBelow) this.#leftTombstones = true;
+    if (offset >= tombstonesKnownBelow) this.#keptTombstones = true;
     return true;
   }
 
   /**
-   * Whether the end of a transaction stays: as long as a tombstone, so that whoever has begun to read the transaction
-   * comes to its end, and longer where it is what is known last of its producer.
+   * A transaction marker is kept as long as a tombstone, so that a consumer partway through the transaction reaches it.
+   * It is also kept while it is its producer's latest batch.
    */
-  #endStays({ batchBaseOffset, batchProducerId }: BatchCursor): boolean {
+  #keepsMarker({ batchBaseOffset, batchProducerId }: BatchCursor): boolean {
     const { log, tombstonesExpireBelow, tombstonesKnownBelow } = this.#options;
     if (log.isNewestOf(batchProducerId, batchBaseOffset)) return true;
     if (batchBaseOffset < tombstonesExpireBelow) return false;
-    if (batchBaseOffset >= tombstonesKnownBelow) this.#leftTombstones = true;
+    if (batchBaseOffset >= tombstonesKnownBelow) this.#keptTombstones = true;
     return true;
   }
 
-  /** Wall clock of the last append to any of them. */
+  /** Returns the wall-clock time of the last append to any of the segments. */
   async #appendedAtMs(segments: readonly Segment[]): Promise<number> {
     const { completion } = this.#options.log;
     let latestMs = 0;
     for (const segment of segments) {
       const times = await completion.knownTimes(segment);
-      const atMs = times?.appendedAtMs ?? (await this.#parts.fileSystem.stat(segment.path)).mtimeMs;
+      const atMs = times?.appendedAtMs ?? (await this.#context.fileSystem.stat(segment.path)).mtimeMs;
       latestMs = Math.max(latestMs, atMs);
     }
     return latestMs;
   }
 
-  get #isTimeToRest(): boolean {
+  get #shouldYield(): boolean {
     return this.#options.pace.isSpent();
   }
 
-  async #rest(batches: ClosedSegmentScan): Promise<void> {
+  async #yield(batches: ClosedSegmentScan): Promise<void> {
     const { pace } = this.#options;
     pace.spend(batches.takeBytes());
-    if (this.#options.stopped() || !this.#options.log.isWritable()) throw this.#givenUp();
+    if (this.#options.stopped() || !this.#options.log.isWritable()) throw this.#cancelledError();
     await pace.rest();
   }
 
-  #givenUp(): StorageError {
-    return new StorageError('closed', `the compaction of ${this.#options.log.name} was given up`);
+  #cancelledError(): StorageError {
+    return new StorageError('closed', `compaction of ${this.#options.log.name} was cancelled`);
   }
 }

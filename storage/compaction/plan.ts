@@ -1,5 +1,4 @@
-// What of a log may be compacted, and whether that is worth it. Pure but for `times`, which asks for what is known of a
-// segment.
+// Decides whether a log is due for compaction, and which segments are eligible.
 import type { CompactedLog } from '../partition/compacted-log.ts';
 import { ageMsOf, type Moment } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -7,16 +6,16 @@ import type { SegmentTimes } from '../segments/segment-index.ts';
 import { type CompactionCheckpoint, tombstonesExpireBelow } from './checkpoint.ts';
 
 export interface CompactionPlan {
-  /** The oldest segments of the log. */
+  /** The compactable prefix of the log. */
   readonly segments: readonly Segment[];
-  /** Share of their bytes that has not been compacted, 0 to 1. */
+  /** The uncompacted fraction of the bytes in `segments`. */
   readonly dirtyRatio: number;
-  /** A record has waited for as long as the topic lets it. */
+  /** Whether a record has exceeded max.compaction.lag.ms. */
   readonly isOverdue: boolean;
   readonly dirtyOffsets: number;
 }
 
-/** The oldest segments of a log that may be compacted: closed, on disk, and below what readers and transactions make stable. */
+/** Returns the leading segments that are closed, flushed and below the last stable offset. */
 function compactableSegments(log: CompactedLog): readonly Segment[] {
   const all = log.segments.all;
   const isCompactable = (segment: Segment): boolean =>
@@ -28,7 +27,7 @@ function compactableSegments(log: CompactedLog): readonly Segment[] {
   return first < 0 ? all : all.slice(0, first);
 }
 
-/** Undefined when there is nothing to be done. @param times of a segment, wherever they are to be had */
+/** Returns undefined if no compaction is due. */
 export async function planCompaction(
   log: CompactedLog,
   checkpoint: CompactionCheckpoint,
@@ -60,15 +59,15 @@ export async function planCompaction(
     }
   }
   const dirtyRatio = dirtyBytes === 0 ? 0 : dirtyBytes / (cleanBytes + dirtyBytes);
-  const isWorthIt = dirtyBytes > 0 && (isOverdue || dirtyRatio >= config.minCleanableDirtyRatio);
+  const isDue = dirtyBytes > 0 && (isOverdue || dirtyRatio >= config.minCleanableDirtyRatio);
   const expired = tombstonesExpireBelow(checkpoint.rounds, now.wallMs, config.deleteRetentionMs);
   const first = segments[0];
   const hasExpired = first !== undefined && expired > first.baseOffset;
-  if (!isWorthIt && !hasExpired) return undefined;
+  if (!isDue && !hasExpired) return undefined;
   return { segments, dirtyRatio, isOverdue, dirtyOffsets };
 }
 
-/** How long ago the first record of a segment was, and the last. */
+/** Returns the ages of a segment's first and newest records. */
 function agesOf(
   segment: Segment,
   times: SegmentTimes | undefined,

@@ -1,14 +1,12 @@
-// Puts a compacted segment in the place of others, so that a crash between any two steps leaves files that read right by
-// the rules for all files: a segment ends where the name of the next one says that it begins.
+// Replaces adjacent segments with their compacted version. A crash between any two steps leaves a readable log, because
+// a segment always ends at the base offset in the next file's name.
 //
-//   1  <first>.log.cleaned is whole and on disk         an opening removes it
-//   …  a checkpoint that tells of positions in one of the others is replaced, durably
-//   2  it is in the list, the others are `gone`         who reads one of them starts over
-//   3  renamed over the first of the others, durably    it counts up to where the second begins, which is still there
-//   4  the others removed, one after the other          … up to where the next one left begins
-//
-// The others go oldest first, each durably before the next: were the third gone and the second not, what the third held
-// would lie behind the end of the first.
+// 1. `<first>.log.cleaned` is complete and durable. After a crash, recovery deletes it.
+// 2. Checkpoints that hold byte positions in the old segments are durably replaced.
+// 3. The new segment enters the segment list. Readers of the old ones retry.
+// 4. The file is durably renamed over the first old segment. After a crash, it is read up to the second one.
+// 5. The other old segments are deleted oldest first, each durably before the next. If the third were deleted while the
+//    second remained, the third's records would be hidden past the end of the first.
 import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
 import { segmentFileName } from '../files/file-names.ts';
@@ -17,55 +15,54 @@ import type { Segment } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 
 /**
- * False when the log has changed meanwhile, and nothing was done.
- * @param replaced neighbours, of which `next` has the first one's name; its path is that of the `.cleaned` file
- * @param leftovers paths that could not be removed are added; they must go before the log is compacted again
- * @throws what the file system throws
+ * Returns false, without changes, if the log was closed or one of the segments was removed in the meantime.
+ * @param next has the name of `replaced[0]` and the path of the `.cleaned` file
+ * @param obsoleteFiles collects files that could not be deleted; they must be deleted before the next compaction
  */
 export async function replaceSegments(
-  parts: StoreParts,
+  context: StoreParts,
   log: CompactedLog,
   replaced: readonly Segment[],
   next: Segment,
-  leftovers: string[],
+  obsoleteFiles: string[],
 ): Promise<boolean> {
   const isDone = await log.exclusively(async () => {
     if (!log.isWritable() || replaced.some((segment) => segment.gone)) return false;
-    await forgetPositions(log, replaced);
-    await renameOverFirst(parts, log, replaced, next);
+    await invalidatePositions(log, replaced);
+    await renameOverFirst(context, log, replaced, next);
     return true;
   });
   if (!isDone) return false;
   const others = replaced.slice(1).map(({ path }) => path);
-  for (const other of others) leftovers.push(other);
-  for (const path of others) parts.files.drop(path);
+  for (const other of others) obsoleteFiles.push(other);
+  for (const path of others) context.files.drop(path);
   log.background.add('indexing', moveIndex(log, replaced, next));
-  await parts.fileSystem.syncDirectory(log.directory);
-  await removeLeftovers(parts, log.directory, leftovers);
+  await context.fileSystem.syncDirectory(log.directory);
+  await removeLeftovers(context, log.directory, obsoleteFiles);
   return true;
 }
 
-/** Removes them in order, each durably before the next, and takes them off the list. @throws what the file system throws */
+/** Deletes the files in order, each durably before the next, and removes them from the array. */
 export async function removeLeftovers(
   { fileSystem, files }: Pick<StoreParts, 'fileSystem' | 'files'>,
   directory: string,
-  leftovers: string[],
+  obsoleteFiles: string[],
 ): Promise<void> {
-  for (let path = leftovers[0]; path !== undefined; path = leftovers[0]) {
+  for (let path = obsoleteFiles[0]; path !== undefined; path = obsoleteFiles[0]) {
     try {
       await fileSystem.unlink(path);
     } catch (error) {
       if (errorCodeOf(error) !== 'ENOENT') throw error;
     }
-    // Whoever still looked for it may have opened it meanwhile, and what is open takes room.
+    // A late reader may have reopened the file, and an open descriptor keeps its disk space allocated.
     files.drop(path);
     await fileSystem.syncDirectory(directory);
-    leftovers.shift();
+    obsoleteFiles.shift();
   }
 }
 
-/** Recovery scans the newest file from where a checkpoint says, and looks into others for producers. */
-async function forgetPositions(log: CompactedLog, replaced: readonly Segment[]): Promise<void> {
+/** Recovery uses checkpointed byte positions to scan the newest segment and to restore producers from older ones. */
+async function invalidatePositions(log: CompactedLog, replaced: readonly Segment[]): Promise<void> {
   const bases = replaced.map(({ baseOffset }) => baseOffset);
   const newest = log.segments.all.findLast(({ flushedBytes }) => flushedBytes > 0);
   await log.batchesMove(bases, newest?.baseOffset ?? bases[0] ?? 0);
@@ -79,7 +76,7 @@ async function renameOverFirst(
 ): Promise<void> {
   const cleanedPath = next.path;
   const path = join(log.directory, segmentFileName(next.leaderEpoch, next.baseOffset));
-  // The file is kept open meanwhile: who looks for it under the old name finds it whichever name it has.
+  // Pin the descriptor, so that readers using the old path still reach the file during the rename.
   await files.with(cleanedPath, async () => {
     log.segments.replace(replaced, [next]);
     try {
@@ -90,13 +87,13 @@ async function renameOverFirst(
     }
     next.path = path;
     files.drop(cleanedPath);
-    // What is open under this name is the file that was there before.
+    // A descriptor cached for this path refers to the replaced file.
     files.drop(path);
   });
   log.tail.forgetGone();
 }
 
-/** The entries of what is gone make way for those that were made as the new file was written. */
+/** Replaces the old segments' index entries with those built during the rewrite. */
 async function moveIndex(log: CompactedLog, replaced: readonly Segment[], next: Segment): Promise<void> {
   for (const segment of replaced) await log.completion.forget(segment);
   if (!next.gone) await log.completion.closeSegment(next);

@@ -1,5 +1,4 @@
-// The batches of one file for the offline tools: past damage too, which the hub never reads. Behind a damaged batch
-// the next good one is looked for byte by byte.
+// Scans a segment file for the offline tools. After corruption it searches byte by byte for the next valid batch.
 
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import {
@@ -17,94 +16,93 @@ import { SCAN_BYTES } from '../limits.ts';
 import { BatchScan, FileEndsEarly } from '../segments/batch-scan.ts';
 import { endOfBytes } from '../segments/zero-tail.ts';
 
-/** A batch with a right checksum. The bytes are valid until the next one is asked for. */
+/** A batch with a valid checksum. `bytes` is reused when the iteration advances. */
 export interface InspectedBatch {
   readonly kind: 'batch';
-  /** In the file. */
+  /** Byte position in the file. */
   readonly position: number;
   readonly byteLength: number;
   readonly bytes: Buffer;
   readonly view: DataView;
-  /** Where it begins in `bytes`. */
+  /** Byte position in `bytes`. */
   readonly at: number;
 }
 
-/** Bytes that are no batch that this program reads. */
-export interface InspectedDamage {
-  readonly kind: 'damage';
+/** A byte range that is not a readable batch. */
+export interface InvalidRange {
+  readonly kind: 'invalid';
   readonly position: number;
   readonly byteLength: number;
-  /** `newer`: whole, and of a later format; `room`: zeros to the end of the file, made ahead of batches to come. */
-  readonly verdict: 'bad' | 'short' | 'newer' | 'room';
-  /** Whether no good batch follows in the file. */
+  /** `newer`: an intact batch in a newer format. `preallocated`: zeros up to the end of the file. */
+  readonly status: 'bad' | 'short' | 'newer' | 'preallocated';
+  /** True if no valid batch follows. */
   readonly endsFile: boolean;
 }
 
 /**
- * All of a file's bytes in order, each in exactly one of what is yielded. A hub that runs may append to the file
- * meanwhile, where room was made ahead, and cut off such room: then it ends with the last batch that was whole.
- * @param size how many of its bytes count
+ * Yields consecutive ranges that cover the first `size` bytes of a file. If a running hub fills or truncates the
+ * preallocated space during the scan, the scan ends at the last complete batch.
  */
 export async function* inspectBatches(
   fileSystem: FileSystem,
   path: string,
   size: number,
-): AsyncGenerator<InspectedBatch | InspectedDamage, void, undefined> {
+): AsyncGenerator<InspectedBatch | InvalidRange, void, undefined> {
   const file = await fileSystem.open(path, 'read');
   try {
     let end = size;
     for (let position = 0; position < end; ) {
       const scan = new BatchScan(position, end);
-      let verdict = await nextVerdict(scan, file);
-      while (verdict === 'good') {
+      let status = await nextStatus(scan, file);
+      while (status === 'good') {
         const { bytes, view, at, byteLength } = scan;
         yield { kind: 'batch', position: scan.position, byteLength, bytes, view, at };
-        verdict = await nextVerdict(scan, file);
+        status = await nextStatus(scan, file);
       }
-      if (verdict === 'end') return;
-      if (verdict === 'shrunk') {
+      if (status === 'end') return;
+      if (status === 'shrunk') {
         end = await shrunkSize(fileSystem, path, end);
         position = scan.position + scan.byteLength;
         continue;
       }
-      const damagedAt = scan.position;
-      if ((await endOfBytes(file, damagedAt, end)) === damagedAt) {
-        const byteLength = end - damagedAt;
-        yield { kind: 'damage', position: damagedAt, byteLength, verdict: 'room', endsFile: true };
+      const invalidAt = scan.position;
+      if ((await endOfBytes(file, invalidAt, end)) === invalidAt) {
+        const byteLength = end - invalidAt;
+        yield { kind: 'invalid', position: invalidAt, byteLength, status: 'preallocated', endsFile: true };
         return;
       }
-      const again = await nextVerdict(new BatchScan(damagedAt, end), file);
-      if (again === 'good' || again === 'shrunk') {
-        position = damagedAt;
+      const retry = await nextStatus(new BatchScan(invalidAt, end), file);
+      if (retry === 'good' || retry === 'shrunk') {
+        position = invalidAt;
         continue;
       }
-      // A batch that goes on behind what was the end of the file.
-      if (again === 'short' && (await fileSystem.stat(path)).size > end) return;
-      position = await nextBatchPosition(file, damagedAt + 1, end);
-      const byteLength = position - damagedAt;
-      yield { kind: 'damage', position: damagedAt, byteLength, verdict, endsFile: position === end };
+      // The batch is being appended and extends past the original end of the file.
+      if (retry === 'short' && (await fileSystem.stat(path)).size > end) return;
+      position = await nextBatchPosition(file, invalidAt + 1, end);
+      const byteLength = position - invalidAt;
+      yield { kind: 'invalid', position: invalidAt, byteLength, status, endsFile: position === end };
     }
   } finally {
     await file.close();
   }
 }
 
-/** Where the batches of a file end that may have room behind them; `size` when it has none. */
+/** Returns the file size without trailing preallocated space. */
 export async function endWithoutRoom(fileSystem: FileSystem, path: string, size: number): Promise<number> {
   const file = await fileSystem.open(path, 'read');
   try {
-    // A batch may end in zeros, too.
+    // Trailing zeros may belong to a batch, so they require a scan.
     if ((await endOfBytes(file, 0, size)) === size) return size;
   } finally {
     await file.close();
   }
   for await (const part of inspectBatches(fileSystem, path, size)) {
-    if (part.kind === 'damage' && part.verdict === 'room') return part.position;
+    if (part.kind === 'invalid' && part.status === 'preallocated') return part.position;
   }
   return size;
 }
 
-async function nextVerdict(
+async function nextStatus(
   scan: BatchScan,
   file: OpenFile,
 ): Promise<'end' | 'good' | 'bad' | 'short' | 'newer' | 'shrunk'> {
@@ -120,14 +118,13 @@ async function nextVerdict(
   }
 }
 
-/** @throws Error when it has not become smaller: then somebody has put another file in its place. */
 async function shrunkSize(fileSystem: FileSystem, path: string, end: number): Promise<number> {
   const { size } = await fileSystem.stat(path);
   if (size < end) return size;
-  throw new Error(`the file ended below ${end}, and is another one now`);
+  throw new Error(`the file ended before byte ${end} and was replaced during the scan`);
 }
 
-/** Where the next batch with a right checksum begins, of whatever format; `end` when there is none. */
+/** Returns the position of the next batch with a valid checksum, in any format version, or `end`. */
 async function nextBatchPosition(file: OpenFile, from: number, end: number): Promise<number> {
   const window = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, end - from));
   const view = viewOf(window);
@@ -137,25 +134,25 @@ async function nextBatchPosition(file: OpenFile, from: number, end: number): Pro
     if (last < 0) return end;
     for (let at = 0; at <= last; at++) {
       if (window[at + BATCH_MARK_AT] !== BATCH_MARK || !isBatchFrame(view, at, end - position - at)) continue;
-      if (await hasGoodChecksum(file, position + at, end)) return position + at;
+      if (await hasValidChecksum(file, position + at, end)) return position + at;
     }
     position += last + 1;
   }
   return end;
 }
 
-/** More than `looksLikeBatch`: what every version keeps, so that a search does not read gigabytes for chance bytes. */
-function isBatchFrame(view: DataView, at: number, left: number): boolean {
+/** Stricter than `looksLikeBatch`, so that a chance match does not cause gigabytes to be checksummed. */
+function isBatchFrame(view: DataView, at: number, remaining: number): boolean {
   const metadataLength = view.getUint32(at + FRAME_METADATA_LEN_AT);
   return (
     looksLikeBatch(view, at) &&
-    batchByteLengthAt(view, at) <= left &&
+    batchByteLengthAt(view, at) <= remaining &&
     metadataLength >= BATCH_METADATA_BYTES &&
     metadataLength === view.getUint32(at + FRAME_TOTAL_LEN_AT)
   );
 }
 
-async function hasGoodChecksum(file: OpenFile, position: number, end: number): Promise<boolean> {
-  const verdict = await nextVerdict(new BatchScan(position, end, BATCH_FRAME_BYTES), file);
-  return verdict === 'good' || verdict === 'newer';
+async function hasValidChecksum(file: OpenFile, position: number, end: number): Promise<boolean> {
+  const status = await nextStatus(new BatchScan(position, end, BATCH_FRAME_BYTES), file);
+  return status === 'good' || status === 'newer';
 }

@@ -1,5 +1,4 @@
-// Every frame of a file as plain values, the ones that cannot be read included: for `polylog log dump`. Integers of 64
-// bits are bigint, so that whatever stands in a file comes out as it is.
+// Decodes the frames of a segment file for `polylog log dump`. 64-bit integers are bigints, so they stay exact.
 import { join } from 'node:path';
 import { storageErrorOf } from '../errors.ts';
 import { parseSegmentFileName } from '../files/file-names.ts';
@@ -28,7 +27,7 @@ import { batchFrameProblem, type PairListener, RecordFrame } from './frames.ts';
 
 export interface DumpedBatch {
   readonly kind: 'batch';
-  /** Of the frame in its file. */
+  /** Byte position in the file. */
   readonly position: number;
   readonly offset: bigint;
   readonly totalLength: number;
@@ -37,7 +36,7 @@ export interface DumpedBatch {
   readonly checksum: number;
   readonly attributes: number;
   readonly recordCount: number;
-  /** Of the whole batch. */
+  /** Length of the batch including its records. */
   readonly byteLength: number;
   readonly lastOffsetDelta: number;
   readonly firstTimestampMs: bigint;
@@ -48,7 +47,7 @@ export interface DumpedBatch {
   readonly baseSequence: number;
 }
 
-/** Buffers are views that are valid until the next frame is asked for. */
+/** The buffers are reused when the iteration advances. */
 export interface DumpedRecord {
   readonly kind: 'record';
   readonly position: number;
@@ -67,26 +66,25 @@ export interface DumpedRecord {
 
 export type DumpedPair = readonly [name: Buffer, value: Buffer | null];
 
-/** Bytes that are no frame, or one that breaks the grammar. */
-export interface DumpedDamage {
-  readonly kind: 'damage';
+/** A malformed frame or an unreadable byte range. */
+interface DumpedInvalidRange {
+  readonly kind: 'invalid';
   readonly position: number;
   readonly byteLength: number;
   readonly reason: string;
-  /** Whether the file ends with it. */
   readonly endsFile: boolean;
 }
 
-export type DumpedFrame = DumpedBatch | DumpedRecord | DumpedDamage;
+export type DumpedFrame = DumpedBatch | DumpedRecord | DumpedInvalidRange;
 
-export interface DumpRange {
-  /** Records below it, and batches that end below it, are left out. */
+interface DumpRange {
+  /** Inclusive. */
   readonly fromOffset: number;
-  /** The first batch that begins here or above ends the file. */
+  /** Exclusive. */
   readonly toOffset: number;
 }
 
-/** Segment files of a partition's directory in the order of their names' offsets. @throws StorageError io */
+/** Lists a partition's segment files by base offset. @throws StorageError io */
 export async function segmentFilesIn(
   fileSystem: FileSystem,
   directory: string,
@@ -112,16 +110,16 @@ export async function* dumpFrames(
   try {
     const { size } = await fileSystem.stat(path);
     for await (const part of inspectBatches(fileSystem, path, size)) {
-      if (part.kind === 'damage') {
-        const { position, byteLength, verdict, endsFile } = part;
-        yield { kind: 'damage', position, byteLength, endsFile, reason: DAMAGE[verdict] };
+      if (part.kind === 'invalid') {
+        const { position, byteLength, status, endsFile } = part;
+        yield { kind: 'invalid', position, byteLength, endsFile, reason: INVALID_REASONS[status] };
         continue;
       }
       const { view, at } = part;
       if (batchLastOffsetAt(view, at) < fromOffset) continue;
       if (batchBaseOffsetAt(view, at) >= toOffset) return;
       const problem = batchFrameProblem(view, at);
-      if (problem !== undefined) yield damage(part, at, BATCH_FRAME_BYTES, problem);
+      if (problem !== undefined) yield invalidRange(part, at, BATCH_FRAME_BYTES, problem);
       yield batchOf(part);
       yield* recordsOf(part, record, fromOffset, toOffset);
     }
@@ -130,12 +128,11 @@ export async function* dumpFrames(
   }
 }
 
-/** What the verdicts on a batch mean, in words. */
-export const DAMAGE = {
-  bad: 'no batch begins here, or its bytes have changed',
-  short: 'the file ends within a batch',
-  room: 'zeros to the end of the file: room for batches to come, of a hub that runs or was killed',
-  newer: 'a batch in a newer format than this version reads',
+export const INVALID_REASONS = {
+  bad: 'invalid batch header or checksum',
+  short: 'the file ends in the middle of a batch',
+  preallocated: 'preallocated space of a hub that is running or was killed',
+  newer: 'the batch has an unsupported newer format version',
 } as const;
 
 function* recordsOf(
@@ -149,7 +146,7 @@ function* recordsOf(
   for (let at = batch.at + BATCH_FRAME_BYTES; at < end; at += record.byteLength) {
     const problem = record.problem(view, at, end);
     if (problem !== undefined) {
-      yield damage(batch, at, record.byteLength === 0 ? end - at : record.byteLength, problem);
+      yield invalidRange(batch, at, record.byteLength === 0 ? end - at : record.byteLength, problem);
       if (record.byteLength === 0) return;
       continue;
     }
@@ -210,6 +207,11 @@ function dumpedRecord(batch: InspectedBatch, at: number, record: RecordFrame): D
   };
 }
 
-function damage(batch: InspectedBatch, at: number, byteLength: number, reason: string): DumpedDamage {
-  return { kind: 'damage', position: batch.position + at - batch.at, byteLength, reason, endsFile: false };
+function invalidRange(
+  batch: InspectedBatch,
+  at: number,
+  byteLength: number,
+  reason: string,
+): DumpedInvalidRange {
+  return { kind: 'invalid', position: batch.position + at - batch.at, byteLength, reason, endsFile: false };
 }

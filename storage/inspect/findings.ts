@@ -1,91 +1,91 @@
-// What an offline check finds, told one by one as it is found.
-
-export type FindingCode =
-  /** Bytes that are no batch, or a batch whose bytes have changed. */
+type FindingCode =
+  /** An invalid batch header or checksum. */
   | 'damaged'
-  /** The end of the newest segment that the next opening cuts. Not damage. */
+  /** A torn write at the end of the newest segment, which recovery truncates. */
   | 'torn-end'
-  /** A frame that breaks the grammar under a right checksum. */
+  /** A malformed frame in a batch with a valid checksum. */
   | 'frame'
-  /** A batch frame that does not say what its records are. */
+  /** A batch frame that is inconsistent with its records. */
   | 'batch'
-  /** Offsets that nothing explains the lack of. */
+  /** An offset gap that compaction does not explain. */
   | 'hole'
-  /** Offsets that were on disk and are not there. */
+  /** Records that were flushed are missing. */
   | 'records-missing'
   /** Batches or files in the wrong order. */
   | 'order'
-  /** A leader epoch that is not the file's. */
+  /** A batch whose leader epoch differs from its segment's. */
   | 'leader-epoch'
   /** Written in a newer format. */
   | 'format'
-  /** A small file that says nothing, or something that the log does not bear out. */
+  /** A metadata file that is unreadable or contradicts the log. */
   | 'small-file'
-  /** A row of the index that leads nowhere or astray; the hub would notice and make it anew. */
+  /** An incorrect index row. The hub detects this and rebuilds the index. */
   | 'index'
-  /** The metadata in `meta/` is damaged or unreadable; the hub refuses to start. */
+  /** The metadata in `meta/` is corrupt or unreadable; the hub refuses to start. */
   | 'meta'
-  /** Something that is left over and of no use. */
+  /** An orphaned file, directory or index row. */
   | 'left-over'
-  /** The file system failed. */
   | 'io';
 
 export interface Finding {
-  /** A warning is about what a crash may leave and the next opening puts right. */
+  /** A warning describes a state that a crash can leave and recovery repairs. */
   readonly severity: 'error' | 'warning';
   readonly code: FindingCode;
   readonly path: string;
-  /** Byte in the file, where one is meant. */
+  /** Byte position in the file. */
   readonly position: number | undefined;
   readonly offset: number | undefined;
-  /** A sentence without the place. */
   readonly message: string;
 }
 
-export interface Place {
+export interface FindingLocation {
   readonly path: string;
   readonly position?: number;
   readonly offset?: number;
 }
 
-/** Of one kind in one file; then they are only counted. One broken thing can be told in thousands of lines. */
-const TOLD_MAX = 20;
+/** The most findings reported per severity, code and file. One defect can cause thousands. */
+const REPORTED_MAX = 20;
 
-/** Passes findings on, and counts. */
+/** Counts findings and passes them to a listener. */
 export class Findings {
   errors = 0;
   warnings = 0;
   readonly #listener: (finding: Finding) => void;
-  readonly #told = new Map<string, number>();
+  readonly #counts = new Map<string, number>();
 
   constructor(listener: (finding: Finding) => void) {
     this.#listener = listener;
   }
 
-  error(code: FindingCode, place: Place, message: string): void {
+  error(code: FindingCode, location: FindingLocation, message: string): void {
     this.errors++;
-    this.#tell('error', code, place, message);
+    this.#report('error', code, location, message);
   }
 
-  warning(code: FindingCode, place: Place, message: string): void {
+  warning(code: FindingCode, location: FindingLocation, message: string): void {
     this.warnings++;
-    this.#tell('warning', code, place, message);
+    this.#report('warning', code, location, message);
   }
 
-  #tell(severity: Finding['severity'], code: FindingCode, place: Place, message: string): void {
-    const { path, position, offset } = place;
+  #report(
+    severity: Finding['severity'],
+    code: FindingCode,
+    location: FindingLocation,
+    message: string,
+  ): void {
+    const { path, position, offset } = location;
     const kind = `${severity} ${code} ${path}`;
-    const told = this.#told.get(kind) ?? 0;
-    this.#told.set(kind, told + 1);
-    if (told < TOLD_MAX) this.#listener({ severity, code, path, position, offset, message });
-    if (told === TOLD_MAX) {
-      const silence = 'more of this kind in this file are counted only';
-      this.#listener({ severity, code, path, position: undefined, offset: undefined, message: silence });
+    const count = this.#counts.get(kind) ?? 0;
+    this.#counts.set(kind, count + 1);
+    if (count < REPORTED_MAX) this.#listener({ severity, code, path, position, offset, message });
+    if (count === REPORTED_MAX) {
+      const notice = 'further findings of this kind in this file are counted but not shown';
+      this.#listener({ severity, code, path, position: undefined, offset: undefined, message: notice });
     }
   }
 }
 
-/** What was looked at. */
 export interface InspectionTotals {
   logs: number;
   segments: number;

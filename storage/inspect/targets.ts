@@ -1,5 +1,4 @@
-// What a path that somebody typed stands for: a data directory, a topic's, a partition's, or one file. For the offline
-// tools, which look at what is there and make nothing.
+// Classifies a path as a data, topic or partition directory or a file. Read-only.
 import { basename, dirname, join, relative, resolve } from 'node:path';
 import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
 import {
@@ -18,22 +17,21 @@ export interface InspectionTarget {
   readonly kind: 'data' | 'topic' | 'partition' | 'file';
   /** Absolute. */
   readonly path: string;
-  /** The data directory that all of it lies in; undefined for what was copied out of one. */
+  /** The enclosing data directory, if any. */
   readonly dataDirectory: string | undefined;
-  /** In the order of topics and partitions; none for a file. */
+  /** Sorted by topic and partition. Empty for a file. */
   readonly logs: readonly InspectedLog[];
 }
 
 /** A partition's directory. */
 export interface InspectedLog {
   readonly directory: string;
-  /** By the names of its directories, when they are such. */
+  /** Derived from the directory names. */
   readonly topic: string | undefined;
   readonly partition: number | undefined;
 }
 
-/** A topic's name and, if one was given, a partition. */
-export interface LogSelection {
+interface LogSelection {
   readonly topic: string;
   readonly partition: number | undefined;
 }
@@ -47,36 +45,33 @@ export function parseLogSelection(text: string): LogSelection | undefined {
   return { topic: match[1]!, partition: match[2] === undefined ? undefined : Number(match[2]) };
 }
 
-/**
- * @param selection one topic of a data directory, or one partition of it
- * @throws StorageError data-directory when the path is no such thing, io
- */
+/** Resolves `path`, narrowed to `selection` if given. @throws StorageError data-directory, io */
 export async function findInspectionTarget(
   fileSystem: FileSystem,
   path: string,
   selection?: LogSelection,
 ): Promise<InspectionTarget> {
-  const whole = resolve(path);
+  const absolute = resolve(path);
   try {
-    const status = await fileSystem.stat(whole);
+    const status = await fileSystem.stat(absolute);
     const target = status.isDirectory
-      ? await directoryTarget(fileSystem, whole)
+      ? await directoryTarget(fileSystem, absolute)
       : ({
           kind: 'file',
-          path: whole,
-          dataDirectory: await dataDirectoryOf(fileSystem, dirname(whole)),
+          path: absolute,
+          dataDirectory: await dataDirectoryOf(fileSystem, dirname(absolute)),
           logs: [],
         } as const);
-    await refuseWrongCase(fileSystem, target);
-    return selection === undefined ? target : await selected(fileSystem, target, selection);
+    await rejectWrongCase(fileSystem, target);
+    return selection === undefined ? target : await select(fileSystem, target, selection);
   } catch (error) {
-    if (errorCodeOf(error) === 'ENOENT') throw new StorageError('data-directory', `${path} is not there`);
-    throw storageErrorOf(error, `looking at ${path}`);
+    if (errorCodeOf(error) === 'ENOENT') throw new StorageError('data-directory', `${path} does not exist`);
+    throw storageErrorOf(error, `inspecting ${path}`);
   }
 }
 
 /** On a case-insensitive file system `topics/Plant` resolves to `topics/plant`, which is a different topic. */
-async function refuseWrongCase(
+async function rejectWrongCase(
   fileSystem: FileSystem,
   { kind, path, dataDirectory }: InspectionTarget,
 ): Promise<void> {
@@ -124,10 +119,7 @@ async function directoryTarget(fileSystem: FileSystem, path: string): Promise<In
       logs: [log],
     };
   }
-  throw new StorageError(
-    'data-directory',
-    `${path} is neither a data directory, nor a topic's or a partition's directory in one`,
-  );
+  throw new StorageError('data-directory', `${path} is not a data, topic or partition directory`);
 }
 
 async function logsOfTopic(fileSystem: FileSystem, directory: string): Promise<InspectedLog[]> {
@@ -143,13 +135,16 @@ function logAt(directory: string): InspectedLog {
   return { directory, topic, partition: partitionOf(basename(directory)) };
 }
 
-async function selected(
+async function select(
   fileSystem: FileSystem,
   target: InspectionTarget,
   { topic, partition }: LogSelection,
 ): Promise<InspectionTarget> {
   if (target.kind !== 'data') {
-    throw new StorageError('data-directory', `${target.path} is no data directory, to choose a topic from`);
+    throw new StorageError(
+      'data-directory',
+      `${target.path} is not a data directory, so a topic cannot be selected from it`,
+    );
   }
   const logs = target.logs.filter(
     (log) => log.topic === topic && (partition === undefined || log.partition === partition),
@@ -167,13 +162,13 @@ async function selected(
   throw new StorageError('data-directory', `${topic} has no partition ${partition ?? ''} in ${target.path}`);
 }
 
-/** Of a topic's or a partition's directory, or of something in one; by what lies beside `topics/`. */
+/** Finds the ancestor that contains `path` under `topics/` and has a node file or an index. */
 async function dataDirectoryOf(fileSystem: FileSystem, path: string): Promise<string | undefined> {
-  for (let above = dirname(path); above !== dirname(above); above = dirname(above)) {
-    const [first] = relative(above, path).split('/');
+  for (let ancestor = dirname(path); ancestor !== dirname(ancestor); ancestor = dirname(ancestor)) {
+    const [first] = relative(ancestor, path).split('/');
     if (first !== TOPICS_DIRECTORY) continue;
-    const names = await fileSystem.readdir(above);
-    return names.includes(NODE_FILE) || names.includes(INDEX_DIRECTORY) ? above : undefined;
+    const names = await fileSystem.readdir(ancestor);
+    return names.includes(NODE_FILE) || names.includes(INDEX_DIRECTORY) ? ancestor : undefined;
   }
   return undefined;
 }

@@ -1,5 +1,3 @@
-// What the files of a data directory say of its topics, whoever knows of them: names, ids and partitions. For the offline
-// tools; makes nothing.
 import { join } from 'node:path';
 import { errorCodeOf, storageErrorOf } from '../errors.ts';
 import { TOPIC_FILE, TOPICS_DIRECTORY, topicOfDirectoryName } from '../files/file-names.ts';
@@ -8,13 +6,13 @@ import { asFields, readJsonFile } from '../files/metadata-file.ts';
 
 export interface TopicOnDisk {
   readonly name: string;
-  /** Undefined when the topic's file is lost. */
+  /** Undefined if the topic file is missing or invalid. */
   readonly topicId: string | undefined;
-  /** One more than the highest number. */
+  /** The highest partition number plus one. */
   readonly partitions: number;
 }
 
-/** By name. @throws StorageError io */
+/** Lists the topic directories in name order, without using the MetaStore. @throws StorageError io */
 export async function findTopicsOnDisk(
   fileSystem: FileSystem,
   dataDirectory: string,
@@ -27,7 +25,7 @@ export async function findTopicsOnDisk(
       const topic = join(directory, name);
       if (!(await fileSystem.stat(topic)).isDirectory) continue;
       const numbers = (await fileSystem.readdir(topic))
-        .filter((each) => /^[0-9]{1,9}$/.test(each))
+        .filter((entry) => /^[0-9]{1,9}$/.test(entry))
         .map(Number);
       const topicId = asFields(await readJsonFile(fileSystem, join(topic, TOPIC_FILE)))?.['topicId'];
       topics.push({

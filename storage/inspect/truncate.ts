@@ -1,8 +1,7 @@
-// Makes the cut of recovery by hand: a log loses everything from an offset on, back to the start of a batch. What is cut
-// stays beside the log. Nobody else has the log open.
+// Truncates a closed log at a batch boundary and saves the removed bytes as `*.cut` files.
 //
-// First everything goes that leads to what is going to be cut or promises it, then the files, newest first: so a crash at
-// any point leaves a log that opens.
+// Index rows and checkpoints that refer to the removed range go first, then the segments, newest first. A crash at any
+// point therefore leaves a log that opens.
 import { basename, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { StorageError, storageErrorOf } from '../errors.ts';
@@ -28,21 +27,18 @@ import type { CheckedSegment } from './verify-segment.ts';
 
 export interface CutPlan {
   readonly directory: string;
-  /** Of the log after the cut: at or below the offset asked for. */
+  /** The new log end offset, at or below the requested offset. */
   readonly endOffset: number;
-  /** The segment that is shortened; undefined when the cut lies between two. */
+  /** Undefined when truncating at a segment boundary. */
   readonly shortened: { readonly segment: CheckedSegment; readonly position: number } | undefined;
-  /** Segments that go whole, in order. */
+  /** Segments removed entirely, in offset order. */
   readonly removed: readonly CheckedSegment[];
   readonly cutBytes: number;
-  /** Segments that stay whole, in order. */
+  /** Unchanged segments, in offset order. */
   readonly kept: readonly CheckedSegment[];
 }
 
-/**
- * What a cut at `offset` would do.
- * @throws StorageError offset-out-of-range when the log does not reach there, corrupt when damage lies below, format, io
- */
+/** Plans a truncation at `offset`. @throws StorageError offset-out-of-range, corrupt (before `offset`), format, io */
 export async function planCut(fileSystem: FileSystem, directory: string, offset: number): Promise<CutPlan> {
   try {
     const segments = await segmentsIn(fileSystem, directory);
@@ -53,27 +49,32 @@ export async function planCut(fileSystem: FileSystem, directory: string, offset:
     if (offset < start) {
       throw new StorageError(
         'offset-out-of-range',
-        `${directory} starts at offset ${start}, above ${offset}`,
+        `offset ${offset} is before the log start offset ${start} of ${directory}`,
       );
     }
-    // Of a segment that begins at the offset nothing is below. What ends there is looked into all the same: an interrupted
-    // compaction may have left a file that reaches further than the next one's name says.
-    const place = segments.findLastIndex(({ baseOffset }) => baseOffset < offset);
-    const segment = segments[place];
-    if (segment === undefined) return wholeCut(directory, offset, segments);
-    const cut = await cutPlaceIn(fileSystem, segment, offset, segments[place + 1] === undefined);
-    // Nothing is left that readers may see, if the cut falls below the log start.
-    if (cut.endOffset < start) return wholeCut(directory, start, segments);
-    const removed = segments.slice(cut.position === 0 ? place : place + 1);
-    const isShortened = cut.position > 0 && cut.position < segment.byteSize;
-    const shortenedBytes = isShortened ? segment.byteSize - cut.position : 0;
+    // Scan the preceding segment even if `offset` is a segment boundary: after an interrupted compaction it can extend
+    // past the next segment's base offset.
+    const segmentIndex = segments.findLastIndex(({ baseOffset }) => baseOffset < offset);
+    const segment = segments[segmentIndex];
+    if (segment === undefined) return planRemoveAll(directory, offset, segments);
+    const point = await findTruncationPoint(
+      fileSystem,
+      segment,
+      offset,
+      segments[segmentIndex + 1] === undefined,
+    );
+    // No visible record remains if the batch starts before the log start offset.
+    if (point.endOffset < start) return planRemoveAll(directory, start, segments);
+    const removed = segments.slice(point.position === 0 ? segmentIndex : segmentIndex + 1);
+    const isShortened = point.position > 0 && point.position < segment.byteSize;
+    const shortenedBytes = isShortened ? segment.byteSize - point.position : 0;
     return {
       directory,
-      endOffset: cut.endOffset,
-      shortened: isShortened ? { segment, position: cut.position } : undefined,
+      endOffset: point.endOffset,
+      shortened: isShortened ? { segment, position: point.position } : undefined,
       removed,
       cutBytes: removed.reduce((sum, { byteSize }) => sum + byteSize, shortenedBytes),
-      kept: segments.slice(0, cut.position < segment.byteSize ? place : place + 1),
+      kept: segments.slice(0, point.position < segment.byteSize ? segmentIndex : segmentIndex + 1),
     };
   } catch (error) {
     throw storageErrorOf(error, `reading ${directory}`);
@@ -81,9 +82,7 @@ export async function planCut(fileSystem: FileSystem, directory: string, offset:
 }
 
 /**
- * Does it.
- * @param index the log's rows in it; undefined when there is no index
- * @throws StorageError io, disk-full; the log opens all the same, and the cut can be made again
+ * Executes a plan. After an error the log still opens and the call can be retried. @throws StorageError io, disk-full
  */
 export async function cutLog(
   fileSystem: FileSystem,
@@ -93,7 +92,7 @@ export async function cutLog(
   const { directory, shortened, removed } = plan;
   try {
     if (index !== undefined) await dropRows(plan, new OffsetIndex(index.database, index.logId));
-    await takeBackPromises(fileSystem, plan);
+    await rewindCheckpoints(fileSystem, plan);
     for (const { path } of [...removed].reverse()) {
       await fileSystem.rename(path, join(directory, cutFileName(basename(path), 0)));
       await fileSystem.syncDirectory(directory);
@@ -101,11 +100,11 @@ export async function cutLog(
     if (shortened !== undefined) await shorten(fileSystem, directory, shortened);
     await writeLeaderEpochs(fileSystem, directory, epochStarts(segmentListOf(plan)));
   } catch (error) {
-    throw storageErrorOf(error, `cutting ${directory}`);
+    throw storageErrorOf(error, `truncating ${directory}`);
   }
 }
 
-function wholeCut(directory: string, endOffset: number, removed: readonly CheckedSegment[]): CutPlan {
+function planRemoveAll(directory: string, endOffset: number, removed: readonly CheckedSegment[]): CutPlan {
   const cutBytes = removed.reduce((sum, { byteSize }) => sum + byteSize, 0);
   return { directory, endOffset, shortened: undefined, removed, cutBytes, kept: [] };
 }
@@ -126,8 +125,8 @@ async function segmentsIn(fileSystem: FileSystem, directory: string): Promise<Ch
   return [...segments, { ...newest, byteSize }];
 }
 
-/** Where the first batch begins that covers `offset` or lies above, and where the log ends without it. */
-async function cutPlaceIn(
+/** Returns the position of the first batch that ends at or after `offset`, and the resulting log end offset. */
+async function findTruncationPoint(
   fileSystem: FileSystem,
   segment: CheckedSegment,
   offset: number,
@@ -135,14 +134,14 @@ async function cutPlaceIn(
 ): Promise<{ readonly position: number; readonly endOffset: number }> {
   let endOffset = segment.baseOffset;
   for await (const part of inspectBatches(fileSystem, segment.path, segment.byteSize)) {
-    if (part.kind === 'damage') {
+    if (part.kind === 'invalid') {
       if (endOffset === offset) return { position: part.position, endOffset };
-      const damage = `${segment.path} is damaged at byte ${part.position}, offset ${endOffset}`;
-      throw new StorageError('corrupt', `${damage}: it can be cut there (--at ${endOffset}) or below`);
+      const problem = `${segment.path} is corrupt at byte ${part.position}, offset ${endOffset}`;
+      throw new StorageError('corrupt', `${problem}: truncate at that offset (--at ${endOffset}) or earlier`);
     }
     const { view, at, position } = part;
     if (batchLastOffsetAt(view, at) >= offset) {
-      // Behind a hole the log ends where the hole begins.
+      // If an offset gap precedes the batch, the log ends at the start of the gap.
       return { position, endOffset: Math.min(endOffset, batchBaseOffsetAt(view, at)) };
     }
     endOffset = batchLastOffsetAt(view, at) + 1;
@@ -150,17 +149,17 @@ async function cutPlaceIn(
   if (offset > endOffset && isNewest) {
     throw new StorageError(
       'offset-out-of-range',
-      `${segment.path} ends at offset ${endOffset}, below ${offset}`,
+      `offset ${offset} is past the end offset ${endOffset} of ${segment.path}`,
     );
   }
   return { position: segment.byteSize, endOffset };
 }
 
 /**
- * Manifest and checkpoint no longer say that what is going to be cut is on disk; snapshots of it go. The manifest is
- * written in any case: without a file left, it alone says where the log ends and which epochs there were.
+ * Rewinds the manifest and removes checkpoints and snapshots past the new end. The manifest is always written, because
+ * if no segment remains it is the only record of the end offset and leader epoch.
  */
-async function takeBackPromises(fileSystem: FileSystem, plan: CutPlan): Promise<void> {
+async function rewindCheckpoints(fileSystem: FileSystem, plan: CutPlan): Promise<void> {
   const { directory, endOffset, kept, removed, shortened } = plan;
   const files = [...kept, ...(shortened === undefined ? [] : [shortened.segment])];
   const manifest = await readManifest(fileSystem, directory);
@@ -176,9 +175,9 @@ async function takeBackPromises(fileSystem: FileSystem, plan: CutPlan): Promise<
   if (checkpoint === undefined || checkpoint.logEndOffset > endOffset) {
     await removeIfThere(fileSystem, join(directory, CHECKPOINT_FILE));
   } else {
-    // What ended transactions may be cut: the next opening has to look for those that are open again.
-    const { stableOffset: _gone, ...left } = checkpoint;
-    await writeCheckpoint(fileSystem, directory, left, 'durable');
+    // Transaction markers may be removed, so recovery must search for open transactions again.
+    const { stableOffset: _stale, ...rest } = checkpoint;
+    await writeCheckpoint(fileSystem, directory, rest, 'durable');
   }
   const snapshot = await readProducerSnapshot(fileSystem, directory);
   if (snapshot === undefined || snapshot.logEndOffset > endOffset) {
@@ -198,8 +197,8 @@ async function shorten(
 ): Promise<void> {
   const file = await fileSystem.open(segment.path, 'write');
   try {
-    const aside = join(directory, cutFileName(basename(segment.path), position));
-    await keepAside({ fileSystem }, aside, file, position, segment.byteSize - position);
+    const backup = join(directory, cutFileName(basename(segment.path), position));
+    await keepAside({ fileSystem }, backup, file, position, segment.byteSize - position);
     await fileSystem.syncDirectory(directory);
     await file.truncate(position);
     await file.datasync();
@@ -208,7 +207,7 @@ async function shorten(
   }
 }
 
-/** The cut segment's rows too: its last entries lead behind its end, and its name may stay the newest. */
+/** Includes the shortened segment, whose last entries would point past its new end. */
 async function dropRows(plan: CutPlan, index: OffsetIndex): Promise<void> {
   const segments = [...plan.removed, ...(plan.shortened === undefined ? [] : [plan.shortened.segment])];
   for (const { leaderEpoch, baseOffset } of segments) {

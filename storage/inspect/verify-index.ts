@@ -1,5 +1,4 @@
-// Checks what the index says of one log against the log. An index that is missing or behind is right: it is made anew
-// when somebody looks for it. One that leads astray is not.
+// Compares a log's index with its segments. Missing entries are rebuilt on demand, so only incorrect ones are errors.
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { errorCodeOf, storageErrorOf } from '../errors.ts';
@@ -19,23 +18,22 @@ import {
 import type { Findings, InspectionTotals } from './findings.ts';
 import type { CheckedBatch, CheckedSegment, SegmentFindings } from './verify-segment.ts';
 
-/** Of one log: the database and the log's key in it. */
 export interface InspectedIndex {
   readonly database: IndexDatabase;
   readonly logId: number;
 }
 
-const HIGHEST = 0xffffffff;
+const UINT32_MAX = 0xffffffff;
 const NO_TRANSACTIONS: TransactionSummary = new SegmentTransactions().summary;
 
-/** The entries of one segment, held against its batches in the order of both. */
+/** Walks one segment's index entries in step with its batches. */
 export class SegmentIndexCheck {
   readonly #index: InspectedIndex;
   readonly #segment: CheckedSegment;
   readonly #findings: Findings;
   readonly #totals: InspectionTotals;
   readonly #runs: IndexRun[] = [];
-  /** By control batch. */
+  /** Rebuilt from the control batches. */
   readonly #transactions = new SegmentTransactions();
   #run = 0;
   #entry = 0;
@@ -47,18 +45,18 @@ export class SegmentIndexCheck {
     this.#totals = totals;
   }
 
-  /** Reads the segment's rows: some megabytes at most. */
+  /** Loads the segment's rows, a few megabytes at most. */
   async load(): Promise<void> {
     for await (const row of this.#rowsOf(SPACE_OFFSETS)) {
       const run = runOf(row);
-      if (run === undefined) this.#wrong(readInt64(viewOf(row.key), 13), 'a row is no run of entries');
+      if (run === undefined) this.#report(readInt64(viewOf(row.key), 13), 'malformed row');
       else this.#runs.push(run);
     }
     this.#runs.reverse();
     this.#checkOrder();
   }
 
-  /** A good batch of the segment. */
+  /** Call for each valid batch, in order. */
   note({ baseOffset, position, maxTimestampBeforeMs, producerId, aborts, control }: CheckedBatch): void {
     if (control !== undefined) this.#transactions.note(baseOffset, producerId, aborts, control);
     for (;;) {
@@ -67,23 +65,22 @@ export class SegmentIndexCheck {
       const entry = run.entryAt(this.#entry);
       if (entry.position > position) return;
       if (entry.position < position) {
-        this.#wrong(entry.offset, `the entry leads to byte ${entry.position}, where no batch begins`);
+        this.#report(entry.offset, `the entry points to byte ${entry.position}, where no batch begins`);
       } else if (entry.offset !== baseOffset) {
-        const found = `the batch of ${baseOffset} begins`;
-        this.#wrong(entry.offset, `the entry leads to byte ${position}, where ${found}`);
+        const found = `batch ${baseOffset} begins`;
+        this.#report(entry.offset, `the entry points to byte ${position}, where ${found}`);
       } else if (entry.maxTimestampBeforeMs !== maxTimestampBeforeMs) {
-        const says = `largest timestamp before ${entry.maxTimestampBeforeMs}`;
-        this.#wrong(entry.offset, `the entry says ${says}, and it is ${maxTimestampBeforeMs ?? 'none'}`);
+        const actual = `preceding max timestamp ${entry.maxTimestampBeforeMs}`;
+        this.#report(entry.offset, `the entry has ${actual}, expected ${maxTimestampBeforeMs ?? 'none'}`);
       }
       this.#next(run);
     }
   }
 
-  /** The segment has been read. */
   async finish(found: SegmentFindings): Promise<void> {
     for (let run = this.#runs[this.#run]; run !== undefined; run = this.#runs[this.#run]) {
       const { offset, position } = run.entryAt(this.#entry);
-      this.#wrong(offset, `the entry leads to byte ${position}, behind the last batch`);
+      this.#report(offset, `the entry points to byte ${position}, past the last batch`);
       this.#next(run);
     }
     await this.#checkTimes();
@@ -102,11 +99,12 @@ export class SegmentIndexCheck {
     let offset = -1;
     let position = 0;
     for (const run of this.#runs) {
-      if (run.offsetAt(0) !== run.firstOffset) this.#wrong(run.firstOffset, 'a run begins above its key');
+      if (run.offsetAt(0) !== run.firstOffset)
+        this.#report(run.firstOffset, 'row key and first entry differ');
       for (let index = 0; index < run.length; index++) {
         const entry = run.entryAt(index);
         if (entry.offset <= offset || entry.position <= position) {
-          this.#wrong(entry.offset, 'the entries do not rise with offset and position');
+          this.#report(entry.offset, 'entries are not in ascending offset and position order');
         }
         offset = entry.offset;
         position = entry.position;
@@ -114,7 +112,7 @@ export class SegmentIndexCheck {
     }
   }
 
-  /** Each row of times names the run whose first entry has that largest timestamp before it. */
+  /** Each time row must point to the run whose first entry has that timestamp as its preceding maximum. */
   async #checkTimes(): Promise<void> {
     const firstTimes = new Map(this.#runs.map((run) => [run.firstOffset, run.maxTimestampBeforeAt(0)]));
     for await (const { key, value } of this.#rowsOf(SPACE_TIMES)) {
@@ -122,9 +120,9 @@ export class SegmentIndexCheck {
       const timestampMs = ((view.getUint32(13) ^ 0x80000000) | 0) * 4294967296 + view.getUint32(17);
       const offset = value.length === 8 ? readInt64(viewOf(value), 0) : -1;
       const first = firstTimes.get(offset);
-      if (first === undefined) this.#wrong(offset, `the row of time ${timestampMs} names no run`);
+      if (first === undefined) this.#report(offset, `time row ${timestampMs} points to a missing offset row`);
       else if (first !== timestampMs) {
-        this.#wrong(offset, `the row of time ${timestampMs} names a run that begins with time ${first}`);
+        this.#report(offset, `time row ${timestampMs} points to an offset row with timestamp ${first}`);
       }
     }
   }
@@ -136,24 +134,27 @@ export class SegmentIndexCheck {
     const times = await new OffsetIndex(database, logId).times(segment);
     if (times === undefined) return;
     if (times.firstTimestampMs !== firstTimestampMs || times.maxTimestampMs !== maxTimestampMs) {
-      const says = `first timestamp ${times.firstTimestampMs} and max timestamp ${times.maxTimestampMs}`;
-      this.#wrong(baseOffset, `the summary says ${says}, not ${firstTimestampMs} and ${maxTimestampMs}`);
+      const actual = `first timestamp ${times.firstTimestampMs} and max timestamp ${times.maxTimestampMs}`;
+      this.#report(
+        baseOffset,
+        `the summary has ${actual}, expected ${firstTimestampMs} and ${maxTimestampMs}`,
+      );
     }
     await this.#checkAborted(segment, times.transactions ?? NO_TRANSACTIONS);
   }
 
-  /** A segment whose summary is right has a row for each run of aborted transactions. */
-  async #checkAborted(segment: Segment, told: TransactionSummary): Promise<void> {
+  /** A segment with a valid summary must have a row for each run of aborted transactions. */
+  async #checkAborted(segment: Segment, stored: TransactionSummary): Promise<void> {
     const { baseOffset } = this.#segment;
     const { summary, runs } = this.#transactions;
     const { abortedCount, firstOffsetMin, stableOffset } = summary;
     const isSame =
-      told.abortedCount === abortedCount &&
-      told.firstOffsetMin === firstOffsetMin &&
-      told.stableOffset === stableOffset;
+      stored.abortedCount === abortedCount &&
+      stored.firstOffsetMin === firstOffsetMin &&
+      stored.stableOffset === stableOffset;
     if (!isSame) {
-      const aborted = `${told.abortedCount} aborted transactions, and that ${told.stableOffset} was stable`;
-      this.#wrong(baseOffset, `the summary says ${aborted}, and it is ${abortedCount} and ${stableOffset}`);
+      const aborted = `${stored.abortedCount} aborted transactions and stable offset ${stored.stableOffset}`;
+      this.#report(baseOffset, `the summary has ${aborted}, expected ${abortedCount} and ${stableOffset}`);
       return;
     }
     const { database, logId } = this.#index;
@@ -162,30 +163,29 @@ export class SegmentIndexCheck {
       const length = run.length * ABORTED_BYTES;
       const row = await index.abortedRun(segment, number, run.length);
       const offset = run.lastOffsetAt(0);
-      if (row === undefined) this.#wrong(offset, 'a row of aborted transactions is lost');
+      if (row === undefined) this.#report(offset, 'a row of aborted transactions is missing');
       else if (row.bytes.compare(run.bytes, 0, length, 0, length) !== 0) {
-        this.#wrong(offset, 'a row of aborted transactions says something else than the control batches');
+        this.#report(offset, 'a row of aborted transactions does not match the control batches');
       }
     }
   }
 
-  /** From the highest key to the lowest. */
   #rowsOf(space: number): AsyncGenerator<IndexRow, void, undefined> {
     const { database, logId } = this.#index;
     const { baseOffset } = this.#segment;
     return rowsBetween(
       database,
       indexKey(space, logId, baseOffset, 0, 0),
-      indexKey(space, logId, baseOffset, HIGHEST, HIGHEST),
+      indexKey(space, logId, baseOffset, UINT32_MAX, UINT32_MAX),
     );
   }
 
-  #wrong(offset: number, message: string): void {
+  #report(offset: number, message: string): void {
     this.#findings.error('index', { path: this.#segment.path, offset }, `index: ${message}`);
   }
 }
 
-/** Rows of segments that are not there: an unlink came between, and a crash. They are in nobody's way. */
+/** Warns about the harmless rows that remain if the hub crashes just after deleting a segment. */
 export async function checkLeftOverRows(
   { database, logId }: InspectedIndex,
   directory: string,
@@ -194,7 +194,7 @@ export async function checkLeftOverRows(
 ): Promise<void> {
   for (const space of SPACES) {
     const low = indexKey(space, logId, 0, 0, 0);
-    let high = indexKey(space, logId, Number.MAX_SAFE_INTEGER, HIGHEST, HIGHEST);
+    let high = indexKey(space, logId, Number.MAX_SAFE_INTEGER, UINT32_MAX, UINT32_MAX);
     for (
       let row = await database.floor(low, high);
       row !== undefined;
@@ -202,16 +202,16 @@ export async function checkLeftOverRows(
     ) {
       const base = readInt64(viewOf(row.key), 5);
       if (!segmentBases.has(base)) {
-        const what = `index: rows of a segment ${base} that is not there`;
-        findings.warning('left-over', { path: directory, offset: base }, what);
+        const message = `index: orphaned rows of deleted segment ${base}`;
+        findings.warning('left-over', { path: directory, offset: base }, message);
       }
       if (base === 0) break;
-      high = indexKey(space, logId, base - 1, HIGHEST, HIGHEST);
+      high = indexKey(space, logId, base - 1, UINT32_MAX, UINT32_MAX);
     }
   }
 }
 
-/** From the highest key to the lowest. The interface under the index has no other way to step. */
+/** Iterates in descending key order, because IndexDatabase offers only `floor`. */
 async function* rowsBetween(
   database: IndexDatabase,
   low: Buffer,
@@ -227,17 +227,17 @@ async function* rowsBetween(
   }
 }
 
-/** The key right below another of the same length. */
+/** Decrements a fixed-length key. */
 function keyBefore(key: Buffer): Buffer {
   const before = Buffer.from(key);
   for (let at = before.length - 1; at >= 0; at--) {
     if (before[at] !== 0) {
-      before[at]!--; // at is within the key
+      before[at]!--;
       return before;
     }
     before[at] = 0xff;
   }
-  assert(false, 'a key is above the lowest');
+  assert(false, 'cannot decrement the all-zero key');
 }
 
 /**
@@ -255,6 +255,6 @@ export async function openInspectedIndex(
     if (errorCodeOf(error) === 'ENOENT') return undefined;
     throw storageErrorOf(error, `reading ${directory}`);
   }
-  // Rows that are damaged read as empty ones, which are no entries: that is told by whoever checks them.
+  // A row with a bad checksum reads as empty, and the checks report it as malformed.
   return withChecksums(await openExistingLevelIndex(directory), () => {});
 }

@@ -1,5 +1,4 @@
-// Checks the small files of a log and of the directories above it against the log. None of them is the truth, so a
-// file that is missing is no finding; one that says what cannot be is.
+// Checks metadata files against the log. The segments are authoritative, so a missing metadata file is not a finding.
 import { join } from 'node:path';
 import { NOTHING_COMPACTED, readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { StorageError } from '../errors.ts';
@@ -28,33 +27,34 @@ import type { Findings } from './findings.ts';
 import type { CheckedSegment } from './verify-segment.ts';
 
 export interface LogBounds {
-  /** In order. */
   readonly segments: readonly CheckedSegment[];
-  /** Where the log's good batches end; undefined when it has none. */
+  /** The offset after the last valid batch, or undefined for an empty log. */
   readonly endOffset: number | undefined;
-  /** The offset that comes where the checkpoint says; undefined when no batch ends there. */
+  /** The offset at the checkpoint's byte position, or undefined if that is not a batch boundary. */
   readonly checkpointOffset: number | undefined;
-  readonly newestIsDamaged: boolean;
-  readonly isDamaged: boolean;
+  readonly newestIsCorrupt: boolean;
+  readonly isCorrupt: boolean;
 }
 
-export interface Promises {
+export interface RecoveryFiles {
   readonly manifest: Manifest | undefined;
   readonly checkpoint: RecoveryCheckpoint | undefined;
 }
 
-/** The manifest and the checkpoint, for what they promise; what is wrong in themselves is told. */
-export async function readPromises(
+/** Reads the manifest and the recovery checkpoint, and reports unreadable ones. */
+export async function readRecoveryFiles(
   fileSystem: FileSystem,
   directory: string,
   names: readonly string[],
   findings: Findings,
-): Promise<Promises> {
+): Promise<RecoveryFiles> {
   const manifest = names.includes(MANIFEST_FILE)
-    ? await parsed(join(directory, MANIFEST_FILE), findings, () => readManifest(fileSystem, directory))
+    ? await readOrReport(join(directory, MANIFEST_FILE), findings, () => readManifest(fileSystem, directory))
     : undefined;
   const checkpoint = names.includes(CHECKPOINT_FILE)
-    ? await parsed(join(directory, CHECKPOINT_FILE), findings, () => readCheckpoint(fileSystem, directory))
+    ? await readOrReport(join(directory, CHECKPOINT_FILE), findings, () =>
+        readCheckpoint(fileSystem, directory),
+      )
     : undefined;
   return { manifest, checkpoint };
 }
@@ -68,25 +68,25 @@ export function checkManifest(
   const path = join(directory, MANIFEST_FILE);
   const end = Math.max(endOffset ?? 0, logStartOffset);
   if (highWatermark > end) {
-    const lost = `the manifest says that all below ${highWatermark} was on disk, and the log ends at ${end}`;
-    findings.error('records-missing', { path, offset: end }, lost);
+    const message = `the manifest has high watermark ${highWatermark}, but the log ends at ${end}`;
+    findings.error('records-missing', { path, offset: end }, message);
   }
   if (endOffset !== undefined && logStartOffset > endOffset) {
-    // Records that were deleted before they were on disk. All that is left goes with the next opening.
-    const beyond = `the log starts at ${logStartOffset}, and its last batch ends at ${endOffset}`;
-    findings.warning('small-file', { path, offset: logStartOffset }, beyond);
+    // Records were deleted before they were flushed. Recovery removes the remaining segments.
+    const message = `the log starts at ${logStartOffset}, but its last batch ends at ${endOffset}`;
+    findings.warning('small-file', { path, offset: logStartOffset }, message);
   }
   const first = segments[0];
   if (first !== undefined && first.baseOffset > logStartOffset) {
-    const starts = `the log starts at ${logStartOffset}, and its first file at ${first.baseOffset}`;
-    findings.error('records-missing', { path, offset: logStartOffset }, starts);
+    const message = `the log starts at ${logStartOffset}, but its first segment starts at ${first.baseOffset}`;
+    findings.error('records-missing', { path, offset: logStartOffset }, message);
   }
 }
 
 export function checkCheckpoint(
   directory: string,
   { segmentBase, bytePosition, logEndOffset }: RecoveryCheckpoint,
-  { segments, endOffset, checkpointOffset, newestIsDamaged }: LogBounds,
+  { segments, endOffset, checkpointOffset, newestIsCorrupt }: LogBounds,
   logStartOffset: number,
   findings: Findings,
 ): void {
@@ -94,23 +94,19 @@ export function checkCheckpoint(
   const newest = segments.at(-1);
   if (newest === undefined || endOffset === undefined) return;
   if (logEndOffset > Math.max(endOffset, logStartOffset)) {
-    const lost = `the checkpoint says that all below ${logEndOffset} was on disk, and the log ends at ${endOffset}`;
-    findings.error('records-missing', { path, offset: endOffset }, lost);
+    const message = `the checkpoint has log end offset ${logEndOffset}, but the log ends at ${endOffset}`;
+    findings.error('records-missing', { path, offset: endOffset }, message);
     return;
   }
-  // Of an older segment nothing can be said: it may have been compacted since. One that was beginning had nothing yet.
-  const isOfNewest = segmentBase === newest.baseOffset && logEndOffset >= segmentBase;
-  if (isOfNewest && checkpointOffset !== logEndOffset && !newestIsDamaged) {
-    const says = `offset ${logEndOffset} comes at byte ${bytePosition} of segment ${segmentBase}`;
-    findings.error(
-      'small-file',
-      { path, offset: logEndOffset },
-      `the checkpoint says that ${says}, it does not`,
-    );
+  // Only a position in the newest segment can be checked: older segments may have been compacted since.
+  const isInNewest = segmentBase === newest.baseOffset && logEndOffset >= segmentBase;
+  if (isInNewest && checkpointOffset !== logEndOffset && !newestIsCorrupt) {
+    const detail = `offset ${logEndOffset} at byte ${bytePosition} of segment ${segmentBase}`;
+    findings.error('small-file', { path, offset: logEndOffset }, `the checkpoint wrongly puts ${detail}`);
   }
 }
 
-/** How far the log is compacted; 0 without a checkpoint of it. One that is lost costs another compaction. */
+/** Returns the offset below which the log is compacted, or 0 without a compaction checkpoint. */
 export async function readCleanedOffset(
   fileSystem: FileSystem,
   directory: string,
@@ -121,12 +117,11 @@ export async function readCleanedOffset(
   const checkpoint = await readCompactionCheckpoint(fileSystem, directory);
   if (checkpoint === NOTHING_COMPACTED) {
     const path = join(directory, COMPACTION_CHECKPOINT_FILE);
-    findings.error('small-file', { path }, 'it cannot be read; everything will be compacted again');
+    findings.error('small-file', { path }, 'unreadable file; the whole log will be compacted again');
   }
   return checkpoint.cleanedOffset;
 }
 
-/** @param endOffset of the log */
 export function checkCleanedOffset(
   directory: string,
   cleanedOffset: number,
@@ -134,11 +129,11 @@ export function checkCleanedOffset(
   findings: Findings,
 ): void {
   if (cleanedOffset <= endOffset) return;
-  const place = { path: join(directory, COMPACTION_CHECKPOINT_FILE), offset: cleanedOffset };
-  findings.warning('small-file', place, `the log ends at ${endOffset}, below; it is ignored`);
+  const location = { path: join(directory, COMPACTION_CHECKPOINT_FILE), offset: cleanedOffset };
+  findings.warning('small-file', location, `the checkpoint is past the log end ${endOffset} and is ignored`);
 }
 
-/** The names of the files say it, and win; the file beside them is checked as far as files are left. */
+/** Compares the leader epoch file with the segment file names, which are authoritative. */
 export async function checkLeaderEpochs(
   fileSystem: FileSystem,
   directory: string,
@@ -150,28 +145,27 @@ export async function checkLeaderEpochs(
   const path = join(directory, LEADER_EPOCHS_FILE);
   const stored = await readJsonFile(fileSystem, path);
   if (!isEpochStarts(stored)) {
-    findings.error('small-file', { path }, 'it is not a rising list of epochs and their first offsets');
+    findings.error('small-file', { path }, 'expected an ascending list of epochs and start offsets');
     return;
   }
   const first = segments[0];
   if (first === undefined) return;
   const list = segments.map(({ leaderEpoch, baseOffset }) => new Segment(directory, leaderEpoch, baseOffset));
-  const starts = new Map(epochStarts(new SegmentList(list)));
+  const message = new Map(epochStarts(new SegmentList(list)));
   for (const [epoch, offset] of stored) {
-    const start = starts.get(epoch);
-    const isRight =
+    const start = message.get(epoch);
+    const isValid =
       start === offset ||
-      // Of what retention took, and of a file that was left without a batch, it may still tell.
+      // The file may still list epochs whose segments were deleted by retention or were empty.
       (offset < first.baseOffset && (start === undefined || start === first.baseOffset)) ||
       (start === undefined && offset >= (endOffset ?? first.baseOffset));
-    if (isRight) continue;
-    const says = start === undefined ? 'no file has it' : `its first file begins at ${start}`;
-    // Written behind everybody's back, and read by nobody: a write of it that failed is made up for by the next.
-    findings.warning('small-file', { path, offset }, `epoch ${epoch} began at ${offset}, and ${says}`);
+    if (isValid) continue;
+    const detail = start === undefined ? 'no segment has that epoch' : `its first segment starts at ${start}`;
+    // Only a warning: the hub writes this file in the background and never reads it.
+    findings.warning('small-file', { path, offset }, `epoch ${epoch} starts at ${offset}, but ${detail}`);
   }
 }
 
-/** `node.json` of a data directory. */
 export async function checkNodeFile(
   fileSystem: FileSystem,
   dataDirectory: string,
@@ -184,11 +178,11 @@ export async function checkNodeFile(
     typeof fields['nodeId'] === 'number' &&
     typeof fields['cleanStop'] === 'boolean'
       ? undefined
-      : 'it does not say whose data this is',
+      : 'missing or invalid clusterId, diskId, nodeId or cleanStop',
   );
 }
 
-/** @param expectedId of the topic of this name, where it is known */
+/** @param expectedId the topic ID in the MetaStore, if available */
 export async function checkTopicFile(
   fileSystem: FileSystem,
   topicDirectory: string,
@@ -197,9 +191,9 @@ export async function checkTopicFile(
 ): Promise<void> {
   const path = join(topicDirectory, TOPIC_FILE);
   await checkVersioned(fileSystem, path, FORMAT_VERSION, findings, ({ topicId }) => {
-    if (typeof topicId !== 'string') return 'it does not say which incarnation of the topic this is';
+    if (typeof topicId !== 'string') return 'missing or invalid topicId';
     if (expectedId === undefined || topicId === expectedId) return undefined;
-    return `this is incarnation ${topicId} of the topic, and the one that is known is ${expectedId}`;
+    return `topic ID ${topicId} does not match ${expectedId} in meta/`;
   });
 }
 
@@ -212,7 +206,7 @@ async function checkVersioned(
 ): Promise<void> {
   const content = await readJsonFile(fileSystem, path);
   if (content === undefined) return;
-  await parsed(path, findings, async () => {
+  await readOrReport(path, findings, async () => {
     const fields = asFields(content);
     refuseNewer(fields?.['formatVersion'], path, supportedVersion);
     if (fields === undefined) return undefined;
@@ -222,19 +216,19 @@ async function checkVersioned(
   });
 }
 
-/** Undefined, and told, when the file says nothing or is of a newer format. */
-export async function parsed<Content>(
+/** Reports a finding and returns undefined if the file is unreadable or has a newer format. */
+async function readOrReport<Content>(
   path: string,
   findings: Findings,
   read: () => Promise<Content | undefined>,
 ): Promise<Content | undefined> {
   try {
     const content = await read();
-    // A power failure right behind a stop may leave an empty checkpoint, and the next opening ignores it.
+    // A power failure just after shutdown can leave an empty checkpoint, which recovery ignores.
     if (content === undefined) {
-      const isHelpful = path.endsWith(CHECKPOINT_FILE);
-      if (isHelpful) findings.warning('small-file', { path }, 'it cannot be read, and is ignored');
-      else findings.error('small-file', { path }, 'it cannot be read');
+      const isOptional = path.endsWith(CHECKPOINT_FILE);
+      if (isOptional) findings.warning('small-file', { path }, 'unreadable file; recovery ignores it');
+      else findings.error('small-file', { path }, 'unreadable file');
     }
     return content;
   } catch (error) {
@@ -246,12 +240,12 @@ export async function parsed<Content>(
 
 function isEpochStarts(value: unknown): value is readonly EpochStart[] {
   if (!Array.isArray(value)) return false;
-  let before: EpochStart = [-1, -1];
+  let previous: EpochStart = [-1, -1];
   for (const entry of value as unknown[]) {
     if (!Array.isArray(entry) || entry.length !== 2 || !isOffset(entry[0]) || !isOffset(entry[1]))
       return false;
-    if (entry[0] <= before[0] || entry[1] < before[1]) return false;
-    before = [entry[0], entry[1]];
+    if (entry[0] <= previous[0] || entry[1] < previous[1]) return false;
+    previous = [entry[0], entry[1]];
   }
   return true;
 }

@@ -1,5 +1,4 @@
-// Checks the snapshot of a log's producers against its batches: what it remembers has to lie where it says. One that
-// cannot be read or does not fit is ignored by an opening, which reads the log instead.
+// Checks that each batch in the producer snapshot exists in the log.
 import { join } from 'node:path';
 import { PRODUCER_SNAPSHOT_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -7,20 +6,19 @@ import { type ProducerSnapshot, readProducerSnapshot } from '../producers/snapsh
 import type { Findings } from './findings.ts';
 import type { CheckedBatch } from './verify-segment.ts';
 
-interface RememberedBatch {
+interface SnapshotBatch {
   readonly producerId: number;
   readonly epoch: number;
   readonly baseSequence: number;
   readonly endOffset: number;
 }
 
-/** The remembered batches, held against those of the log as they come. */
 export class ProducerSnapshotCheck {
   readonly #path: string;
   readonly #snapshot: ProducerSnapshot;
   readonly #findings: Findings;
-  /** By base offset; what the log has borne out is taken out. */
-  readonly #remembered = new Map<number, RememberedBatch>();
+  /** Snapshot batches not yet seen in the log, by base offset. */
+  readonly #unmatched = new Map<number, SnapshotBatch>();
 
   constructor(path: string, snapshot: ProducerSnapshot, findings: Findings) {
     this.#path = path;
@@ -29,53 +27,45 @@ export class ProducerSnapshotCheck {
     for (const { producerId, epoch, batches } of snapshot.producers) {
       for (const { baseOffset, baseSequence, recordCount } of batches) {
         const batch = { producerId, epoch, baseSequence, endOffset: baseOffset + recordCount };
-        this.#remembered.set(baseOffset, batch);
+        this.#unmatched.set(baseOffset, batch);
       }
     }
   }
 
-  /** A good batch of the log. */
   note({ baseOffset, endOffset, producerId, producerEpoch, baseSequence }: CheckedBatch): void {
-    const known = this.#remembered.get(baseOffset);
-    if (known === undefined) return;
-    this.#remembered.delete(baseOffset);
-    const isRight =
-      known.producerId === producerId &&
-      known.epoch === producerEpoch &&
-      known.baseSequence === baseSequence &&
-      known.endOffset === endOffset;
-    if (isRight) return;
-    const says = `producer ${known.producerId}, epoch ${known.epoch}, sequence ${known.baseSequence}`;
-    this.#wrong(baseOffset, `the snapshot has a batch of ${says} there, and the log another one`);
+    const expected = this.#unmatched.get(baseOffset);
+    if (expected === undefined) return;
+    this.#unmatched.delete(baseOffset);
+    const matches =
+      expected.producerId === producerId &&
+      expected.epoch === producerEpoch &&
+      expected.baseSequence === baseSequence &&
+      expected.endOffset === endOffset;
+    if (matches) return;
+    const detail = `producer ${expected.producerId}, epoch ${expected.epoch}, sequence ${expected.baseSequence}`;
+    this.#report(baseOffset, `the snapshot entry (${detail}) does not match the batch in the log`);
   }
 
-  /**
-   * All batches have come.
-   * @param hasAllBatches whether every batch from `startOffset` on must be there: none was compacted away or damaged
-   */
+  /** @param hasAllBatches false if compaction or corruption may have removed batches */
   finish(startOffset: number, logEndOffset: number, hasAllBatches: boolean): void {
     if (this.#snapshot.logEndOffset > logEndOffset) {
-      const place = { path: this.#path, offset: this.#snapshot.logEndOffset };
-      this.#findings.warning(
-        'small-file',
-        place,
-        'the snapshot speaks of more than there is, and is ignored',
-      );
+      const location = { path: this.#path, offset: this.#snapshot.logEndOffset };
+      this.#findings.warning('small-file', location, 'the snapshot is past the log end and is ignored');
       return;
     }
     if (!hasAllBatches) return;
-    for (const [baseOffset, { producerId }] of this.#remembered) {
+    for (const [baseOffset, { producerId }] of this.#unmatched) {
       if (baseOffset < startOffset) continue;
-      this.#wrong(baseOffset, `the snapshot has a batch of producer ${producerId} there, and the log none`);
+      this.#report(baseOffset, `the snapshot lists a batch of producer ${producerId} that is not in the log`);
     }
   }
 
-  #wrong(offset: number, message: string): void {
+  #report(offset: number, message: string): void {
     this.#findings.error('small-file', { path: this.#path, offset }, message);
   }
 }
 
-/** Undefined when there is no snapshot, or none that can be read, which is told. */
+/** Returns undefined if the snapshot is missing or unreadable. */
 export async function checkProducerSnapshot(
   fileSystem: FileSystem,
   directory: string,
@@ -86,7 +76,7 @@ export async function checkProducerSnapshot(
   const path = join(directory, PRODUCER_SNAPSHOT_FILE);
   const snapshot = await readProducerSnapshot(fileSystem, directory);
   if (snapshot !== undefined) return new ProducerSnapshotCheck(path, snapshot, findings);
-  // A power failure right behind a stop may leave it so.
-  findings.warning('small-file', { path }, 'it cannot be read, and is ignored');
+  // A power failure just after shutdown can cause this.
+  findings.warning('small-file', { path }, 'unreadable file; recovery ignores it');
   return undefined;
 }

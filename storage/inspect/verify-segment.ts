@@ -1,5 +1,4 @@
-// Checks one segment file by itself: every checksum, every frame, every number of a batch frame against the records,
-// and the order of offsets. Which holes are explained, and whether the end is torn, depends on what lies beside it.
+// Checks the checksums, frames, batch headers and offset order of one segment. The caller evaluates offset gaps.
 
 import type { FileSystem } from '../files/file-system.ts';
 import { type ControlRecord, controlRecordOf } from '../format/control-record.ts';
@@ -22,9 +21,9 @@ import {
   batchMaxTimestampAt,
   readInt64,
 } from '../format/frame.ts';
-import { type InspectedBatch, type InspectedDamage, inspectBatches } from './batches.ts';
-import { DAMAGE } from './dump.ts';
-import type { Findings, InspectionTotals, Place } from './findings.ts';
+import { type InspectedBatch, type InvalidRange, inspectBatches } from './batches.ts';
+import { INVALID_REASONS } from './dump.ts';
+import type { FindingLocation, Findings, InspectionTotals } from './findings.ts';
 import { batchFrameProblem, RecordFrame } from './frames.ts';
 
 export interface CheckedSegment {
@@ -34,12 +33,12 @@ export interface CheckedSegment {
   readonly byteSize: number;
 }
 
-export interface SegmentSurroundings {
-  /** Only the newest can end in a torn batch. */
+interface SegmentContext {
+  /** Only the newest segment can end in a torn write. */
   readonly isNewest: boolean;
-  /** What lies below it was on disk once. */
-  readonly provenOffset: number;
-  /** Called with each good batch, in order. */
+  /** Records below this offset are known to have been flushed. */
+  readonly flushedOffset: number;
+  /** Called for each valid batch, in order. */
   readonly onBatch: (batch: CheckedBatch) => void;
 }
 
@@ -48,57 +47,55 @@ export interface CheckedBatch {
   readonly position: number;
   readonly endOffset: number;
   readonly endPosition: number;
-  /** −1 = none. */
+  /** -1 without a producer. */
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly baseSequence: number;
   readonly isTransactional: boolean;
   readonly isControl: boolean;
   readonly aborts: boolean;
-  /** Of a control batch that says how a transaction ended. */
+  /** The transaction marker of a control batch. */
   readonly control: ControlRecord | undefined;
-  /** Of the batches before it in the segment; undefined for the first. */
+  /** The maximum over the segment's earlier batches; undefined for the first batch. */
   readonly maxTimestampBeforeMs: number | undefined;
 }
 
-/** Offsets from `fromOffset` to before `toOffset` that no batch of the segment covers. */
-export interface Hole {
+/** An offset gap `[fromOffset, toOffset)` that no batch covers. */
+interface Hole {
   readonly position: number;
   readonly fromOffset: number;
   readonly toOffset: number;
 }
 
 export interface SegmentFindings {
-  /** One past the last offset that a good batch covers; the base offset when there is none. */
+  /** The offset after the last valid batch, or the base offset if there is none. */
   readonly endOffset: number;
-  /** Where the last good batch ends. */
   readonly endPosition: number;
-  /** Undefined without a batch. */
+  /** Undefined for an empty segment. */
   readonly firstTimestampMs: number | undefined;
   readonly maxTimestampMs: number | undefined;
-  readonly isDamaged: boolean;
+  readonly isCorrupt: boolean;
   readonly holes: readonly Hole[];
-  /** Whether some batch covers more offsets than it has records: compaction was here. */
-  readonly hasThinnedBatches: boolean;
+  /** Whether a batch spans more offsets than it has records. */
+  readonly hasCompactedBatches: boolean;
 }
 
 const KNOWN_ATTRIBUTES =
   ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL | ATTRIBUTE_LOG_APPEND_TIME | ATTRIBUTE_ABORTS;
 
-/** Throws errors of the file system. */
 export function checkSegment(
   fileSystem: FileSystem,
   segment: CheckedSegment,
-  surroundings: SegmentSurroundings,
+  context: SegmentContext,
   findings: Findings,
   totals: InspectionTotals,
 ): Promise<SegmentFindings> {
-  return new SegmentCheck(segment, surroundings, findings, totals).run(fileSystem);
+  return new SegmentCheck(segment, context, findings, totals).run(fileSystem);
 }
 
 class SegmentCheck {
   readonly #segment: CheckedSegment;
-  readonly #surroundings: SegmentSurroundings;
+  readonly #context: SegmentContext;
   readonly #findings: Findings;
   readonly #totals: InspectionTotals;
   readonly #record = new RecordFrame();
@@ -107,21 +104,20 @@ class SegmentCheck {
   #endPosition = 0;
   #firstTimestampMs: number | undefined;
   #maxTimestampMs: number | undefined;
-  #isDamaged = false;
-  #hasThinnedBatches = false;
-  /** The log ends here, whatever follows. */
+  #isCorrupt = false;
+  #hasCompactedBatches = false;
   #isTorn = false;
-  /** Right behind damage nobody knows which offset comes next. */
-  #isBehindDamage = false;
+  /** The expected offset is unknown directly after a corrupt range. */
+  #followsCorruption = false;
 
   constructor(
     segment: CheckedSegment,
-    surroundings: SegmentSurroundings,
+    context: SegmentContext,
     findings: Findings,
     totals: InspectionTotals,
   ) {
     this.#segment = segment;
-    this.#surroundings = surroundings;
+    this.#context = context;
     this.#findings = findings;
     this.#totals = totals;
     this.#endOffset = segment.baseOffset;
@@ -131,8 +127,8 @@ class SegmentCheck {
     const { path, byteSize } = this.#segment;
     for await (const part of inspectBatches(fileSystem, path, byteSize)) {
       if (this.#isTorn) break;
-      if (part.kind === 'damage') this.#damage(part);
-      else this.#batch(part);
+      if (part.kind === 'invalid') this.#onInvalidRange(part);
+      else this.#onBatch(part);
     }
     this.#totals.segments++;
     this.#totals.bytes += byteSize;
@@ -141,48 +137,48 @@ class SegmentCheck {
       endPosition: this.#endPosition,
       firstTimestampMs: this.#firstTimestampMs,
       maxTimestampMs: this.#maxTimestampMs,
-      isDamaged: this.#isDamaged,
+      isCorrupt: this.#isCorrupt,
       holes: this.#holes,
-      hasThinnedBatches: this.#hasThinnedBatches,
+      hasCompactedBatches: this.#hasCompactedBatches,
     };
   }
 
-  #damage({ position, byteLength, verdict, endsFile }: InspectedDamage): void {
-    const { isNewest, provenOffset } = this.#surroundings;
-    const place = { path: this.#segment.path, position, offset: this.#endOffset };
-    if (verdict === 'newer') {
-      this.#findings.error('format', place, DAMAGE.newer);
-    } else if (isNewest && this.#endOffset >= provenOffset) {
-      // A disk may have written what follows before: then all of it goes, and nobody was promised it.
+  #onInvalidRange({ position, byteLength, status, endsFile }: InvalidRange): void {
+    const { isNewest, flushedOffset } = this.#context;
+    const location = { path: this.#segment.path, position, offset: this.#endOffset };
+    if (status === 'newer') {
+      this.#findings.error('format', location, INVALID_REASONS.newer);
+    } else if (isNewest && this.#endOffset >= flushedOffset) {
+      // The disk may have persisted later writes first. None was acknowledged as durable, so recovery drops them all.
       this.#isTorn = true;
-      if (verdict === 'room') return;
-      const torn = 'a batch that was not written to its end: the next opening cuts from here on';
-      this.#findings.warning('torn-end', place, `${torn}, ${this.#segment.byteSize - position} bytes`);
+      if (status === 'preallocated') return;
+      const torn = 'torn write: the next start truncates the segment here';
+      this.#findings.warning('torn-end', location, `${torn}, ${this.#segment.byteSize - position} bytes`);
       return;
     } else {
-      const behind = endsFile ? 'nothing behind can be read' : 'then a good batch follows';
+      const suffix = endsFile ? 'no valid batch follows' : 'followed by a valid batch';
       this.#findings.error(
         'damaged',
-        place,
-        `${DAMAGE[verdict === 'room' ? 'bad' : verdict]}: ${byteLength} bytes, ${behind}`,
+        location,
+        `${INVALID_REASONS[status === 'preallocated' ? 'bad' : status]}: ${byteLength} bytes, ${suffix}`,
       );
     }
-    this.#isDamaged = true;
-    this.#isBehindDamage = true;
+    this.#isCorrupt = true;
+    this.#followsCorruption = true;
   }
 
-  #batch(batch: InspectedBatch): void {
+  #onBatch(batch: InspectedBatch): void {
     const { view, at, position, byteLength } = batch;
     const base = batchBaseOffsetAt(view, at);
-    const place: Place = { path: this.#segment.path, position, offset: base };
+    const location: FindingLocation = { path: this.#segment.path, position, offset: base };
     const last = batchLastOffsetAt(view, at);
-    this.#checkPlace(base, place);
+    this.#checkBaseOffset(base, location);
     const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
     const isControl = (attributes & ATTRIBUTE_CONTROL) !== 0;
     const control = isControl ? controlRecordOf(view, at, byteLength) : undefined;
-    this.#checkFrame(view, at, control, place);
-    this.#checkRecords(batch, place);
-    this.#surroundings.onBatch({
+    this.#checkFrame(view, at, control, location);
+    this.#checkRecords(batch, location);
+    this.#context.onBatch({
       baseOffset: base,
       position,
       endOffset: last + 1,
@@ -201,82 +197,92 @@ class SegmentCheck {
     this.#maxTimestampMs = Math.max(this.#maxTimestampMs ?? maxTimestampMs, maxTimestampMs);
     this.#endOffset = Math.max(this.#endOffset, last + 1);
     this.#endPosition = position + byteLength;
-    this.#isBehindDamage = false;
+    this.#followsCorruption = false;
     this.#totals.batches++;
   }
 
-  #checkPlace(base: number, place: Place): void {
+  #checkBaseOffset(base: number, location: FindingLocation): void {
     const expected = this.#endOffset;
     if (!Number.isSafeInteger(base) || base < 0) {
-      this.#findings.error('batch', place, 'the base offset is not below 2^53');
+      this.#findings.error('batch', location, 'the base offset is outside the range 0 to 2^53 - 1');
     } else if (base < expected) {
-      this.#findings.error('order', place, `the batch begins below ${expected}, where the last one ended`);
-    } else if (base > expected && !this.#isBehindDamage) {
-      this.#holes.push({ position: place.position ?? 0, fromOffset: expected, toOffset: base });
+      this.#findings.error(
+        'order',
+        location,
+        `the batch overlaps the previous one, which ends at ${expected}`,
+      );
+    } else if (base > expected && !this.#followsCorruption) {
+      this.#holes.push({ position: location.position ?? 0, fromOffset: expected, toOffset: base });
     }
   }
 
-  #checkFrame(view: DataView, at: number, control: ControlRecord | undefined, place: Place): void {
-    const wrong = (message: string): void => this.#findings.error('batch', place, message);
+  #checkFrame(
+    view: DataView,
+    at: number,
+    control: ControlRecord | undefined,
+    location: FindingLocation,
+  ): void {
+    const report = (message: string): void => this.#findings.error('batch', location, message);
     const problem = batchFrameProblem(view, at);
-    if (problem !== undefined) this.#findings.error('frame', place, problem);
+    if (problem !== undefined) this.#findings.error('frame', location, problem);
     const leaderEpoch = view.getUint32(at + BATCH_LEADER_EPOCH_AT);
     if (leaderEpoch !== this.#segment.leaderEpoch) {
-      const epochs = `the batch has leader epoch ${leaderEpoch}, its file ${this.#segment.leaderEpoch}`;
-      this.#findings.error('leader-epoch', place, epochs);
+      const epochs = `the batch has leader epoch ${leaderEpoch}, expected ${this.#segment.leaderEpoch}`;
+      this.#findings.error('leader-epoch', location, epochs);
     }
     const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
-    if ((attributes & ~KNOWN_ATTRIBUTES) !== 0) wrong(`the attributes are ${attributes}`);
-    this.#checkControl(attributes, control, place);
+    if ((attributes & ~KNOWN_ATTRIBUTES) !== 0) report(`invalid batch attributes ${attributes}`);
+    this.#checkControl(attributes, control, location);
     const producerId = readInt64(view, at + BATCH_PRODUCER_ID_AT);
     const producerEpoch = view.getInt16(at + BATCH_PRODUCER_EPOCH_AT);
     const baseSequence = view.getInt32(at + BATCH_BASE_SEQUENCE_AT);
-    const isNobody = producerId === -1 && producerEpoch === -1 && baseSequence === -1;
-    const isSomebody = producerId >= 0 && producerEpoch >= 0 && baseSequence >= -1;
-    if (!isNobody && !isSomebody) {
-      wrong(`the producer is ${producerId}, epoch ${producerEpoch}, at sequence ${baseSequence}`);
+    const hasNoProducer = producerId === -1 && producerEpoch === -1 && baseSequence === -1;
+    const hasProducer = producerId >= 0 && producerEpoch >= 0 && baseSequence >= -1;
+    if (!hasNoProducer && !hasProducer) {
+      report(`invalid producer: ID ${producerId}, epoch ${producerEpoch}, sequence ${baseSequence}`);
     }
   }
 
-  #checkControl(attributes: number, control: ControlRecord | undefined, place: Place): void {
-    const wrong = (message: string): void => this.#findings.error('batch', place, message);
+  #checkControl(attributes: number, control: ControlRecord | undefined, location: FindingLocation): void {
+    const report = (message: string): void => this.#findings.error('batch', location, message);
     const aborts = (attributes & ATTRIBUTE_ABORTS) !== 0;
     if (control === undefined) {
-      // One that aborts nothing may be of the time before transactions had an end, when any value was taken.
-      if (aborts) wrong('the batch aborts a transaction, and does not say which');
+      // Control batches written before transaction markers existed can hold any value, but they never abort.
+      if (aborts) report('the batch has the abort flag but no transaction marker');
       return;
     }
     const { firstOffset, stableOffset } = control;
-    const offset = place.offset ?? 0;
+    const offset = location.offset ?? 0;
     if (firstOffset < -1 || firstOffset >= offset)
-      wrong(`it ends a transaction that began at ${firstOffset}`);
-    if (stableOffset < 0 || stableOffset > offset + 1) wrong(`the last stable offset is ${stableOffset}`);
+      report(`the marker has invalid first offset ${firstOffset}`);
+    if (stableOffset < 0 || stableOffset > offset + 1)
+      report(`the marker has invalid last stable offset ${stableOffset}`);
   }
 
-  #checkRecords(batch: InspectedBatch, place: Place): void {
+  #checkRecords(batch: InspectedBatch, location: FindingLocation): void {
     const { view, at } = batch;
     const count = view.getUint32(at + BATCH_RECORD_COUNT_AT);
     const span = view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT) + 1;
-    const wrong = (message: string): void => this.#findings.error('batch', place, message);
-    if (count > span) wrong(`${count} records in a batch that covers ${span} offsets`);
-    const isThinned = count < span;
-    if (isThinned) this.#hasThinnedBatches = true;
-    const found = this.#readRecords(batch, isThinned);
+    const report = (message: string): void => this.#findings.error('batch', location, message);
+    if (count > span) report(`${count} records in a batch that covers ${span} offsets`);
+    const isCompacted = count < span;
+    if (isCompacted) this.#hasCompactedBatches = true;
+    const found = this.#readRecords(batch, isCompacted);
     if (found === undefined) return;
     this.#totals.records += found.count;
-    if (found.count !== count) wrong(`${found.count} record frames, and the batch says ${count}`);
+    if (found.count !== count) report(`the batch declares ${count} records but contains ${found.count}`);
     const maxTimestampMs = batchMaxTimestampAt(view, at);
     if (maxTimestampMs !== found.maxTimestampMs) {
-      wrong(`the max timestamp is ${maxTimestampMs}, that of the records ${found.maxTimestampMs}`);
+      report(`the max timestamp is ${maxTimestampMs}, expected ${found.maxTimestampMs}`);
     }
     const firstTimestampMs = readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
     if (firstTimestampMs !== found.firstTimestampMs) {
-      wrong(`the first timestamp is ${firstTimestampMs}, that of the first record ${found.firstTimestampMs}`);
+      report(`the first timestamp is ${firstTimestampMs}, expected ${found.firstTimestampMs}`);
     }
   }
 
-  /** Undefined when a frame is such that those behind it cannot be found. */
-  #readRecords(batch: InspectedBatch, isThinned: boolean): RecordsFound | undefined {
+  /** Returns undefined if a corrupt length hides the remaining frames. */
+  #readRecords(batch: InspectedBatch, isCompacted: boolean): RecordSummary | undefined {
     const { view, position } = batch;
     const record = this.#record;
     const end = batch.at + batch.byteLength;
@@ -288,11 +294,11 @@ class SegmentCheck {
     for (let at = batch.at + BATCH_FRAME_BYTES; at < end; at += record.byteLength) {
       const problem = record.problem(view, at, end);
       const offset = end - at >= 8 ? readInt64(view, at) : expected;
-      const place = { path: this.#segment.path, position: position + at - batch.at, offset };
-      if (problem !== undefined) this.#findings.error('frame', place, problem);
+      const location = { path: this.#segment.path, position: position + at - batch.at, offset };
+      if (problem !== undefined) this.#findings.error('frame', location, problem);
       if (record.byteLength === 0) return undefined;
-      if (isThinned ? offset < expected || offset > last : offset !== expected) {
-        this.#findings.error('order', place, `a record with offset ${offset}, where ${expected} comes next`);
+      if (isCompacted ? offset < expected || offset > last : offset !== expected) {
+        this.#findings.error('order', location, `the record has offset ${offset}, expected ${expected}`);
       }
       expected = offset + 1;
       count++;
@@ -305,8 +311,8 @@ class SegmentCheck {
   }
 }
 
-/** Without a record both times are −1. */
-interface RecordsFound {
+/** Both timestamps are -1 for an empty batch. */
+interface RecordSummary {
   readonly count: number;
   readonly firstTimestampMs: number;
   readonly maxTimestampMs: number;

@@ -1,4 +1,4 @@
-// Checks one log whole: its segments, the small files beside them, and what the index says of it. Reads only.
+// Verifies one partition's segments, metadata files and index. Read-only.
 import { basename, join } from 'node:path';
 import { storageErrorOf } from '../errors.ts';
 import { isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
@@ -11,9 +11,9 @@ import {
   checkLeaderEpochs,
   checkManifest,
   type LogBounds,
-  type Promises,
+  type RecoveryFiles,
   readCleanedOffset,
-  readPromises,
+  readRecoveryFiles,
 } from './verify-metadata-files.ts';
 import { checkProducerSnapshot, type ProducerSnapshotCheck } from './verify-producers.ts';
 import {
@@ -24,19 +24,19 @@ import {
 } from './verify-segment.ts';
 import { TransactionCheck } from './verify-transactions.ts';
 
-export interface VerifyLogOptions {
+interface VerifyLogOptions {
   readonly fileSystem: FileSystem;
-  /** The partition's. */
+  /** The partition directory. */
   readonly directory: string;
-  /** Left out: the index is not looked at. */
+  /** Undefined skips the index check. */
   readonly index: InspectedIndex | undefined;
-  /** Whether the log's topic is compacted, so that holes are to be expected. */
+  /** Whether the topic is compacted, which makes offset gaps legal. */
   readonly compacts: boolean;
-  /** Called with the bytes of segments that were read so far, as `totals` has them and of the one under way. */
+  /** Reports the cumulative segment bytes read, including those already in `totals`. */
   readonly onRead?: (bytes: number) => void;
 }
 
-/** What cannot be read is a finding too. */
+/** I/O errors are reported as findings, not thrown. */
 export async function verifyLog(
   options: VerifyLogOptions,
   findings: Findings,
@@ -58,7 +58,6 @@ class LogCheck {
   readonly #transactions: TransactionCheck;
   #cleanedOffset = 0;
   #snapshot: ProducerSnapshotCheck | undefined;
-  /** Whether compaction was anywhere in the log. */
   #wasCompacted = false;
 
   constructor(options: VerifyLogOptions, findings: Findings, totals: InspectionTotals) {
@@ -72,8 +71,8 @@ class LogCheck {
     const { fileSystem, directory, index } = this.#options;
     const findings = this.#findings;
     const names = await fileSystem.readdir(directory);
-    const promises = await readPromises(fileSystem, directory, names, findings);
-    const { manifest, checkpoint } = promises;
+    const recoveryFiles = await readRecoveryFiles(fileSystem, directory, names, findings);
+    const { manifest, checkpoint } = recoveryFiles;
     const files = await this.#segments(names);
     const segments = this.#withoutRemoved(files, manifest?.logStartOffset ?? 0);
     this.#cleanedOffset = await readCleanedOffset(fileSystem, directory, names, findings);
@@ -81,13 +80,13 @@ class LogCheck {
     this.#snapshot = await checkProducerSnapshot(fileSystem, directory, names, findings);
     const startOffset = Math.max(manifest?.logStartOffset ?? 0, segments[0]?.baseOffset ?? 0);
     this.#transactions.startAt(startOffset);
-    const bounds = await this.#checkSegments(segments, promises);
+    const bounds = await this.#checkSegments(segments, recoveryFiles);
     if (manifest !== undefined) checkManifest(directory, manifest, bounds, findings);
     if (checkpoint !== undefined) checkCheckpoint(directory, checkpoint, bounds, startOffset, findings);
     await checkLeaderEpochs(fileSystem, directory, names, bounds, findings);
     const endOffset = Math.max(bounds.endOffset ?? 0, startOffset);
     checkCleanedOffset(directory, this.#cleanedOffset, endOffset, findings);
-    const hasAllBatches = !this.#wasCompacted && !bounds.isDamaged;
+    const hasAllBatches = !this.#wasCompacted && !bounds.isCorrupt;
     this.#snapshot?.finish(startOffset, endOffset, hasAllBatches);
     this.#transactions.finish(hasAllBatches);
     if (index !== undefined) {
@@ -96,62 +95,63 @@ class LogCheck {
     }
   }
 
-  /** Those with something in them, in order. */
+  /** Returns the non-empty segments in offset order. */
   async #segments(names: readonly string[]): Promise<CheckedSegment[]> {
     const { fileSystem, directory } = this.#options;
     const segments: CheckedSegment[] = [];
     for (const name of names) {
       const path = join(directory, name);
       if (isCleanedFileName(name)) {
-        const unfinished =
-          'what a compaction was writing when it was interrupted; the next opening removes it';
-        this.#findings.warning('left-over', { path }, unfinished);
+        const message = 'temporary file of an interrupted compaction; the next start removes it';
+        this.#findings.warning('left-over', { path }, message);
       }
       const parsed = parseSegmentFileName(name);
       if (parsed === undefined) continue;
       const { size } = await fileSystem.stat(path);
       if (size > 0) segments.push({ path, ...parsed, byteSize: size });
-      else
-        this.#findings.warning('left-over', { path }, 'a file without a batch; the next opening removes it');
+      else this.#findings.warning('left-over', { path }, 'empty segment; the next start removes it');
     }
     return segments.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
   }
 
-  /** Without files that lie below the log start: a crash may have undone the removal of some and not of others. */
+  /** Skips segments before the log start offset. A crash can undo any subset of their deletions. */
   #withoutRemoved(segments: readonly CheckedSegment[], logStartOffset: number): readonly CheckedSegment[] {
     const first = segments.findLastIndex(({ baseOffset }) => baseOffset <= logStartOffset);
     for (const { path } of segments.slice(0, Math.max(first, 0))) {
-      const below = `all of it lies below the log start ${logStartOffset}; the next opening removes it`;
-      this.#findings.warning('left-over', { path }, below);
+      const message = `the segment is before the log start offset ${logStartOffset}; the next start removes it`;
+      this.#findings.warning('left-over', { path }, message);
     }
     return segments.slice(Math.max(first, 0));
   }
 
-  async #checkSegments(segments: readonly CheckedSegment[], promises: Promises): Promise<LogBounds> {
-    const { manifest, checkpoint } = promises;
-    const provenOffset = Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
+  async #checkSegments(
+    segments: readonly CheckedSegment[],
+    recoveryFiles: RecoveryFiles,
+  ): Promise<LogBounds> {
+    const { manifest, checkpoint } = recoveryFiles;
+    const flushedOffset = Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
     let found: SegmentFindings | undefined;
     let checkpointOffset: number | undefined;
-    let isDamaged = false;
-    for (const [place, segment] of segments.entries()) {
-      const isNewest = place === segments.length - 1;
-      this.#checkOrder(segments[place - 1], segment);
+    let isCorrupt = false;
+    for (const [index, segment] of segments.entries()) {
+      const isNewest = index === segments.length - 1;
+      this.#checkOrder(segments[index - 1], segment);
       if (isNewest && checkpoint?.bytePosition === 0) checkpointOffset = segment.baseOffset;
-      found = await this.#checkSegment(segment, isNewest, provenOffset, ({ endPosition, endOffset }) => {
+      found = await this.#checkSegment(segment, isNewest, flushedOffset, ({ endPosition, endOffset }) => {
         if (isNewest && endPosition === checkpoint?.bytePosition) checkpointOffset = endOffset;
       });
-      isDamaged ||= found.isDamaged;
-      this.#wasCompacted ||= found.hasThinnedBatches;
-      this.#checkHoles(segment, found, segments[place + 1]);
+      isCorrupt ||= found.isCorrupt;
+      this.#wasCompacted ||= found.hasCompactedBatches;
+      this.#checkHoles(segment, found, segments[index + 1]);
     }
-    const newestIsDamaged = found?.isDamaged ?? false;
-    return { segments, endOffset: found?.endOffset, checkpointOffset, newestIsDamaged, isDamaged };
+    const newestIsCorrupt = found?.isCorrupt ?? false;
+    return { segments, endOffset: found?.endOffset, checkpointOffset, newestIsCorrupt, isCorrupt };
   }
 
   async #checkSegment(
     segment: CheckedSegment,
     isNewest: boolean,
-    provenOffset: number,
+    flushedOffset: number,
     onBatch: (batch: CheckedBatch) => void,
   ): Promise<SegmentFindings> {
     const { fileSystem, index, onRead } = this.#options;
@@ -159,9 +159,9 @@ class LogCheck {
     const totals = this.#totals;
     const check = index && new SegmentIndexCheck(index, segment, findings, totals);
     await check?.load();
-    const surroundings = {
+    const context = {
       isNewest,
-      provenOffset,
+      flushedOffset,
       onBatch: (batch: CheckedBatch) => {
         check?.note(batch);
         this.#snapshot?.note(batch);
@@ -170,47 +170,47 @@ class LogCheck {
         onRead?.(totals.bytes + batch.endPosition);
       },
     };
-    const found = await checkSegment(fileSystem, segment, surroundings, findings, totals);
+    const found = await checkSegment(fileSystem, segment, context, findings, totals);
     await check?.finish(found);
     return found;
   }
 
-  #checkOrder(before: CheckedSegment | undefined, { path, leaderEpoch, baseOffset }: CheckedSegment): void {
-    if (before === undefined) return;
-    const place = { path, offset: baseOffset };
-    if (leaderEpoch < before.leaderEpoch) {
-      const older = `its leader epoch ${leaderEpoch} is below that of the file before, ${before.leaderEpoch}`;
-      this.#findings.error('order', place, older);
+  #checkOrder(previous: CheckedSegment | undefined, { path, leaderEpoch, baseOffset }: CheckedSegment): void {
+    if (previous === undefined) return;
+    const location = { path, offset: baseOffset };
+    if (leaderEpoch < previous.leaderEpoch) {
+      const message = `leader epoch ${leaderEpoch} is lower than the previous segment's ${previous.leaderEpoch}`;
+      this.#findings.error('order', location, message);
     }
-    if (baseOffset === before.baseOffset) {
-      this.#findings.error('order', place, `${basename(before.path)} begins at the same offset`);
+    if (baseOffset === previous.baseOffset) {
+      this.#findings.error('order', location, `${basename(previous.path)} begins at the same offset`);
     }
   }
 
   /**
-   * A hole is explained by compaction: the topic's setting, the checkpoint of an earlier round, or a batch in the segment
-   * that lacks records. The last batch of a segment stays, so between two files nothing explains one.
+   * A gap within a segment is legal given evidence of compaction: the topic config, the checkpoint or a compacted
+   * batch. A gap between segments never is, because compaction keeps each segment's final batch.
    */
   #checkHoles(
     { path }: CheckedSegment,
-    { holes, hasThinnedBatches, endOffset, endPosition, isDamaged }: SegmentFindings,
+    { holes, hasCompactedBatches, endOffset, endPosition, isCorrupt }: SegmentFindings,
     next: CheckedSegment | undefined,
   ): void {
     for (const { position, fromOffset, toOffset } of holes) {
-      if (this.#options.compacts || hasThinnedBatches || toOffset <= this.#cleanedOffset) continue;
-      const lacking = `offsets ${fromOffset} to ${toOffset - 1} are lacking, and nothing says why`;
-      this.#findings.error('hole', { path, position, offset: fromOffset }, lacking);
+      if (this.#options.compacts || hasCompactedBatches || toOffset <= this.#cleanedOffset) continue;
+      const gap = `offsets ${fromOffset} to ${toOffset - 1} are missing from an uncompacted segment`;
+      this.#findings.error('hole', { path, position, offset: fromOffset }, gap);
     }
-    if (next === undefined || isDamaged || endOffset === next.baseOffset) return;
-    const place = { path, position: endPosition, offset: endOffset };
+    if (next === undefined || isCorrupt || endOffset === next.baseOffset) return;
+    const location = { path, position: endPosition, offset: endOffset };
     if (endOffset < next.baseOffset) {
-      const lacking = `offsets ${endOffset} to ${next.baseOffset - 1}, up to ${basename(next.path)}, are lacking`;
-      this.#findings.error('hole', place, lacking);
+      const gap = `offsets ${endOffset} to ${next.baseOffset - 1} are missing before ${basename(next.path)}`;
+      this.#findings.error('hole', location, gap);
       return;
     }
-    const above = `the file ends at offset ${endOffset}, above where ${basename(next.path)} begins`;
-    // A compaction that was interrupted between its renaming and its removing: the next one goes on from there.
-    if (this.#wasCompacted) this.#findings.warning('left-over', place, above);
-    else this.#findings.error('order', place, above);
+    const overlap = `the segment ends at offset ${endOffset} and overlaps ${basename(next.path)}`;
+    // A compaction interrupted between its rename and its deletions leaves an overlap, which the next one resolves.
+    if (this.#wasCompacted) this.#findings.warning('left-over', location, overlap);
+    else this.#findings.error('order', location, overlap);
   }
 }

@@ -1,7 +1,7 @@
 // Classifies classic-level's errors. LevelDB reports system errors as text only, without an errno.
 import { errorCodeOf, StorageError } from '../errors.ts';
 
-const DAMAGED_FILE =
+const CORRUPT_FILE =
   /: (?:no such file or directory|invalid argument|(?:is|not) a directory|file exists|directory not empty)$/i;
 
 /** Maps a LevelDB error to a StorageError with the code `locked`, `disk-full`, `corrupt` or `io`. */
@@ -18,7 +18,7 @@ export function levelErrorOf(error: unknown, directory: string): StorageError {
   const isCorrupt =
     ['LEVEL_CORRUPTION', 'EEXIST', 'EISDIR', 'ENOTDIR'].includes(code ?? '') ||
     reason.startsWith('Invalid argument: ') ||
-    (code === 'LEVEL_IO_ERROR' && DAMAGED_FILE.test(reason));
+    (code === 'LEVEL_IO_ERROR' && CORRUPT_FILE.test(reason));
   return isCorrupt
     ? corruptError(directory, reason, cause)
     : new StorageError('io', `${directory}: ${reason}`, cause);
@@ -29,5 +29,5 @@ export function lockedError(directory: string, cause: unknown): StorageError {
 }
 
 export function corruptError(directory: string, reason: string, cause?: unknown): StorageError {
-  return new StorageError('corrupt', `${directory} is damaged (${reason})`, cause);
+  return new StorageError('corrupt', `${directory} is corrupt (${reason})`, cause);
 }

@@ -1,6 +1,6 @@
 // A LevelDB database that is reopened after a write error.
 //
-// After a failed append LevelDB keeps writing behind the partial record, and its next recovery drops those
+// After a failed append LevelDB keeps writing after the partial record, and its next recovery drops those
 // acknowledged writes. After a failed sync or compaction it rejects every write. Reopening fixes both.
 import { join } from 'node:path';
 import { ClassicLevel, type DatabaseOptions } from 'classic-level';

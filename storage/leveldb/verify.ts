@@ -1,7 +1,7 @@
 // Verifies the checksums in a LevelDB directory without opening or changing it.
 //
 // LevelDB stores a CRC with every table block and log record, but classic-level cannot enable `verify_checksums` or
-// `paranoid_checks`. Opening a damaged database therefore trusts bad blocks, skips bad log records and then deletes
+// `paranoid_checks`. Opening a corrupt database therefore trusts bad blocks, skips bad log records and then deletes
 // the log. The formats are in LevelDB's doc/log_format.md, doc/table_format.md and db/version_edit.cc.
 import { join } from 'node:path';
 import { crc32c } from '../base/crc32c.ts';
@@ -143,7 +143,7 @@ function isTornWrite(bytes: Buffer, at: number): boolean {
     const type = bytes[next + 6];
     if ((type === FRAGMENT.full || type === FRAGMENT.first) && isValidFragment(bytes, next)) return false;
   }
-  // The record is complete and only its length field is damaged.
+  // The record is complete and only its length field is corrupt.
   if (isValidFragment(bytes, at, bytes.length)) return false;
   const end = fragmentEnd(bytes, at);
   if (end > bytes.length) return true;

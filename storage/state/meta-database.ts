@@ -1,8 +1,8 @@
 // The checksummed key-value database under the MetaStore. All rows are verified and loaded when it is opened, and
-// reads are served from memory, so damage that occurs later is never returned.
+// reads are served from memory, so corruption that occurs later is never returned.
 //
 // Every batch also writes `s/checksum`, which covers all other rows. LevelDB's own checksums are not enough: a
-// compaction copies a damaged block without verifying it and gives the copy a valid checksum.
+// compaction copies a corrupt block without verifying it and gives the copy a valid checksum.
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import { nodeFileSystem, type OpenFile } from '../files/file-system.ts';
@@ -31,7 +31,7 @@ export type MetaOperation =
   | { readonly type: 'put'; readonly key: string; readonly value: unknown }
   | { readonly type: 'del'; readonly key: string };
 
-/** Opens or creates the database. Damaged files are left untouched. @throws StorageError locked, corrupt, disk-full, io */
+/** Opens or creates the database. Corrupt files are left untouched. @throws StorageError locked, corrupt, disk-full, io */
 export async function openMetaDatabase(
   directory: string,
   fileSystem = nodeFileSystem,

@@ -1,12 +1,10 @@
-// The MetaStore: the small, precious facts (topics, their leaders, counters) under keys with revisions. The
-// interface is what a consensus service offers as well, so that several nodes can share one; behind it here is
-// LevelDB in `data/meta`. Nobody else touches that directory.
+// The MetaStore holds topics, leaders and counters as revisioned entries. Its interface can also be implemented by a
+// consensus service; this implementation uses LevelDB in `meta/`.
 //
-// Invariants: one revision counter for the whole store; it is written in the same batch as what it counts, and
-// every batch is synced before its transaction is answered. Transactions take effect one after the other.
+// Transactions run serially. Each is written in one batch with the store-wide revision, and synced before it resolves.
 //
 //   e/<key>     { "revision": number, "value": any }        an entry, as JSON
-//   s/revision  number                                      the counter
+//   s/revision  number                                      the current revision
 
 import { assert } from '../base/assert.ts';
 import { StorageError, storageErrorOf } from '../errors.ts';
@@ -14,18 +12,17 @@ import { type MetaDatabase, type MetaOperation, openMetaDatabase, REVISION_KEY }
 
 export interface MetaEntry {
   readonly key: string;
-  /** JSON; whoever put it knows its shape. */
+  /** Any JSON value. */
   readonly value: unknown;
-  /** Of the transaction that put it last; always above 0. */
+  /** The revision of the transaction that last wrote the entry, at least 1. */
   readonly revision: number;
 }
 
-/** Holds while the entry has this revision, or while there is none. */
 export type MetaCondition =
   | { readonly key: string; readonly revision: number }
   | { readonly key: string; readonly absent: true };
 
-/** All of it takes effect if every condition holds, else none of it. A key is put or deleted once. */
+/** Applied atomically if every condition holds. A key may appear only once across `put` and `delete`. */
 export interface MetaTransaction {
   readonly if?: readonly MetaCondition[];
   readonly put?: readonly { readonly key: string; readonly value: unknown }[];
@@ -33,9 +30,9 @@ export interface MetaTransaction {
 }
 
 /**
- * - `applied`: on disk.
- * - `refused`: the condition on `key` did not hold; nothing changed.
- * - `unknown`: it may or may not be there, now or after a restart. Read again before acting on either.
+ * - `applied`: the transaction is durable.
+ * - `refused`: the condition on `key` failed and nothing changed.
+ * - `unknown`: the transaction may take effect, now or after a restart. Read again before relying on either outcome.
  */
 export type TransactResult =
   | { readonly outcome: 'applied'; readonly revision: number }
@@ -58,14 +55,13 @@ export interface MetaStore {
   /** Revision of the last transaction; 0 in a new store. */
   revision(): Promise<number>;
   get(key: string): Promise<MetaEntry | undefined>;
-  /** Entries whose key begins with `prefix`, in the order of their keys. */
+  /** Returns the entries whose key starts with `prefix`, in key order. */
   list(prefix: string): Promise<readonly MetaEntry[]>;
-  /** Never rejects but for a bad key, which is the caller's mistake. */
+  /** Rejects only for an invalid key. */
   transact(transaction: MetaTransaction): Promise<TransactResult>;
   /**
-   * Calls `listener` with the changes of each later transaction, and at once with those since `fromRevision`
-   * (exclusive). `compacted` = they are no longer known: list again and watch from the revision before that.
-   * `listener` must not throw.
+   * Replays the changes after `fromRevision` synchronously, then delivers new ones. `listener` must not throw. Returns
+   * `compacted` if that history is gone; read the revision, list, and watch again.
    */
   watch(
     prefix: string,
@@ -73,23 +69,22 @@ export interface MetaStore {
     listener: (changes: readonly MetaChange[]) => void,
   ): MetaWatch | 'compacted';
   /**
-   * Takes `count` numbers of a counter that starts at 0, and returns the first. No number is ever given twice;
-   * those of a call that throws StorageError are lost.
+   * Reserves `count` values of a zero-based counter and returns the first. Values are never reused, but a failed call
+   * may skip some.
    */
   allocate(counter: string, count: number): Promise<number>;
   close(): Promise<void>;
 }
 
-/** The entry of a counter: the number that `allocate` gives next. For who sets it together with other entries. */
+/** The key of the entry that holds a counter's next value. */
 export const counterKeyOf = (counter: string): string => COUNTER_PREFIX + counter;
 
-/** Transactions that a late watcher can still see; older ones must be listed. */
 const HISTORY_TRANSACTIONS_MAX = 1024;
 const KEY_LENGTH_MAX = 512;
 const ENTRY_PREFIX = 'e/';
 const COUNTER_PREFIX = 'counter/';
 
-/** Opens `directory`, making it when it is missing. Throws StorageError: `locked`, `corrupt`, `io`. */
+/** Opens or creates the store. @throws StorageError locked, corrupt, io */
 export async function openMetaStore(directory: string): Promise<MetaStore> {
   const database = await openMetaDatabase(directory);
   try {
@@ -100,7 +95,7 @@ export async function openMetaStore(directory: string): Promise<MetaStore> {
   }
 }
 
-/** The MetaStore over an open database, which it closes. */
+/** Creates a MetaStore that takes ownership of `database`. */
 export async function metaStoreOver(database: MetaDatabase): Promise<MetaStore> {
   return new LevelMetaStore(database, readRevision(database));
 }
@@ -108,12 +103,12 @@ export async function metaStoreOver(database: MetaDatabase): Promise<MetaStore> 
 class LevelMetaStore implements MetaStore {
   readonly #database: MetaDatabase;
   #revision: number;
-  /** Watchers from here on can be served; the start of the process at the earliest. */
+  /** The oldest revision from which a watch can start. */
   #historyFrom: number;
   readonly #history: (readonly MetaChange[])[] = [];
   readonly #watches = new Set<Watch>();
-  /** Settles when every transaction so far has. */
-  #tail: Promise<unknown> = Promise.resolve();
+  /** Settles when all queued transactions have finished. */
+  #queue: Promise<unknown> = Promise.resolve();
   #closed = false;
 
   constructor(database: MetaDatabase, revision: number) {
@@ -123,7 +118,7 @@ class LevelMetaStore implements MetaStore {
   }
 
   revision(): Promise<number> {
-    return this.#inTurn(async () => this.#revision);
+    return this.#enqueue(async () => this.#revision);
   }
 
   async get(key: string): Promise<MetaEntry | undefined> {
@@ -133,7 +128,7 @@ class LevelMetaStore implements MetaStore {
   }
 
   async list(prefix: string): Promise<readonly MetaEntry[]> {
-    // DEL (0x7F) follows every character that a key may have.
+    // DEL (0x7F) sorts after every legal key character.
     const from = ENTRY_PREFIX + prefix;
     const found = this.#openDatabase.entries(from, `${from}\x7f`);
     return found.map(([key, stored]) => entryOf(key.slice(ENTRY_PREFIX.length), stored));
@@ -143,7 +138,7 @@ class LevelMetaStore implements MetaStore {
     for (const { key } of transaction.if ?? []) assertKey(key);
     for (const { key } of transaction.put ?? []) assertKey(key);
     for (const key of transaction.delete ?? []) assertKey(key);
-    return this.#inTurn(() => this.#apply(transaction));
+    return this.#enqueue(() => this.#apply(transaction));
   }
 
   watch(
@@ -161,15 +156,15 @@ class LevelMetaStore implements MetaStore {
   }
 
   allocate(counter: string, count: number): Promise<number> {
-    assert(Number.isSafeInteger(count) && count > 0, `allocate ${count} of ${counter}`);
-    return this.#inTurn(async () => {
+    assert(Number.isSafeInteger(count) && count > 0, `invalid count ${count} for counter ${counter}`);
+    return this.#enqueue(async () => {
       const key = counterKeyOf(counter);
       const entry = await this.get(key);
       const first = entry === undefined ? 0 : entry.value;
       if (typeof first !== 'number') throw new StorageError('format', `meta entry ${key} is not a number`);
       const result = await this.#apply({ put: [{ key, value: first + count }] });
       if (result.outcome === 'unknown') throw result.cause;
-      assert(result.outcome === 'applied', `allocation of ${counter} has no condition`);
+      assert(result.outcome === 'applied', `unconditional update of ${counter} was rejected`);
       return first;
     });
   }
@@ -178,14 +173,13 @@ class LevelMetaStore implements MetaStore {
     if (this.#closed) return;
     this.#closed = true;
     this.#watches.clear();
-    await this.#tail;
+    await this.#queue;
     await this.#database.close();
   }
 
-  /** Runs `step` after all that were given before it. */
-  #inTurn<T>(step: () => Promise<T>): Promise<T> {
-    const done = this.#tail.then(step);
-    this.#tail = done.catch(() => undefined); // the failure is the caller's; the next step goes on
+  #enqueue<T>(step: () => Promise<T>): Promise<T> {
+    const done = this.#queue.then(step);
+    this.#queue = done.catch(() => undefined);
     return done;
   }
 
@@ -199,7 +193,7 @@ class LevelMetaStore implements MetaStore {
     } catch (error) {
       return { outcome: 'unknown', cause: storageErrorOf(error, 'meta transaction') };
     }
-    this.#announce(changesOf(transaction, revision));
+    this.#notify(changesOf(transaction, revision));
     return { outcome: 'applied', revision };
   }
 
@@ -226,7 +220,7 @@ class LevelMetaStore implements MetaStore {
     return this.#database;
   }
 
-  #announce(changes: readonly MetaChange[]): void {
+  #notify(changes: readonly MetaChange[]): void {
     if (changes.length === 0) return;
     this.#history.push(changes);
     if (this.#history.length > HISTORY_TRANSACTIONS_MAX) {
@@ -246,8 +240,8 @@ class Watch {
   }
 
   offer(changes: readonly MetaChange[]): void {
-    const wanted = changes.filter((change) => change.key.startsWith(this.#prefix));
-    if (wanted.length > 0) this.#listener(wanted);
+    const matching = changes.filter((change) => change.key.startsWith(this.#prefix));
+    if (matching.length > 0) this.#listener(matching);
   }
 }
 
@@ -258,14 +252,17 @@ function changesOf(transaction: MetaTransaction, revision: number): readonly Met
 }
 
 function assertKey(key: string): void {
-  assert(/^[\x21-\x7e]+$/.test(key) && key.length <= KEY_LENGTH_MAX, `meta key ${JSON.stringify(key)}`);
+  assert(
+    /^[\x21-\x7e]+$/.test(key) && key.length <= KEY_LENGTH_MAX,
+    `invalid meta key ${JSON.stringify(key)}`,
+  );
 }
 
 function entryOf(key: string, stored: unknown): MetaEntry {
   if (typeof stored === 'object' && stored !== null && 'revision' in stored && 'value' in stored) {
     if (typeof stored.revision === 'number') return { key, value: stored.value, revision: stored.revision };
   }
-  throw new StorageError('format', `meta entry ${key} is not an entry`);
+  throw new StorageError('format', `meta entry ${key} is malformed`);
 }
 
 function readRevision(database: MetaDatabase): number {

@@ -1,9 +1,7 @@
-// Keyed state over partition logs: decide → record → apply. What a table holds in memory is made by one function,
-// `apply`, that runs for each committed record in offset order, whether the partition is being replayed at the
-// start or written to live. So memory never shows what is not on disk, and a failed write leaves no trace in it.
+// Keyed state backed by partition logs. Only `apply` changes memory. It runs in offset order for each record below the
+// high watermark, both on replay and live, so memory never reflects an unflushed or failed write.
 //
-// A partition of a table is `loading` while it is replayed, then `serving`, and `gone` before and after. Each
-// loads and unloads alone, as its log comes to this node and leaves it.
+// Partitions load and unload independently: `gone` → `loading` → `serving` → `gone`.
 
 import { assert } from '../base/assert.ts';
 import type { Clock, Log } from '../base/environment.ts';
@@ -19,15 +17,14 @@ export interface StateRecord {
   readonly value: Uint8Array | null;
 }
 
-/** A record as it was read back: its bytes are the reader's own. */
-export interface StoredStateRecord {
+/** The buffers are copies that the caller owns. */
+interface StoredStateRecord {
   readonly key: Buffer;
   readonly value: Buffer | null;
 }
 
-export type OnStateRecord = (key: Buffer, value: Buffer | null, offset: number) => void;
+type OnStateRecord = (key: Buffer, value: Buffer | null, offset: number) => void;
 
-/** What a table needs from the log of a partition. */
 export interface StateLog {
   readonly logStartOffset: number;
   readonly highWatermark: number;
@@ -36,18 +33,18 @@ export interface StateLog {
 }
 
 export interface StateTableOptions {
-  /** For messages. */
+  /** Used in errors and log events. */
   readonly name: string;
   readonly partitions: number;
   readonly clock: Clock;
   readonly log: Log;
-  /** Key and value are the callee's to keep. */
+  /** May retain `key` and `value`. */
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
   onState?(partition: number, state: StatePartitionState): void;
 }
 
 const READ_BYTES = 1024 * 1024;
-/** The batch of one record comes back whole, however large; those behind it are not wanted. */
+/** A read always returns at least one complete batch, so this limit reads exactly one. */
 const READ_ONE_BYTES = 1;
 const EMPTY = new Uint8Array(0);
 
@@ -62,15 +59,15 @@ export class StateTable {
   }
 
   /**
-   * Replays the partition from its log; resolves when it serves. A partition that serves from another opening of the
-   * same log goes on from where it is: what was applied was committed, and is there. Throws StorageError, and then it
-   * is `gone`.
+   * Replays the log and resolves when the partition is serving. A partition that is already serving switches to the
+   * reopened log and continues from its current offset.
+   * @throws StorageError, after which the partition is `gone`
    */
   load(partition: number, log: StateLog): Promise<void> {
     return this.#at(partition).load(log);
   }
 
-  /** Refuses what is being written; the owner drops what `apply` made. */
+  /** Fails pending writes. The owner must discard the state built by `apply`. */
   unload(partition: number): void {
     this.#at(partition).unload();
   }
@@ -80,44 +77,40 @@ export class StateTable {
   }
 
   /**
-   * Appends the records as one batch. Resolves after they are flushed and applied, or with why they were not
-   * taken (`closed` while the partition is not serving). Never rejects.
+   * Appends the records as one batch and resolves once they are flushed and applied. Never rejects: a failure resolves
+   * with the error, which is `closed` if the partition is not serving.
    */
   write(partition: number, records: readonly StateRecord[]): Promise<StorageError | undefined> {
     return this.#at(partition).write(records);
   }
 
-  /**
-   * The record that stands at an offset; undefined when there is none any more. Rejects with StorageError, `closed`
-   * while the partition is not serving.
-   */
+  /** Returns the record at `offset`, or undefined if it was removed. @throws StorageError (closed unless serving) */
   read(partition: number, offset: number): Promise<StoredStateRecord | undefined> {
     return this.#at(partition).read(offset);
   }
 
   /**
-   * Hands over the records of a stretch of the log, in their order, also those that later ones have taken the place of.
-   * @param onRecord must not await; key and value are views of memory that is used again when it has returned
-   * @returns where to read on: the high watermark when there is nothing more. Rejects as {@link read} does, and with what
-   * `onRecord` throws.
+   * Reads records in offset order, including superseded ones. Rejects like {@link read}, or if `onRecord` throws.
+   * @param onRecord must be synchronous; its buffers are reused after it returns
+   * @returns the next offset to scan, which is the high watermark at the end of the log
    */
   scan(partition: number, fromOffset: number, maxBytes: number, onRecord: OnStateRecord): Promise<number> {
     return this.#at(partition).scan(fromOffset, maxBytes, onRecord);
   }
 
-  /** To be called when the high watermark of the partition's log moved. */
+  /** Call when the partition's high watermark advances. */
   advance(partition: number): void {
     this.#at(partition).advance();
   }
 
   #at(partition: number): StatePartition {
     const found = this.#partitions[partition];
-    assert(found !== undefined, `partition ${partition} of ${this.#partitions.length}`);
+    assert(found !== undefined, `partition ${partition} is out of range (count ${this.#partitions.length})`);
     return found;
   }
 }
 
-/** A write whose records end before `endOffset`. */
+/** A write that completes when all records before `endOffset` are applied. */
 interface Waiter {
   readonly endOffset: number;
   readonly resolve: (error: StorageError | undefined) => void;
@@ -129,10 +122,10 @@ class StatePartition {
   readonly #partition: number;
   readonly #cursor = new BatchCursor();
   #log: StateLog | undefined;
-  /** Everything below is applied. */
+  /** The next offset to apply. */
   #nextOffset = 0;
   #applying = false;
-  /** In offset order, for appends are. */
+  /** In offset order. */
   #waiters: Waiter[] = [];
 
   constructor(options: StateTableOptions, partition: number) {
@@ -141,28 +134,28 @@ class StatePartition {
   }
 
   async load(log: StateLog): Promise<void> {
-    if (this.state === 'loading') this.unload(); // from a log that is closed
+    if (this.state === 'loading') this.unload(); // the previous log was closed during replay
     this.#log = log;
     if (this.state === 'serving') {
       this.advance();
       return;
     }
     this.#nextOffset = log.logStartOffset;
-    this.#become('loading');
-    const error = await this.#applyCommitted(log);
+    this.#setState('loading');
+    const error = await this.#catchUp(log);
     if (this.#log !== log) throw new StorageError('closed', `${this.#name} was unloaded while loading`);
     if (error !== undefined) {
       this.unload();
       throw error;
     }
-    this.#become('serving');
+    this.#setState('serving');
   }
 
   unload(): void {
     if (this.state === 'gone') return;
     this.#log = undefined;
-    this.#become('gone');
-    this.#refuseWaiters(Number.POSITIVE_INFINITY, new StorageError('closed', `${this.#name} was unloaded`));
+    this.#setState('gone');
+    this.#failWaiters(Number.POSITIVE_INFINITY, new StorageError('closed', `${this.#name} was unloaded`));
   }
 
   write(records: readonly StateRecord[]): Promise<StorageError | undefined> {
@@ -178,11 +171,11 @@ class StatePartition {
     } catch (error) {
       return Promise.resolve(storageErrorOf(error, `append to ${this.#name}`));
     }
-    return this.#committedAndApplied(append, records.length);
+    return this.#waitUntilApplied(append, records.length);
   }
 
   async read(offset: number): Promise<StoredStateRecord | undefined> {
-    const log = this.#serving;
+    const log = this.#servingLog;
     if (offset < log.logStartOffset || offset >= log.highWatermark) return undefined;
     const range = await log.read(offset, READ_ONE_BYTES, log.highWatermark);
     const found = recordAt(range, offset);
@@ -191,12 +184,12 @@ class StatePartition {
   }
 
   async scan(fromOffset: number, maxBytes: number, onRecord: OnStateRecord): Promise<number> {
-    const log = this.#serving;
+    const log = this.#servingLog;
     const offset = Math.max(fromOffset, log.logStartOffset);
     if (offset >= log.highWatermark) return log.highWatermark;
     const range = await log.read(offset, maxBytes, log.highWatermark);
     try {
-      assert(range.nextOffset > offset, `${this.#name} reads on from ${offset}`);
+      assert(range.nextOffset > offset, `read of ${this.#name} made no progress at ${offset}`);
       forEachRecord(range, offset, onRecord);
     } finally {
       range.release?.();
@@ -205,7 +198,7 @@ class StatePartition {
   }
 
   /** @throws StorageError closed */
-  get #serving(): StateLog {
+  get #servingLog(): StateLog {
     if (this.#log === undefined || this.state !== 'serving') {
       throw new StorageError('closed', `${this.#name} is ${this.state}`);
     }
@@ -215,16 +208,16 @@ class StatePartition {
   advance(): void {
     const log = this.#log;
     if (log === undefined || this.#applying || this.state !== 'serving') return;
-    this.#applyCommitted(log).then((error) => {
+    this.#catchUp(log).then((error) => {
       if (this.#log !== log) this.advance();
       if (error === undefined) return;
-      // The records are on disk but memory does not show them yet; the next advance reads them again.
+      // The records are durable but not applied. The next advance retries them.
       this.#options.log.error('state-not-applied', { table: this.#name, error });
-      this.#refuseWaiters(log.highWatermark, error);
+      this.#failWaiters(log.highWatermark, error);
     });
   }
 
-  #committedAndApplied(append: Append, recordCount: number): Promise<StorageError | undefined> {
+  #waitUntilApplied(append: Append, recordCount: number): Promise<StorageError | undefined> {
     const endOffset = append.baseOffset + recordCount;
     return new Promise((resolve) => {
       const waiter: Waiter = { endOffset, resolve };
@@ -237,18 +230,18 @@ class StatePartition {
     });
   }
 
-  /** Applies up to the high watermark, wherever that moves meanwhile. One at a time. */
-  async #applyCommitted(log: StateLog): Promise<StorageError | undefined> {
+  /** Applies records until it catches up with the high watermark. Calls must not overlap. */
+  async #catchUp(log: StateLog): Promise<StorageError | undefined> {
     this.#applying = true;
     try {
       while (this.#log === log && this.#nextOffset < log.highWatermark) {
         const range = await log.read(this.#nextOffset, READ_BYTES, log.highWatermark);
         if (this.#log !== log) break;
-        assert(range.nextOffset > this.#nextOffset, `${this.#name} reads on from ${this.#nextOffset}`);
+        assert(range.nextOffset > this.#nextOffset, `read of ${this.#name} stalled at ${this.#nextOffset}`);
         this.#applyRange(range);
         range.release?.();
         this.#nextOffset = range.nextOffset;
-        this.#answerWaiters();
+        this.#resolveWaiters();
       }
       return undefined;
     } catch (error) {
@@ -277,25 +270,25 @@ class StatePartition {
     try {
       this.#options.apply(this.#partition, key, value, offset, timestampMs);
     } catch (error) {
-      // One record that its reader does not understand must not keep all others from being served.
+      // One undecodable record must not make the whole partition unavailable.
       this.#options.log.error('state-record-refused', { table: this.#name, offset, error });
     }
   }
 
-  #answerWaiters(): void {
+  #resolveWaiters(): void {
     while (this.#waiters.length > 0 && this.#waiters[0]!.endOffset <= this.#nextOffset) {
       this.#waiters.shift()!.resolve(undefined);
     }
   }
 
-  /** Those whose records are below `offset`: the others still wait for the disk. */
-  #refuseWaiters(offset: number, error: StorageError): void {
-    const refused = this.#waiters.filter((waiter) => waiter.endOffset <= offset);
+  /** Fails the writes that end at or before `offset`. Later ones are still waiting for a flush. */
+  #failWaiters(offset: number, error: StorageError): void {
+    const failed = this.#waiters.filter((waiter) => waiter.endOffset <= offset);
     this.#waiters = this.#waiters.filter((waiter) => waiter.endOffset > offset);
-    for (const waiter of refused) waiter.resolve(error);
+    for (const waiter of failed) waiter.resolve(error);
   }
 
-  #become(state: StatePartitionState): void {
+  #setState(state: StatePartitionState): void {
     this.state = state;
     this.#options.onState?.(this.#partition, state);
   }
@@ -305,7 +298,7 @@ class StatePartition {
   }
 }
 
-/** Its own cursor: a read may come while the partition applies what it was given. */
+/** Uses its own cursor, because a read can happen while records are being applied. */
 function recordAt(range: RecordRange, offset: number): StoredStateRecord | undefined {
   const cursor = new BatchCursor();
   cursor.reset(range);
@@ -332,7 +325,7 @@ function forEachRecord(range: RecordRange, fromOffset: number, onRecord: OnState
   }
 }
 
-/** Copies: the range's bytes are reused by the log's caches, and whoever gets a record keeps it. */
+/** The log's caches reuse the range's buffer, so records that outlive it must be copied. */
 function copyRecord(cursor: BatchCursor): StoredStateRecord {
   const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
   return {

@@ -42,7 +42,7 @@ export function dump(location: LogLocation, options: DumpOptions, io: Surroundin
     for (const { file, isNewest } of files) {
       for await (const frame of dumpFrames(nodeFileSystem, file, rangeOf(options))) {
         progress.update(bytesBefore + frame.position);
-        if (frame.kind === 'damage') {
+        if (frame.kind === 'invalid') {
           // A torn or in-progress write at the end of the newest segment is not a failure.
           if (!frame.endsFile || !isNewest) isCorrupt = true;
           const { position, byteLength, reason } = frame;
@@ -122,7 +122,7 @@ class LineWriter {
 
 function lineOf(
   file: string,
-  frame: Exclude<DumpedFrame, { kind: 'damage' }>,
+  frame: Exclude<DumpedFrame, { kind: 'invalid' }>,
   options: DumpOptions,
 ): string | undefined {
   if (frame.kind === 'batch') return batchLine(file, frame);

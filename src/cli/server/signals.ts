@@ -3,7 +3,7 @@
 import type { HubLog } from '../../logging/logger.ts';
 import { EXIT } from '../terminal/cli-io.ts';
 
-export interface SignalOptions {
+interface SignalOptions {
   /** `process`, or a test double. */
   readonly source: { on(signal: 'SIGTERM' | 'SIGINT', listener: (signal: string) => void): unknown };
   readonly exit: (code: number) => void;

@@ -1,6 +1,6 @@
 // Turns a startup failure into a one-line message.
 
-export interface StartupProblem {
+interface StartupProblem {
   readonly line: string;
   /** False for an internal error, which should be logged with its stack. */
   readonly isExpected: boolean;

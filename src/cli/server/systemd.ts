@@ -7,7 +7,7 @@ import type { Environment } from '../../config/interpolation.ts';
 const PROGRAM = 'systemd-notify';
 const TIMEOUT_MS = 10_000;
 
-export interface Supervisor {
+interface Supervisor {
   ready(): void;
   stopping(): void;
 }
