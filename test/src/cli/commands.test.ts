@@ -1,4 +1,4 @@
-// Commands without a hub: help, version, wrong usage, check.
+// Commands that need no running hub.
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCommandLine } from '../../../src/cli/program.ts';
 import { LISTENER as FIXED } from '../config/fixtures.ts';
 
-/** On any free port, for a port that is taken is a warning. */
+/** Uses an ephemeral port, because a port in use causes a warning. */
 const LISTENER = FIXED.replace(':9092', ':0');
 
 let directory: string;
@@ -16,32 +16,32 @@ beforeAll(async () => {
 afterAll(() => rm(directory, { recursive: true }));
 
 async function run(...argv: string[]) {
-  const said = { out: '', err: '' };
+  const output = { out: '', err: '' };
   const exitCode = await runCommandLine(argv, {
     out: (text) => {
-      said.out += text;
+      output.out += text;
     },
     outMuch: async (text) => {
-      said.out += text;
+      output.out += text;
       return true;
     },
     err: (text) => {
-      said.err += text;
+      output.err += text;
     },
     environment: {},
     workingDirectory: directory,
   });
-  return { exitCode, ...said };
+  return { exitCode, ...output };
 }
 
 async function file(name: string, text: string): Promise<string> {
-  const at = path.join(directory, name);
-  await writeFile(at, text);
-  return at;
+  const filePath = path.join(directory, name);
+  await writeFile(filePath, text);
+  return filePath;
 }
 
 describe('polylog', () => {
-  it('--version prints the package version alone', async () => {
+  it('--version prints only the package version', async () => {
     expect(await run('--version')).toEqual({ exitCode: 0, out: '0.1.0\n', err: '' });
   });
 
@@ -60,7 +60,7 @@ describe('polylog', () => {
     [['check', '--config'], /argument missing/],
     [['start', '--set', 'log.level'], /'log\.level' is invalid\. It must be section\.key=value\./],
     [[], /Usage: polylog/],
-  ])('%j is wrong usage: exit 2, said on stderr', async (argv, expected) => {
+  ])('%j exits 2 with a usage error', async (argv, expected) => {
     const { exitCode, out, err } = await run(...argv);
     expect([exitCode, out]).toEqual([2, '']);
     expect(err).toMatch(expected);
@@ -68,16 +68,16 @@ describe('polylog', () => {
 });
 
 describe('polylog check', () => {
-  it('says that nothing is wrong', async () => {
+  it('accepts a valid file', async () => {
     const config = await file('right.toml', LISTENER);
     expect(await run('check', '--config', config)).toEqual({
       exitCode: 0,
-      out: `${config}: nothing wrong\n`,
+      out: `${config}: no errors\n`,
       err: '',
     });
   });
 
-  it('says everything that is wrong, a line each, and exits 1', async () => {
+  it('prints one line per error and exits 1', async () => {
     const config = await file('wrong.toml', `${LISTENER}[log]\nlevle = "info"\nformat = "xml"\n`);
     expect(await run('check', '--config', config)).toEqual({
       exitCode: 1,
@@ -107,10 +107,10 @@ describe('polylog check', () => {
     expect(out).toMatch(/^node_id = 1 +# default$/m);
   });
 
-  it('takes polylog.toml of the working directory, else the packaged default', async () => {
-    expect((await run('check')).out).toMatch(/config\/polylog\.toml: nothing wrong\n$/);
+  it('defaults to ./polylog.toml, then to the packaged file', async () => {
+    expect((await run('check')).out).toMatch(/config\/polylog\.toml: no errors\n$/);
     await file('polylog.toml', LISTENER);
-    expect((await run('check')).out).toBe('polylog.toml: nothing wrong\n');
+    expect((await run('check')).out).toBe('polylog.toml: no errors\n');
     await rm(path.join(directory, 'polylog.toml'));
   });
 

@@ -1,4 +1,3 @@
-// What comes by the standard input, and an interrupt while it comes.
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
@@ -8,13 +7,13 @@ import { Progress } from '../../../src/cli/terminal/progress.ts';
 
 type Input = Pick<Surroundings, 'input' | 'interrupted'>;
 
-async function linesOf(given: Input): Promise<(readonly string[])[]> {
+async function linesOf(source: Input): Promise<(readonly string[])[]> {
   const all: (readonly string[])[] = [];
-  for await (const lines of inputLines({ ...given, err() {} }, 16)) all.push(lines.map(String));
+  for await (const lines of inputLines({ ...source, err() {} }, 16)) all.push(lines.map(String));
   return all;
 }
 
-async function* pieces(...texts: string[]): AsyncGenerator<Uint8Array> {
+async function* chunks(...texts: string[]): AsyncGenerator<Uint8Array> {
   for (const text of texts) yield Buffer.from(text, 'latin1');
 }
 
@@ -31,8 +30,8 @@ it.each([
   ],
   [['\xc3', '\xa4\n'], [['ä']]],
   [[], []],
-])('%j → %j: a line ends with LF or CR LF, wherever the pieces do', async (texts, expected) => {
-  expect(await linesOf({ input: pieces(...texts) })).toEqual(expected);
+])('splits %j into %j regardless of chunk boundaries', async (texts, expected) => {
+  expect(await linesOf({ input: chunks(...texts) })).toEqual(expected);
 });
 
 it.each([
@@ -40,7 +39,7 @@ it.each([
   ['UTF-16LE', Buffer.from('\ufeffĊ😀\r\nü', 'utf16le')],
   ['UTF-16BE', Buffer.from('\ufeffĊ😀\r\nü', 'utf16le').swap16()],
 ])('reads %s with a byte order mark, one byte at a time', async (_name, bytes) => {
-  expect(await linesOf({ input: pieces(...bytes.toString('latin1')) })).toEqual([['Ċ😀'], ['ü']]);
+  expect(await linesOf({ input: chunks(...bytes.toString('latin1')) })).toEqual([['Ċ😀'], ['ü']]);
 });
 
 it.each([
@@ -48,14 +47,14 @@ it.each([
   ['\xff\xfe\0\0a\0\0\0', /UTF-32/],
   [`a\n${'b'.repeat(17)}`, /line 2 is longer than the limit of 16B/],
 ])('rejects %j and names the problem', async (text, message) => {
-  await expect(linesOf({ input: pieces(text) })).rejects.toThrow(message);
+  await expect(linesOf({ input: chunks(text) })).rejects.toThrow(message);
 });
 
 it('keeps a CR within a line', async () => {
-  expect(await linesOf({ input: pieces('a\rb\r\r\n') })).toEqual([['a\rb\r']]);
+  expect(await linesOf({ input: chunks('a\rb\r\r\n') })).toEqual([['a\rb\r']]);
 });
 
-it('an interrupt ends it while it waits', async () => {
+it('stops waiting for input when interrupted', async () => {
   const controller = new AbortController();
   async function* endless(): AsyncGenerator<Uint8Array> {
     yield Buffer.from('a\nbeg');
@@ -65,22 +64,22 @@ it('an interrupt ends it while it waits', async () => {
   expect(await linesOf({ input: endless(), interrupted: controller.signal })).toEqual([['a']]);
 });
 
-it('holds no piece whose lines were taken', async () => {
+it('does not retain consumed chunks', async () => {
   setFlagsFromString('--expose-gc');
-  const collectGarbage = runInNewContext('gc') as () => void; // the flag puts it there
-  const given: WeakRef<Uint8Array>[] = [];
+  const collectGarbage = runInNewContext('gc') as () => void;
+  const yielded: WeakRef<Uint8Array>[] = [];
   const memory: WeakRef<ArrayBufferLike>[] = [];
   async function* many(): AsyncGenerator<Uint8Array> {
     for (let index = 0; index < 20; index++) {
-      const piece = Buffer.alloc(64 * 1024, 'line\n');
-      given.push(new WeakRef(piece));
-      memory.push(new WeakRef(piece.buffer));
-      yield piece;
+      const chunk = Buffer.alloc(64 * 1024, 'line\n');
+      yielded.push(new WeakRef(chunk));
+      memory.push(new WeakRef(chunk.buffer));
+      yield chunk;
     }
-    // What a WeakRef was made of stays until the turn ends.
+    // A WeakRef keeps its target alive until the current task ends.
     await new Promise<void>((resolve) => setImmediate(resolve));
     collectGarbage();
-    expect(given.slice(0, -1).filter((piece) => piece.deref() !== undefined)).toEqual([]);
+    expect(yielded.slice(0, -1).filter((chunk) => chunk.deref() !== undefined)).toEqual([]);
     // Lines are views of that memory. An optimized generator may keep a stale one, but they must not accumulate.
     expect(memory.filter((buffer) => buffer.deref() !== undefined).length).toBeLessThan(5);
   }
@@ -91,10 +90,10 @@ it('holds no piece whose lines were taken', async () => {
   expect(count).toBeGreaterThan(20 * 13_000);
 });
 
-it('progress is silent for work that is done at once, and without a terminal', () => {
+it('shows no progress for short work or without a terminal', () => {
   const shown: string[] = [];
   const progress = new Progress({ progress: (text) => shown.push(text) });
-  progress.at(() => 'one');
+  progress.update(() => 'one');
   progress.end();
   new Progress({}).end();
   expect(shown).toEqual([]);

@@ -1,4 +1,6 @@
 // Runs a command in this process and captures its output.
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
 import { Readable } from 'node:stream';
 import { runCommandLine } from '../../../src/cli/program.ts';
 import type { Surroundings } from '../../../src/cli/terminal/cli-io.ts';
@@ -32,4 +34,13 @@ export async function runCommand(
   });
   const bytes = Buffer.concat(chunks);
   return { exitCode, bytes, out: bytes.toString(), err };
+}
+
+/** Returns the `host:port` of a listener that has just been closed. */
+export async function closedAddress(): Promise<string> {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return `127.0.0.1:${port}`;
 }

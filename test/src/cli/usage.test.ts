@@ -125,7 +125,9 @@ it.each([
   ['consume a:1 -p 2', /already names a partition/],
   ['topics create a -c retention.ms=1GiB', /"7d"/],
   ['pub -h localhost -t a -m x', /--url/],
-])('%s is wrong usage', async (command, message) => {
+  ['pub a/b -h localhost --message x', /--url/],
+  ['pub a/b -h localhost', /--url/],
+])('%s is a usage error', async (command, message) => {
   expect(await runCommand(hub, command)).toMatchObject({ exitCode: 2, err: expect.stringMatching(message) });
 });
 

@@ -1,4 +1,3 @@
-// How far a log is compacted and since when: which tombstones may go.
 import { describe, expect, it } from 'vitest';
 import {
   afterRound,
@@ -16,7 +15,7 @@ const rounds = [
 ];
 
 describe('tombstones', () => {
-  it('expire with the first round that covered them', () => {
+  it('expire relative to the first run that covered them', () => {
     expect(tombstonesExpireBelow(rounds, 1999, 1000)).toBe(0);
     expect(tombstonesExpireBelow(rounds, 2000, 1000)).toBe(10);
     expect(tombstonesExpireBelow(rounds, 3000, 1000)).toBe(20);
@@ -30,8 +29,8 @@ describe('tombstones', () => {
   });
 });
 
-describe('a round', () => {
-  it('is remembered for the tombstones that it left, until they are gone', () => {
+describe('afterRound', () => {
+  it('tracks a run until its tombstones are removed', () => {
     const before = { cleanedOffset: 20, rounds };
     expect(afterRound(before, 30, 3000, 10, true)).toEqual({
       cleanedOffset: 30,
@@ -40,7 +39,7 @@ describe('a round', () => {
     expect(afterRound(before, 30, 3000, 20, false)).toEqual({ cleanedOffset: 30, rounds: [] });
   });
 
-  it('of which there are too many makes the oldest tombstones wait with the next', () => {
+  it('merges the oldest run into the next when the list is full', () => {
     let checkpoint = NOTHING_COMPACTED;
     for (let round = 1; round <= COMPACTION_ROUNDS_MAX + 3; round++) {
       checkpoint = afterRound(checkpoint, 10 * round, 100 * round, 0, true);
@@ -51,8 +50,8 @@ describe('a round', () => {
   });
 });
 
-describe('the file', () => {
-  it('says what was written', async () => {
+describe('the checkpoint file', () => {
+  it('round-trips', async () => {
     const fileSystem = new FaultyFileSystem(['/log']).process();
     expect(await readCompactionCheckpoint(fileSystem, '/log')).toEqual(NOTHING_COMPACTED);
     const checkpoint = { cleanedOffset: 25, rounds };
@@ -60,7 +59,7 @@ describe('the file', () => {
     expect(await readCompactionCheckpoint(fileSystem, '/log')).toEqual(checkpoint);
   });
 
-  it('says nothing when it makes no sense', async () => {
+  it('is ignored if invalid', async () => {
     for (const text of [
       '',
       '{',

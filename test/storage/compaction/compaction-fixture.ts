@@ -1,5 +1,3 @@
-// Logs for tests of compaction: small segments, verbs for records by key, and what is left afterwards.
-
 import type { BatchOptions } from '../../../storage/base/log-types.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
@@ -20,7 +18,7 @@ import {
 
 export const LOG_DIRECTORY = `/data/topics/${PARTITION.topic}/${PARTITION.partition}`;
 
-/** All that is closed is compacted in each round, tombstones are kept for an hour. */
+/** Every run compacts all closed segments. Tombstones are kept for an hour. */
 export const COMPACTS: Partial<LogConfig> = {
   deletes: false,
   compacts: true,
@@ -29,20 +27,20 @@ export const COMPACTS: Partial<LogConfig> = {
   deleteRetentionMs: 3_600_000,
 };
 
-/** A disk on which one log is opened again and again. */
+/** A simulated disk with one log that can be reopened. */
 export class CompactedDisk {
   readonly files: FaultyFileSystem;
   readonly index: MemoryIndex;
   readonly #options: Partial<LogStoreOptions>;
   #epoch: number;
-  /** How transactions ended, by the offsets of their control batches. */
+  /** Transaction outcomes by marker offset. */
   readonly #outcomes = new Map<number, string>();
-  /** What the store works on now. */
+  /** The file system of the currently open store. */
   process!: FileSystem;
   fixture!: StoreFixture;
   log!: PartitionLog;
 
-  /** @param disk one that a store with other options wrote to */
+  /** @param disk an existing disk to reuse with different options */
   constructor(options: Partial<LogStoreOptions> = {}, disk?: CompactedDisk) {
     this.#options = options;
     this.files = disk?.files ?? new FaultyFileSystem(['/']);
@@ -88,7 +86,7 @@ export class CompactedDisk {
     await flushed;
   }
 
-  /** Resolves when the small files are written that nobody waits for. */
+  /** Waits for background metadata writes. */
   async settle(): Promise<void> {
     await this.log.compacted.background.settled();
   }
@@ -101,7 +99,7 @@ export class CompactedDisk {
   async left(fromOffset = this.log.logStartOffset): Promise<string> {
     const records = await readAll(this.log, fromOffset);
     return records
-      .map((each) => `${each.offset}:${this.#outcomes.get(each.offset) ?? textOf(each)}`)
+      .map((record) => `${record.offset}:${this.#outcomes.get(record.offset) ?? textOf(record)}`)
       .join(' ');
   }
 
@@ -120,12 +118,11 @@ export class CompactedDisk {
     return found.join(' ');
   }
 
-  /** What recovery would begin with. */
+  /** Reads the recovery checkpoint. */
   checkpoint(): unknown {
     return JSON.parse(this.files.bytesOf(`${LOG_DIRECTORY}/recovery-checkpoint.json`).toString());
   }
 
-  /** Names in the log's directory that end so. */
   names(suffix = '.log'): string[] {
     return this.files
       .paths()

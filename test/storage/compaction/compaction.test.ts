@@ -1,11 +1,10 @@
-// Compaction of one log: what stays, what goes, when, and what readers see of it.
 import { describe, expect, it } from 'vitest';
 import { CompactedDisk, LOG_DIRECTORY } from './compaction-fixture.ts';
 
 const HOUR_MS = 3_600_000;
 
-/** A log whose closed segments hold what was written before; the newest holds `last`, which is not compacted. */
-async function written(disk: CompactedDisk, ...batches: string[]): Promise<void> {
+/** Writes `batches` to closed segments, and `last=1` to the active segment. */
+async function writeClosed(disk: CompactedDisk, ...batches: string[]): Promise<void> {
   await disk.open();
   for (const batch of batches) await disk.write(batch);
   await disk.reopen();
@@ -15,15 +14,15 @@ async function written(disk: CompactedDisk, ...batches: string[]): Promise<void>
 describe('compaction', () => {
   it('keeps the latest record of each key, with its offset and its batch', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1 b=1', 'a=2 c=1', 'b=2', 'a=3');
+    await writeClosed(disk, 'a=1 b=1', 'a=2 c=1', 'b=2', 'a=3');
     await disk.compact();
     expect(await disk.left()).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
     expect(await disk.batches()).toBe('2-3×1 4-4×1 5-5×1 6-6×1');
   });
 
-  it('answers from every offset with the next record there is', async () => {
+  it('serves the next surviving record for a removed offset', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1 b=1', 'a=2 c=1', 'b=2', 'a=3');
+    await writeClosed(disk, 'a=1 b=1', 'a=2 c=1', 'b=2', 'a=3');
     await disk.compact();
     for (const offset of [0, 1, 2, 3]) expect(await disk.left(offset)).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
     expect(await disk.left(4)).toBe('4:b=2 5:a=3 6:last=1');
@@ -31,16 +30,16 @@ describe('compaction', () => {
     expect(await disk.left(0)).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
   });
 
-  it('leaves null, empty and other keys apart, and drops records without one', async () => {
+  it('keeps empty values and drops records without a key', async () => {
     const disk = new CompactedDisk();
-    await written(disk, '=x a=1', 'a= b=', '=y');
+    await writeClosed(disk, '=x a=1', 'a= b=', '=y');
     await disk.compact();
     expect(await disk.left()).toBe('2:a= 3:b= 5:last=1');
   });
 
-  it('leaves an empty batch at the end of a segment, so that its end and its epoch can be told', async () => {
+  it('keeps an empty final batch to preserve the end offset and leader epoch', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1', 'last=0');
+    await writeClosed(disk, 'a=1', 'last=0');
     await disk.compact();
     await disk.write('a=2');
     await disk.reopen();
@@ -55,9 +54,9 @@ describe('compaction', () => {
     expect(await disk.batches()).toBe('1-1×0 2-2×1 3-3×0 4-4×1 5-5×1');
   });
 
-  it('keeps a tombstone until its time after the first round that covered it', async () => {
+  it('keeps a tombstone for delete.retention.ms after it is first compacted', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1', 'b=1', 'a');
+    await writeClosed(disk, 'a=1', 'b=1', 'a');
     await disk.compact();
     expect(await disk.left()).toBe('1:b=1 2:a 3:last=1');
     disk.fixture.clock.advance(HOUR_MS - 1);
@@ -68,34 +67,34 @@ describe('compaction', () => {
     expect(await disk.left()).toBe('1:b=1 3:last=1');
   });
 
-  it('lets a key come back after its tombstone', async () => {
+  it('keeps a key that is rewritten after its tombstone', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1', 'a', 'a=2');
+    await writeClosed(disk, 'a=1', 'a', 'a=2');
     await disk.compact();
     expect(await disk.left()).toBe('2:a=2 3:last=1');
   });
 
-  it('counts the time of tombstones from the round, over openings, and starts it anew when that is forgotten', async () => {
+  it('tracks tombstone age across restarts, and resets it if the checkpoint is lost', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1', 'a');
+    await writeClosed(disk, 'a=1', 'a');
     await disk.compact();
     await disk.reopen();
     disk.fixture.clock.advance(HOUR_MS);
     await disk.compact();
     expect(await disk.left()).toBe('2:last=1');
 
-    const forgetful = new CompactedDisk();
-    await written(forgetful, 'a=1', 'a');
-    await forgetful.compact();
-    await forgetful.fixture.store.close();
-    forgetful.files.overwrite(`${LOG_DIRECTORY}/compaction-checkpoint.json`, Buffer.from('{'));
-    await forgetful.open();
-    forgetful.fixture.clock.advance(HOUR_MS);
-    await forgetful.compact();
-    expect(await forgetful.left()).toBe('1:a 2:last=1');
-    forgetful.fixture.clock.advance(HOUR_MS);
-    await forgetful.compact();
-    expect(await forgetful.left()).toBe('2:last=1');
+    const lostCheckpoint = new CompactedDisk();
+    await writeClosed(lostCheckpoint, 'a=1', 'a');
+    await lostCheckpoint.compact();
+    await lostCheckpoint.fixture.store.close();
+    lostCheckpoint.files.overwrite(`${LOG_DIRECTORY}/compaction-checkpoint.json`, Buffer.from('{'));
+    await lostCheckpoint.open();
+    lostCheckpoint.fixture.clock.advance(HOUR_MS);
+    await lostCheckpoint.compact();
+    expect(await lostCheckpoint.left()).toBe('1:a 2:last=1');
+    lostCheckpoint.fixture.clock.advance(HOUR_MS);
+    await lostCheckpoint.compact();
+    expect(await lostCheckpoint.left()).toBe('2:last=1');
   });
 
   it('keeps control batches, and the newest batch of each producer, empty if need be', async () => {
@@ -112,7 +111,7 @@ describe('compaction', () => {
     await disk.compact();
     expect(await disk.batches()).toBe('2-2×0 3-3×1 4-6×3 7-7×1');
     await disk.reopen();
-    // The sequence goes on, and what was sent again is known.
+    // The producer's sequence continues after the restart.
     await disk.write('b=1', { ...producer, baseSequence: 3 });
     expect(await disk.left()).toContain('8:b=1');
   });
@@ -134,7 +133,7 @@ describe('compaction', () => {
     expect(await disk.left()).toBe('4:a=5 5:commit 6:a=6');
   });
 
-  it('drops what was aborted at once, and takes nothing for replaced by it', async () => {
+  it('drops aborted records without letting them supersede earlier ones', async () => {
     const disk = new CompactedDisk();
     await disk.open();
     const producer = { producerId: 7, producerEpoch: 0, recordCount: 1, transactional: true };
@@ -148,7 +147,7 @@ describe('compaction', () => {
     expect(await disk.left()).toBe('0:a=1 3:abort 4:b=2 5:last=1');
   });
 
-  it('waits until enough is uncompacted', async () => {
+  it('waits for min.cleanable.dirty.ratio', async () => {
     const disk = new CompactedDisk();
     await disk.open({ minCleanableDirtyRatio: 0.5, segmentBytes: 1 });
     for (const batch of ['a=1', 'b=1', 'c=1', 'd=1', 'a=2']) await disk.write(batch);
@@ -162,7 +161,7 @@ describe('compaction', () => {
     expect(await disk.left()).toBe('1:b=1 2:c=1 3:d=1 8:a=6 9:a=7');
   });
 
-  it('leaves records alone for the least lag, and waits no longer than the largest', async () => {
+  it('respects the minimum and maximum compaction lag', async () => {
     const disk = new CompactedDisk();
     await disk.open({ minCompactionLagMs: HOUR_MS, segmentBytes: 1, maxCompactionLagMs: 2 * HOUR_MS });
     await disk.write('a=1');
@@ -182,7 +181,7 @@ describe('compaction', () => {
     expect(await disk.left()).toBe('3:a=4');
   });
 
-  it('merges small neighbours of one epoch, not those of two', async () => {
+  it('merges small adjacent segments only within a leader epoch', async () => {
     const disk = new CompactedDisk();
     await disk.open({ segmentBytes: 1 });
     for (const batch of ['a=1', 'b=1', 'c=1']) await disk.write(batch);
@@ -198,7 +197,7 @@ describe('compaction', () => {
     expect(await disk.left()).toBe('0:a=1 1:b=1 2:c=1 3:d=1 4:e=1 5:f=1 6:g=1');
   });
 
-  it('needs several passes when the keys do not fit its memory, and gets there', async () => {
+  it('uses several passes when the keys do not fit in the map', async () => {
     const disk = new CompactedDisk({ compactionMapBytes: 1 });
     await disk.open({ segmentBytes: 1000 });
     const keys = Array.from({ length: 60 }, (_, index) => `k${index}`);
@@ -216,7 +215,7 @@ describe('compaction', () => {
 
   it('finds records by time among empty batches', async () => {
     const disk = new CompactedDisk();
-    await written(disk, 'a=1', 'a=2 b=1', 'a=3');
+    await writeClosed(disk, 'a=1', 'a=2 b=1', 'a=3');
     await disk.compact();
     const timestampMs = disk.fixture.clock.now();
     expect(await disk.log.offsetForTime(0, 10)).toMatchObject({ offset: 2, timestampMs });
@@ -225,8 +224,8 @@ describe('compaction', () => {
   });
 });
 
-describe('compaction beside others', () => {
-  it('gives way to deleteRecords, and goes on from the new start', async () => {
+describe('compaction with concurrent operations', () => {
+  it('yields to deleteRecords and resumes from the new log start', async () => {
     const disk = new CompactedDisk();
     await disk.open({ segmentBytes: 1 });
     for (const batch of ['a=1', 'b=1', 'a=2', 'b=2', 'c=1']) await disk.write(batch);
@@ -241,7 +240,7 @@ describe('compaction beside others', () => {
     expect(await disk.left()).toBe('3:b=2 4:c=1');
   });
 
-  it('ends when its log is closed or deleted, and leaves nothing', async () => {
+  it('stops and removes its temporary file when the log is closed or deleted', async () => {
     for (const end of ['close', 'delete'] as const) {
       const disk = new CompactedDisk();
       await disk.open({ segmentBytes: 1 });
@@ -259,23 +258,23 @@ describe('compaction beside others', () => {
     }
   });
 
-  it('lets readers go on who were in the middle of what it replaces', async () => {
+  it('does not disturb readers of the replaced segments', async () => {
     const disk = new CompactedDisk({ tailCacheBytes: 0 });
     await disk.open({ segmentBytes: 200 });
     for (let round = 0; round < 40; round++) await disk.write(`a=${round} b=${round}`);
     const compacting = disk.compact();
     const seen: string[] = [];
-    let isOver = false;
+    let isDone = false;
     void compacting.then(() => {
-      isOver = true;
+      isDone = true;
     });
-    while (!isOver) seen.push((await disk.left(0)).split(' ').slice(-2).join(' '));
+    while (!isDone) seen.push((await disk.left(0)).split(' ').slice(-2).join(' '));
     expect(seen.length).toBeGreaterThan(3);
     expect(new Set(seen)).toEqual(new Set(['78:a=39 79:b=39']));
     expect(disk.log.failed).toBeUndefined();
   });
 
-  it('leaves the reserve of the disk alone', async () => {
+  it('does not use the disk reserve', async () => {
     const disk = new CompactedDisk({ diskReserveBytes: 10_000 });
     disk.files.capacityBytes = 11_500;
     await disk.open({ segmentBytes: 400 });

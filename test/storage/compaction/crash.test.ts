@@ -1,5 +1,4 @@
-// A crash at every step of a compaction, and failures at each of its operations: what is left reads right, its end does
-// not move back, and the next compaction ends as if nothing had been.
+// Crashes and I/O errors during compaction must preserve the latest values and the log end offset.
 import { describe, expect, it } from 'vitest';
 import { removeLeftovers } from '../../../storage/compaction/segment-swap.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
@@ -8,29 +7,26 @@ import { type Fault, FaultyFileSystem, seededRandom } from '../../helpers/faulty
 import { CompactedDisk } from './compaction-fixture.ts';
 
 const HOUR_MS = 3_600_000;
-/** Operations of the file system that a compaction of the log below does not exceed. */
+/** Upper bound on the file system operations of one compaction. */
 const STEPS_MAX = 400;
 
-interface Scene {
+interface Scenario {
   readonly name: string;
-  /** Whether the newest file is among those that are compacted. */
+  /** Whether the newest segment is compacted too. */
   readonly newest: boolean;
-  /** Merged files, or one by one. */
+  /** Determines whether segments are merged. */
   readonly segmentBytes: number;
 }
 
-const SCENES: readonly Scene[] = [
-  { name: 'into one file, a newer one behind', newest: false, segmentBytes: 1 << 20 },
-  { name: 'one by one, a newer one behind', newest: false, segmentBytes: 1 },
-  { name: 'into one file, the newest too', newest: true, segmentBytes: 1 << 20 },
-  { name: 'one by one, the newest too', newest: true, segmentBytes: 1 },
+const SCENARIOS: readonly Scenario[] = [
+  { name: 'merged, excluding the newest segment', newest: false, segmentBytes: 1 << 20 },
+  { name: 'unmerged, excluding the newest segment', newest: false, segmentBytes: 1 },
+  { name: 'merged, including the newest segment', newest: true, segmentBytes: 1 << 20 },
+  { name: 'unmerged, including the newest segment', newest: true, segmentBytes: 1 },
 ];
 
-/**
- * Two epochs, tombstones of which some have expired, one file a batch. The latest of each key: a=5, c gone, d=1, e=1,
- * and f gone.
- */
-async function prepared({ newest, segmentBytes }: Scene): Promise<CompactedDisk> {
+/** Writes two epochs with one batch per segment and some expired tombstones. The live keys are a=5, d=1 and e=1. */
+async function prepared({ newest, segmentBytes }: Scenario): Promise<CompactedDisk> {
   const disk = new CompactedDisk({ tailCacheBytes: 0 });
   await disk.open({ segmentBytes: 1 });
   for (const batch of ['a=1 b=1', 'c=1', 'a=2 f=1', 'c', 'a=3']) await disk.write(batch);
@@ -44,7 +40,7 @@ async function prepared({ newest, segmentBytes }: Scene): Promise<CompactedDisk>
   return disk;
 }
 
-/** Of each key the value of its latest record; tombstones are as good as nothing. */
+/** Returns the latest value of each key that is not deleted. */
 async function latest(disk: CompactedDisk): Promise<string> {
   const values = new Map<string, string>();
   for (const record of (await disk.left(0)).split(' ')) {
@@ -56,21 +52,21 @@ async function latest(disk: CompactedDisk): Promise<string> {
 }
 
 describe('a compaction that a crash interrupts', () => {
-  for (const scene of SCENES) {
-    it(`reads right after any step: ${scene.name}`, async () => {
-      const whole = await prepared(scene);
-      const expected = await latest(whole);
-      const end = whole.log.logEndOffset;
-      await whole.compact();
-      const expectedBatches = await whole.batches();
-      expect(await latest(whole)).toBe(expected);
+  for (const scenario of SCENARIOS) {
+    it(`recovers after any step: ${scenario.name}`, async () => {
+      const reference = await prepared(scenario);
+      const expected = await latest(reference);
+      const end = reference.log.logEndOffset;
+      await reference.compact();
+      const expectedBatches = await reference.batches();
+      expect(await latest(reference)).toBe(expected);
 
       let finished = false;
       for (let step = 1; !finished; step += 4) {
         expect(step).toBeLessThan(STEPS_MAX);
-        const disk = await prepared(scene);
-        finished = await stoppedAfter(disk, step);
-        await disk.open({ segmentBytes: scene.segmentBytes });
+        const disk = await prepared(scenario);
+        finished = await crashAfter(disk, step);
+        await disk.open({ segmentBytes: scenario.segmentBytes });
         expect(disk.fixture.log.events.filter(({ level }) => level === 'error')).toEqual([]);
         expect(disk.log.logEndOffset).toBe(end);
         expect(await latest(disk)).toBe(expected);
@@ -79,28 +75,28 @@ describe('a compaction that a crash interrupts', () => {
         disk.fixture.clock.advance(HOUR_MS);
         await disk.compact();
         expect(await latest(disk)).toBe(expected);
-        await disk.reopen({ segmentBytes: scene.segmentBytes });
+        await disk.reopen({ segmentBytes: scenario.segmentBytes });
         expect(disk.log.logEndOffset).toBe(end);
         expect(await latest(disk)).toBe(expected);
-        if (!scene.newest) expect(await disk.batches()).toBe(expectedBatches);
+        if (!scenario.newest) expect(await disk.batches()).toBe(expectedBatches);
       }
     }, 30_000);
   }
 
-  it('has each change of names on disk before the next one', async () => {
-    const disk = await prepared(SCENES[0]!); // there are four
-    const changes = namesChanged(disk);
+  it('syncs the directory after each rename and unlink', async () => {
+    const disk = await prepared(SCENARIOS[0]!);
+    const changes = recordDirectoryChanges(disk);
     await disk.compact();
     const text = changes.join(' ');
     expect(text).toContain('rename flush unlink flush unlink flush unlink flush');
     expect(text).not.toMatch(/(rename|unlink) (rename|unlink)/);
   });
 
-  it('leaves no checkpoint of where batches were: one may look right and tell of an end that is too low', async () => {
+  it('invalidates a checkpoint whose stale position would lower the log end', async () => {
     const disk = new CompactedDisk({ checkpointBytes: 1 });
     await disk.open({ segmentBytes: 1 << 20 });
     await disk.write('a=1');
-    // All batches have one size: the compacted file ends where the checkpoint says that it ended after the first.
+    // Batches have equal sizes, so the compacted file ends exactly at the position checkpointed after the first.
     await disk.settle();
     for (const batch of ['a=2', 'a=3']) await disk.write(batch);
     disk.files.crash('everything', seededRandom(1));
@@ -115,8 +111,8 @@ describe('a compaction that a crash interrupts', () => {
   });
 });
 
-describe('the checkpoint of recovery', () => {
-  it('names no file that was compacted, though a newer one is there', async () => {
+describe('the recovery checkpoint', () => {
+  it('moves from a compacted segment to the newest one', async () => {
     const disk = new CompactedDisk({ checkpointBytes: 1 });
     await disk.open({ segmentBytes: 1 << 20 });
     for (const batch of ['a=1', 'a=2', 'a=3']) await disk.write(batch);
@@ -135,26 +131,26 @@ describe('the checkpoint of recovery', () => {
   });
 });
 
-/** Renames and removals of segments, and flushes of directories, as they come. */
-function namesChanged(disk: CompactedDisk): string[] {
+/** Records segment renames, unlinks and directory syncs in order. */
+function recordDirectoryChanges(disk: CompactedDisk): string[] {
   const changes: string[] = [];
   const { process } = disk;
-  for (const [name, as] of [
+  for (const [name, label] of [
     ['rename', 'rename'],
     ['unlink', 'unlink'],
     ['syncDirectory', 'flush'],
   ] as const) {
-    const real = process[name].bind(process) as (path: string, to?: string) => Promise<void>; // the three of them
+    const real = process[name].bind(process) as (path: string, to?: string) => Promise<void>;
     process[name] = (path: string, to?: string) => {
-      if (as === 'flush' || /\.log$/.test(to ?? path)) changes.push(as);
+      if (label === 'flush' || /\.log$/.test(to ?? path)) changes.push(label);
       return real(path, to);
     };
   }
   return changes;
 }
 
-/** Compacts and stops the machine after so many operations; whether the compaction was over by then. */
-async function stoppedAfter(disk: CompactedDisk, steps: number): Promise<boolean> {
+/** Crashes after `steps` operations. Returns whether the compaction had finished. */
+async function crashAfter(disk: CompactedDisk, steps: number): Promise<boolean> {
   let operations = 0;
   let stop: (() => void) | undefined;
   const stopped = new Promise<boolean>((resolve) => {
@@ -177,7 +173,7 @@ describe('a compaction in which an operation fails', () => {
   const cleaned = /\.cleaned$/;
   const faults: readonly (Fault & { readonly title: string })[] = [
     { title: 'the disk is full', kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: cleaned },
-    { title: 'the file cannot be made', kind: 'open-fails', code: 'EACCES', files: cleaned },
+    { title: 'the file cannot be created', kind: 'open-fails', code: 'EACCES', files: cleaned },
     { title: 'its flush fails', kind: 'datasync-fails', files: cleaned },
     { title: 'it cannot be renamed', kind: 'rename-fails', files: cleaned },
     { title: 'the directory cannot be flushed', kind: 'directory-sync-fails', files: /./ },
@@ -192,22 +188,22 @@ describe('a compaction in which an operation fails', () => {
     },
   ];
   for (const { title, ...fault } of faults) {
-    it(`leaves a log that reads right, and is tried again later: ${title}`, async () => {
-      for (const scene of [SCENES[0]!, SCENES[2]!]) {
+    it(`keeps the log intact and retries when ${title}`, async () => {
+      for (const scenario of [SCENARIOS[0]!, SCENARIOS[2]!]) {
         for (const after of [0, 2]) {
-          const disk = await prepared(scene);
+          const disk = await prepared(scenario);
           const expected = await latest(disk);
           const end = disk.log.logEndOffset;
-          disk.files.arm({ ...(fault as Fault), after }); // without its title it is one
+          disk.files.arm({ ...(fault as Fault), after });
           await disk.compact();
-          const struck = !disk.files.isArmed;
+          const didFail = !disk.files.isArmed;
           disk.files.arm();
-          expect(disk.fixture.log.named('compaction.failed').length).toBe(struck ? 1 : 0);
+          expect(disk.fixture.log.named('compaction.failed').length).toBe(didFail ? 1 : 0);
           expect(await latest(disk)).toBe(expected);
           expect(disk.log.failed).toBeUndefined();
           const { compactions } = disk.fixture.store.counters;
           await disk.compact();
-          if (struck) expect(disk.fixture.store.counters.compactions).toBe(compactions);
+          if (didFail) expect(disk.fixture.store.counters.compactions).toBe(compactions);
           disk.fixture.clock.advance(HOUR_MS);
           await disk.compact();
           expect(await latest(disk)).toBe(expected);
@@ -221,9 +217,9 @@ describe('a compaction in which an operation fails', () => {
     });
   }
 
-  it('tells of damage, and leaves the log alone until it is opened again', async () => {
-    const disk = await prepared(SCENES[0]!); // there are four
-    const path = disk.files.paths().find((each) => each.endsWith('.log'))!;
+  it('logs corruption once and does not retry', async () => {
+    const disk = await prepared(SCENARIOS[0]!);
+    const path = disk.files.paths().find((file) => file.endsWith('.log'))!;
     const bytes = disk.files.bytesOf(path);
     bytes[100]! ^= 1;
     disk.files.overwrite(path, bytes);
@@ -236,8 +232,8 @@ describe('a compaction in which an operation fails', () => {
   });
 });
 
-describe('what compaction replaced and removes', () => {
-  it('does not stay open for a reader who looked for it until it was gone', async () => {
+describe('a replaced segment', () => {
+  it('is closed even if a reader reopens it just before deletion', async () => {
     const disk = new FaultyFileSystem(['/']);
     const process = disk.process();
     let open = 0;
@@ -247,8 +243,8 @@ describe('what compaction replaced and removes', () => {
         const file = await process.open(path, mode);
         open++;
         return {
-          read: (...of) => file.read(...of),
-          write: (...of) => file.write(...of),
+          read: (...args) => file.read(...args),
+          write: (...args) => file.write(...args),
           truncate: (length) => file.truncate(length),
           datasync: () => file.datasync(),
           close: () => {
@@ -265,9 +261,9 @@ describe('what compaction replaced and removes', () => {
     const files = new OpenFiles(fileSystem, 10);
     await files.create('/0.log');
     files.drop('/0.log');
-    const leftovers = ['/0.log'];
-    await removeLeftovers({ fileSystem, files }, '/', leftovers);
-    expect([leftovers, disk.paths()]).toEqual([[], []]);
+    const obsoleteFiles = ['/0.log'];
+    await removeLeftovers({ fileSystem, files }, '/', obsoleteFiles);
+    expect([obsoleteFiles, disk.paths()]).toEqual([[], []]);
     await new Promise((resolve) => setImmediate(resolve));
     expect(open).toBe(0);
   });

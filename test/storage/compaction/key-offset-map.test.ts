@@ -1,4 +1,3 @@
-// The map from key to latest offset against a map, its bound, and the hash under it against published vectors.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { KeyHash } from '../../../storage/compaction/key-hash.ts';
@@ -12,8 +11,8 @@ function hashOf(hash: KeyHash, message: Uint8Array): string {
   return [hash.a, hash.b, hash.c, hash.d].map((word) => (word >>> 0).toString(16).padStart(8, '0')).join(' ');
 }
 
-describe('the hash of keys', () => {
-  it('is Chaskey: the first of the vectors that its authors published, for its version of eight rounds', () => {
+describe('KeyHash', () => {
+  it('matches the published Chaskey-8 test vectors', () => {
     const key = Buffer.alloc(16);
     [0x833d3433, 0x009f389f, 0x2398e64f, 0x417acf39].forEach((word, index) => {
       key.writeUInt32LE(word, 4 * index);
@@ -35,7 +34,7 @@ describe('the hash of keys', () => {
     });
   });
 
-  it('tells every message of up to three blocks from every other, zeros and all', () => {
+  it('distinguishes padding-like messages of up to three blocks', () => {
     const hash = new KeyHash(SECRET);
     const seen = new Set<string>();
     for (let length = 0; length <= 48; length++) {
@@ -44,15 +43,15 @@ describe('the hash of keys', () => {
     expect(seen.size).toBe(1 + 3 * 48);
   });
 
-  it('is another one with another secret', () => {
+  it('depends on the secret', () => {
     const other = Buffer.from(SECRET);
     other[15]! ^= 1;
     expect(hashOf(new KeyHash(SECRET), SECRET)).not.toBe(hashOf(new KeyHash(other), SECRET));
   });
 });
 
-describe('the map of latest offsets', () => {
-  it('is a map, for keys and offsets of all sizes', () =>
+describe('KeyOffsetMap', () => {
+  it('matches a Map for arbitrary keys and offsets', () =>
     fc.assert(
       fc.property(
         fc.array(
@@ -82,12 +81,12 @@ describe('the map of latest offsets', () => {
       { numRuns: 200 },
     ));
 
-  it('takes no more memory than it may, says when it is full, and still knows what it has', () => {
+  it('rejects new keys when full but still updates existing ones', () => {
     const map = new KeyOffsetMap(100 * SLOT_BYTES, 1e9, SECRET);
     const keyOf = (index: number) => Buffer.from(`key-${index}`);
-    let taken = 0;
-    while (map.put(viewOf(keyOf(taken)), 0, keyOf(taken).length, taken)) taken++;
-    expect(taken).toBe(75);
+    let count = 0;
+    while (map.put(viewOf(keyOf(count)), 0, keyOf(count).length, count)) count++;
+    expect(count).toBe(75);
     expect(map.isFull).toBe(true);
     expect(map.put(viewOf(keyOf(3)), 0, keyOf(3).length, 1000)).toBe(true);
     expect(map.latest(viewOf(keyOf(3)), 0, keyOf(3).length)).toBe(1000);

@@ -1,5 +1,4 @@
-// Compaction against a map: random appends by random producers, over openings, with random settings and memory. The
-// latest record of each key is the map's; what is kept has its offset, its bytes and its order.
+// Checks compaction against a model, with random appends, producers, restarts and settings.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { BatchOptions } from '../../../storage/base/log-types.ts';
@@ -63,18 +62,18 @@ const programs = fc.record({
 
 const keyOf = ({ key }: TestRecord): string => (key === null ? '' : `=${key.toString('hex')}`);
 
-/** The records that a compacted log must have, tombstones apart. */
+/** Returns the latest record of each key that is not deleted. */
 function latestOf(records: readonly ReadRecord[]): Map<string, ReadRecord> {
   const latest = new Map<string, ReadRecord>();
-  for (const each of records) {
-    if (each.key === null) continue;
-    if (each.value === null) latest.delete(keyOf(each));
-    else latest.set(keyOf(each), each);
+  for (const item of records) {
+    if (item.key === null) continue;
+    if (item.value === null) latest.delete(keyOf(item));
+    else latest.set(keyOf(item), item);
   }
   return latest;
 }
 
-describe('any log that is compacted', () => {
+describe('a compacted log', () => {
   it(
     'has the latest record of each key, and nothing that was not appended',
     () =>
@@ -84,50 +83,50 @@ describe('any log that is compacted', () => {
           await disk.open(config);
           const appended: ReadRecord[] = [];
           const sequences = [0, 0];
-          for (const each of steps) {
-            if (each.kind === 'append') {
-              const { records, producer } = each;
+          for (const item of steps) {
+            if (item.kind === 'append') {
+              const { records, producer } = item;
               const recordCount = records.length;
               const identity = { producerId: producer, producerEpoch: 0, recordCount };
               const batch: BatchOptions =
                 producer < 0 ? {} : { ...identity, baseSequence: sequences[producer]! };
               if (producer >= 0) sequences[producer]! += recordCount;
               const { baseOffset, flushed } = append(disk.log, records, batch);
-              for (const [index, one] of records.entries()) {
-                appended.push({ headers: [], ...one, offset: baseOffset + index });
+              for (const [index, entry] of records.entries()) {
+                appended.push({ headers: [], ...entry, offset: baseOffset + index });
               }
               await flushed;
-            } else if (each.kind === 'compact') {
-              disk.fixture.clock.advance(each.afterMs);
+            } else if (item.kind === 'compact') {
+              disk.fixture.clock.advance(item.afterMs);
               await disk.compact();
-            } else await disk.reopen({ ...config, segmentBytes: each.segmentBytes });
+            } else await disk.reopen({ ...config, segmentBytes: item.segmentBytes });
           }
           await disk.compact();
           await disk.reopen({ ...config, minCleanableDirtyRatio: 0 });
           await disk.compact();
-          // Each opening begins with the same clock, and a round may be of a later one.
+          // Reopening resets the fake clock, so advance it past every earlier run.
           disk.fixture.clock.advance(1_000_000);
           await disk.compact();
 
           const { log } = disk;
           expect(log.logEndOffset).toBe(appended.length);
-          const left = await readAll(log, 0, 1);
-          for (const each of left) expect(each).toEqual(appended[each.offset]);
-          const offsets = left.map(({ offset }) => offset);
+          const survivors = await readAll(log, 0, 1);
+          for (const item of survivors) expect(item).toEqual(appended[item.offset]);
+          const offsets = survivors.map(({ offset }) => offset);
           expect(offsets).toEqual([...new Set(offsets)].sort((a, b) => a - b));
-          expect([...latestOf(left)].sort()).toEqual([...latestOf(appended)].sort());
-          // All is closed and the time of tombstones is over: there is one record of each key, and of some none.
-          expect(left.map(keyOf).sort()).toEqual([...latestOf(appended).keys()].sort());
+          expect([...latestOf(survivors)].sort()).toEqual([...latestOf(appended)].sort());
+          // All segments are closed and all tombstones have expired, so each live key has exactly one record.
+          expect(survivors.map(keyOf).sort()).toEqual([...latestOf(appended).keys()].sort());
 
           for (let offset = 0; offset < appended.length; offset++) {
             const range = await log.read(offset, 1, appended.length);
             expect(range.nextOffset).toBeGreaterThan(offset);
             const rest = recordsOf(range, offset).map((found) => found.offset);
-            expect(rest).toEqual(offsets.filter((each) => each >= offset && each < range.nextOffset));
+            expect(rest).toEqual(offsets.filter((item) => item >= offset && item < range.nextOffset));
           }
           for (const timestampMs of [-1, 0, 25, 50]) {
             const found = await log.offsetForTime(timestampMs, appended.length);
-            expect(found?.offset).toBe(left.find((one) => one.timestampMs >= timestampMs)?.offset);
+            expect(found?.offset).toBe(survivors.find((entry) => entry.timestampMs >= timestampMs)?.offset);
           }
           await expectHeaders(disk, sequences);
           expect(disk.fixture.log.events.filter(({ level }) => level === 'error')).toEqual([]);
@@ -138,7 +137,7 @@ describe('any log that is compacted', () => {
   );
 });
 
-/** Timestamps are those of what stays, batches neither overlap nor end early, and each producer's newest is there. */
+/** Checks batch timestamps and offset ranges, and that each producer's latest batch survives. */
 async function expectHeaders({ log }: CompactedDisk, sequences: readonly number[]): Promise<void> {
   const cursor = new BatchCursor();
   const ends = new Map<number, number>();

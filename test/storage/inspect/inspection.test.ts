@@ -1,5 +1,4 @@
-// The offline tools on logs that are right, damaged, badly written, or lack something; and the cut. What the commands
-// print of it is in test/src/cli/log/log.test.ts.
+// Verify, dump and truncate on valid and corrupt logs. test/src/cli/log/log.test.ts covers the command output.
 import {
   cpSync,
   mkdtempSync,
@@ -50,7 +49,7 @@ const logOf = (directory: string): string => join(directory, 'topics', PARTITION
 let template: string;
 const templateIndex = new MemoryIndex();
 
-/** Two openings of batches of one to three records, in segments of 700 bytes; closed by a clean stop. */
+/** Builds a cleanly closed log with two leader epochs, batches of one to three records, and 700-byte segments. */
 beforeAll(async () => {
   template = mkdtempSync(join(tmpdir(), 'polylog-inspection-'));
   for (const leaderEpoch of [1, 2]) {
@@ -67,15 +66,15 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(template, { recursive: true }));
 
-/** A copy of it, to spoil. */
-async function fill(directory: string): Promise<MemoryIndex> {
+/** Copies the template log and its index. */
+async function copyTemplate(directory: string): Promise<MemoryIndex> {
   cpSync(template, directory, { recursive: true });
   const index = new MemoryIndex();
   await index.put(templateIndex.rows());
   return index;
 }
 
-/** The log's files at their paths, where changing one a thousand times is cheap. */
+/** Copies the log to an in-memory file system, where rewriting a file is cheap. */
 function inMemory(directory: string): FaultyFileSystem {
   const log = logOf(directory);
   const files = new FaultyFileSystem([log]);
@@ -105,51 +104,51 @@ const segments = (directory: string): string[] =>
     .sort((a, b) => a.slice(9).localeCompare(b.slice(9)))
     .map((name) => join(logOf(directory), name));
 
-/** Values of the records that a dump of every file shows, and what it cannot read. */
+/** Returns the dumped record values and the number of invalid ranges. */
 async function dumpAll(
   files: readonly string[],
   fileSystem = nodeFileSystem,
-): Promise<{ values: string[]; damages: number }> {
+): Promise<{ values: string[]; invalidRanges: number }> {
   const values: string[] = [];
-  let damages = 0;
+  let invalidRanges = 0;
   for (const file of files) {
-    for await (const each of dumpFrames(fileSystem, file, {
+    for await (const item of dumpFrames(fileSystem, file, {
       fromOffset: 0,
       toOffset: Number.MAX_SAFE_INTEGER,
     })) {
-      if (each.kind === 'damage') damages++;
-      if (each.kind === 'record') values.push(each.value?.toString() ?? '');
+      if (item.kind === 'invalid') invalidRanges++;
+      if (item.kind === 'record') values.push(item.value?.toString() ?? '');
     }
   }
-  return { values, damages };
+  return { values, invalidRanges };
 }
 
-describe('a log without fault', () => {
-  it('has nothing wrong, with its index or without', () =>
+describe('a valid log', () => {
+  it('has no findings, with or without its index', () =>
     withDirectory(async (directory) => {
-      const index = await fill(directory);
+      const index = await copyTemplate(directory);
       expect(await verify(directory, index)).toEqual([]);
       expect(await verify(directory)).toEqual([]);
       expect(await verify(directory, new MemoryIndex())).toEqual([]);
     }));
 
-  it('lacks the small files without fault: they only help', () =>
+  it('has no findings without its metadata files', () =>
     withDirectory(async (directory) => {
-      const index = await fill(directory);
+      const index = await copyTemplate(directory);
       for (const name of readdirSync(logOf(directory))) {
         if (!name.endsWith('.log')) rmSync(join(logOf(directory), name));
       }
       expect(await verify(directory, index)).toEqual([]);
     }));
 
-  it('is dumped whole, in order', () =>
+  it('is dumped completely and in order', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const { store } = await openStore({ directory, index: new MemoryIndex() });
       const log = await store.openPartition({ ...PARTITION, leaderEpoch: 3, config });
       const expected = valuesOf(await readAll(log));
       await store.close();
-      expect(await dumpAll(segments(directory))).toEqual({ values: expected, damages: 0 });
+      expect(await dumpAll(segments(directory))).toEqual({ values: expected, invalidRanges: 0 });
     }));
 
   it.each([
@@ -159,11 +158,11 @@ describe('a log without fault', () => {
     [31, 32],
   ])('is dumped from offset %i to %i', (fromOffset, toOffset) =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const offsets: number[] = [];
       for (const file of segments(directory)) {
-        for await (const each of dumpFrames(nodeFileSystem, file, { fromOffset, toOffset })) {
-          if (each.kind === 'record') offsets.push(Number(each.offset));
+        for await (const item of dumpFrames(nodeFileSystem, file, { fromOffset, toOffset })) {
+          if (item.kind === 'record') offsets.push(Number(item.offset));
         }
       }
       const expected = Array.from({ length: Math.min(toOffset, 30) - fromOffset }, (_, n) => fromOffset + n);
@@ -172,21 +171,21 @@ describe('a log without fault', () => {
   );
 });
 
-/** All below `highWatermark` was on disk. */
+/** Marks everything below `highWatermark` as flushed. */
 function writeManifest(directory: string, highWatermark: number): void {
   const manifest = { formatVersion: 1, leaderEpoch: 2, highWatermark, logStartOffset: 0 };
   rmSync(join(logOf(directory), 'recovery-checkpoint.json'));
   writeFileSync(join(logOf(directory), 'manifest.json'), JSON.stringify(manifest));
 }
 
-describe('damage', () => {
-  it('is told wherever one byte has changed, and no dump shows a record of it', () =>
+describe('corruption', () => {
+  it('is detected at every byte, and its records are not dumped', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const [file = '', ...others] = segments(directory);
       for (const other of others) rmSync(other);
-      const whole = (await dumpAll([file])).values;
-      writeManifest(directory, whole.length);
+      const allValues = (await dumpAll([file])).values;
+      writeManifest(directory, allValues.length);
       const original = readFileSync(file);
       const files = inMemory(directory);
       for (let at = 0; at < original.length; at++) {
@@ -195,16 +194,16 @@ describe('damage', () => {
         files.overwrite(file, changed);
         const found = await verify(directory, undefined, false, files.process());
         expect(codes(errors(found)), `byte ${at}`).toContain('damaged');
-        const { values, damages } = await dumpAll([file], files.process());
-        expect(damages, `byte ${at}`).toBe(1);
-        expect(values.length, `byte ${at}`).toBeLessThan(whole.length);
-        expect(whole, `byte ${at}`).toEqual(expect.arrayContaining(values));
+        const { values, invalidRanges } = await dumpAll([file], files.process());
+        expect(invalidRanges, `byte ${at}`).toBe(1);
+        expect(values.length, `byte ${at}`).toBeLessThan(allValues.length);
+        expect(allValues, `byte ${at}`).toEqual(expect.arrayContaining(values));
       }
     }));
 
-  it('at the end of the newest file is a torn end where nobody was promised it, else damage', () =>
+  it('at the log end is a torn write only if the data was not known to be flushed', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const newest = segments(directory).at(-1) ?? '';
       writeFileSync(newest, Buffer.concat([readFileSync(newest), Buffer.alloc(90, 1)]));
       const [torn, ...more] = await verify(directory);
@@ -217,19 +216,19 @@ describe('damage', () => {
 
   it.each([
     ['the oldest', 0, ['records-missing']],
-    ['one between', 1, ['hole']],
+    ['a middle one', 1, ['hole']],
     ['the newest', -1, ['records-missing']],
-  ])('a file that is missing: %s', (_which, place, expected) =>
+  ])('reports a missing segment: %s', (_name, index, expected) =>
     withDirectory(async (directory) => {
-      await fill(directory);
-      rmSync(segments(directory).at(place) ?? '');
+      await copyTemplate(directory);
+      rmSync(segments(directory).at(index) ?? '');
       expect(codes(errors(await verify(directory)))).toEqual(expect.arrayContaining(expected));
     }),
   );
 
-  it('two files of one offset, and epochs that go back, contradict each other', () =>
+  it('reports duplicate base offsets and decreasing leader epochs', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const [first = '', second = ''] = segments(directory);
       cpSync(first, first.replace('00000001-', '00000002-'));
       expect(codes(errors(await verify(directory)))).toEqual(
@@ -243,7 +242,7 @@ describe('damage', () => {
       expect(basename(second)).toMatch(/^00000001-/);
     }));
 
-  it('of one thing a thousand times is told twenty times', () => {
+  it('limits repeated findings to twenty per file', () => {
     const found: Finding[] = [];
     const findings = new Findings((finding) => found.push(finding));
     for (let n = 0; n < 1000; n++) findings.error('index', { path: 'a', offset: n }, 'x');
@@ -252,7 +251,7 @@ describe('damage', () => {
   });
 });
 
-/** The batch of FORMAT.md's worked example, changed, under a right checksum. */
+/** Modifies the example batch in docs/storage-format.md and recomputes its checksum. */
 function batchWith(change: (bytes: Buffer) => void): Buffer {
   const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
   const hex = /```hex\n([\s\S]*?)```/.exec(page)?.[1]?.replace(/;.*$/gm, '').replace(/\s/g, '') ?? '';
@@ -269,35 +268,35 @@ const FIRST = frame.BATCH_FRAME_BYTES;
 const SECOND = FIRST + 24 + 26;
 const THIRD = SECOND + 24 + 30;
 
-describe('a batch that this program would not have written, under a right checksum', () => {
+describe('a malformed batch with a valid checksum', () => {
   it.each<[string, string, (bytes: Buffer) => void]>([
-    ['another leader epoch', 'leader-epoch', (bytes) => bytes.writeUInt32BE(3, frame.BATCH_LEADER_EPOCH_AT)],
+    ['a wrong leader epoch', 'leader-epoch', (bytes) => bytes.writeUInt32BE(3, frame.BATCH_LEADER_EPOCH_AT)],
     ['an unknown attribute', 'batch', (bytes) => bytes.writeUInt16BE(9, frame.BATCH_ATTRIBUTES_AT)],
-    ['half a producer', 'batch', (bytes) => bytes.writeInt16BE(-1, frame.BATCH_PRODUCER_EPOCH_AT)],
-    ['more records than it says', 'batch', (bytes) => bytes.writeUInt32BE(2, frame.BATCH_RECORD_COUNT_AT)],
-    ['fewer records than it says', 'batch', (bytes) => bytes.writeUInt32BE(4, frame.BATCH_RECORD_COUNT_AT)],
-    ['another max timestamp', 'batch', (bytes) => bytes.writeUInt8(6, frame.BATCH_MAX_TIMESTAMP_AT + 7)],
-    ['another first timestamp', 'batch', (bytes) => bytes.writeUInt8(6, frame.BATCH_FIRST_TIMESTAMP_AT + 7)],
+    [
+      'a producer ID without an epoch',
+      'batch',
+      (bytes) => bytes.writeInt16BE(-1, frame.BATCH_PRODUCER_EPOCH_AT),
+    ],
+    ['more records than declared', 'batch', (bytes) => bytes.writeUInt32BE(2, frame.BATCH_RECORD_COUNT_AT)],
+    ['fewer records than declared', 'batch', (bytes) => bytes.writeUInt32BE(4, frame.BATCH_RECORD_COUNT_AT)],
+    ['a wrong max timestamp', 'batch', (bytes) => bytes.writeUInt8(6, frame.BATCH_MAX_TIMESTAMP_AT + 7)],
+    ['a wrong first timestamp', 'batch', (bytes) => bytes.writeUInt8(6, frame.BATCH_FIRST_TIMESTAMP_AT + 7)],
     ['a record out of order', 'order', (bytes) => bytes.writeUInt8(7, SECOND + 7)],
     ['a base offset above its file', 'hole', () => {}],
     ['metadata longer than its frame', 'frame', (bytes) => bytes.writeUInt32BE(99, FIRST + 12)],
     ['a frame longer than the batch', 'frame', (bytes) => bytes.writeUInt32BE(999, THIRD + 8)],
-    ['lengths that are not the sum', 'frame', (bytes) => bytes.writeUInt8(5, FIRST + 11)],
-    ['flags that mean nothing', 'frame', (bytes) => bytes.writeUInt8(2, FIRST + 17)],
+    ['an inconsistent total length', 'frame', (bytes) => bytes.writeUInt8(5, FIRST + 11)],
+    ['unknown flags', 'frame', (bytes) => bytes.writeUInt8(2, FIRST + 17)],
     ['a null value with bytes', 'frame', (bytes) => bytes.writeUInt8(1, FIRST + 17)],
-    ['no array', 'frame', (bytes) => bytes.writeUInt8(0x93, FIRST + 16)],
+    ['a wrong metadata array', 'frame', (bytes) => bytes.writeUInt8(0x93, FIRST + 16)],
     ['a timestamp of another type', 'frame', (bytes) => bytes.writeUInt8(0xcf, FIRST + 18)],
     ['a key of another type', 'frame', (bytes) => bytes.writeUInt8(0xa2, FIRST + 27)],
-    ['a key that leads out', 'frame', (bytes) => bytes.writeUInt8(0xff, FIRST + 28)],
+    ['a key longer than its frame', 'frame', (bytes) => bytes.writeUInt8(0xff, FIRST + 28)],
     ['a name without a value', 'frame', (bytes) => bytes.writeUInt8(0x91, FIRST + 31)],
     ['more headers than announced', 'frame', (bytes) => bytes.writeUInt8(0x90, FIRST + 31)],
     ['fewer headers than announced', 'frame', (bytes) => bytes.writeUInt8(0x94, FIRST + 31)],
-    [
-      'a long form of a short length',
-      'frame',
-      (bytes) => Buffer.from('d900c0', 'hex').copy(bytes, THIRD + 30),
-    ],
-    ['attributes that do not end', 'frame', (bytes) => bytes.writeUInt8(0x94, SECOND + 16 + 13 + 4)],
+    ['a non-canonical length', 'frame', (bytes) => Buffer.from('d900c0', 'hex').copy(bytes, THIRD + 30)],
+    ['truncated source attributes', 'frame', (bytes) => bytes.writeUInt8(0x94, SECOND + 16 + 13 + 4)],
   ])('%s', (_title, code, change) =>
     withDirectory(async (directory) => {
       const { store } = await openStore({ directory, index: new MemoryIndex() });
@@ -309,12 +308,12 @@ describe('a batch that this program would not have written, under a right checks
       rmSync(join(logOf(directory), 'manifest.json'));
       expect(codes(errors(await verify(directory)))).toContain(code);
       expect(errors(await verify(directory, undefined, true)).length > 0).toBe(code !== 'hole');
-      // Nothing that it says keeps the dump from its end.
+      // The dump must not throw.
       await dumpAll([file]);
     }),
   );
 
-  it('of random bytes, is never a crash', async () => {
+  it('random byte changes never throw', async () => {
     await withDirectory(async (directory) => {
       const { store } = await openStore({ directory, index: new MemoryIndex() });
       await store.openPartition({ ...PARTITION, config });
@@ -336,7 +335,7 @@ describe('a batch that this program would not have written, under a right checks
   });
 });
 
-describe('small files that say what cannot be', () => {
+describe('invalid metadata files', () => {
   const put = (directory: string, name: string, content: unknown): void =>
     writeFileSync(
       join(logOf(directory), name),
@@ -378,17 +377,17 @@ describe('small files that say what cannot be', () => {
     ],
   ])('%s: %s, %j', (name, code, content) =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       put(directory, name, content);
       const found = await verify(directory);
       expect(codes(found)).toContain(code);
-      expect(found.find((each) => each.code === code)?.path).toBe(join(logOf(directory), name));
+      expect(found.find((item) => item.code === code)?.path).toBe(join(logOf(directory), name));
     }),
   );
 
-  it('a checkpoint between two batches', () =>
+  it('a checkpoint that is not at a batch boundary', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const path = join(logOf(directory), 'recovery-checkpoint.json');
       const checkpoint = JSON.parse(readFileSync(path, 'utf8')) as { bytePosition: number };
       put(directory, 'recovery-checkpoint.json', {
@@ -398,9 +397,9 @@ describe('small files that say what cannot be', () => {
       expect(codes(errors(await verify(directory)))).toEqual(['small-file']);
     }));
 
-  it('an epoch without a file is right where retention or recovery took it', () =>
+  it('accepts an epoch whose segments were removed', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       put(directory, 'leader-epochs.json', [
         [1, 0],
         [2, 15],
@@ -411,7 +410,7 @@ describe('small files that say what cannot be', () => {
 });
 
 describe('the index', () => {
-  const NOW = Buffer.alloc(0);
+  const EMPTY = Buffer.alloc(0);
   const put = (index: MemoryIndex, space: number, base: number, offset: number, value: Buffer) =>
     index.put([{ key: indexKey(space, PARTITION.logId, base, 0, offset), value }]);
   const entry = (delta: number, position: number, timestampMs: number): Buffer => {
@@ -423,26 +422,23 @@ describe('the index', () => {
   };
 
   it.each<[string, (index: MemoryIndex) => Promise<void>]>([
-    ['an entry between two batches', (index) => put(index, SPACE_OFFSETS, 0, 3, entry(0, 5, 1010))],
-    ['an entry behind the end', (index) => put(index, SPACE_OFFSETS, 0, 9, entry(0, 5000, 1010))],
-    [
-      'an entry at the start, where none belongs',
-      (index) => put(index, SPACE_OFFSETS, 0, 1, entry(0, 0, 1010)),
-    ],
-    ['an entry of another offset', (index) => put(index, SPACE_OFFSETS, 0, 2, entry(0, 130, 1000))],
-    ['a row of half an entry', (index) => put(index, SPACE_OFFSETS, 0, 2, Buffer.alloc(8))],
-    ['a row of times that names no run', (index) => put(index, SPACE_TIMES, 0, 77, NOW)],
-  ])('%s is told', (_title, spoil) =>
+    ['an entry inside a batch', (index) => put(index, SPACE_OFFSETS, 0, 3, entry(0, 5, 1010))],
+    ['an entry past the end', (index) => put(index, SPACE_OFFSETS, 0, 9, entry(0, 5000, 1010))],
+    ['an entry at position 0', (index) => put(index, SPACE_OFFSETS, 0, 1, entry(0, 0, 1010))],
+    ['an entry with a wrong offset', (index) => put(index, SPACE_OFFSETS, 0, 2, entry(0, 130, 1000))],
+    ['a truncated row', (index) => put(index, SPACE_OFFSETS, 0, 2, Buffer.alloc(8))],
+    ['a dangling time row', (index) => put(index, SPACE_TIMES, 0, 77, EMPTY)],
+  ])('%s is reported', (_title, corrupt) =>
     withDirectory(async (directory) => {
-      const index = await fill(directory);
-      await spoil(index);
+      const index = await copyTemplate(directory);
+      await corrupt(index);
       expect(codes(errors(await verify(directory, index)))).toEqual(['index']);
     }),
   );
 
-  it('each changed byte of an entry or a summary is told, or says nothing', () =>
+  it('a changed byte in an entry or summary is reported unless it is harmless', () =>
     withDirectory(async (directory) => {
-      const index = await fill(directory);
+      const index = await copyTemplate(directory);
       const segmentBase = 0;
       for (const space of [SPACE_OFFSETS, SPACE_SUMMARIES]) {
         const row = await index.floor(
@@ -455,7 +451,7 @@ describe('the index', () => {
           value[at]! ^= 1;
           await index.put([{ key: row!.key, value }]);
           const found = await verify(directory, index);
-          // A summary of another size or end is that of another file: nobody uses it. Nor are its other fields ours.
+          // A summary with a different size or end offset is ignored as stale. Bytes from 32 on are not verified.
           if (space === SPACE_SUMMARIES && (at < 16 || at >= 32)) expect(found, `byte ${at}`).toEqual([]);
           else expect(codes(errors(found)), `byte ${at}`).toEqual(['index']);
         }
@@ -463,16 +459,16 @@ describe('the index', () => {
       }
     }));
 
-  it('rows of a segment that is gone are left over', () =>
+  it('rows of a deleted segment cause a warning', () =>
     withDirectory(async (directory) => {
-      const index = await fill(directory);
+      const index = await copyTemplate(directory);
       await put(index, SPACE_OFFSETS, 4000, 4001, entry(0, 5, 1010));
       const [found, ...more] = await verify(directory, index);
       expect([found?.severity, found?.code, found?.offset, more]).toEqual(['warning', 'left-over', 4000, []]);
     }));
 });
 
-describe('a cut', () => {
+describe('truncation', () => {
   /** Ends of batches: 1, 3, 6, 7, 9, 12, 13, 15 and so on. */
   const boundary = (offset: number): number => {
     const ends = [0];
@@ -487,10 +483,10 @@ describe('a cut', () => {
   };
 
   it.each([0, 1, 2, 3, 8, 12, 13, 14, 15, 16, 25, 28, 29, 30])(
-    'at offset %i leaves what is below',
+    'at offset %i keeps the earlier batches',
     (offset) =>
       withDirectory(async (directory) => {
-        const index = await fill(directory);
+        const index = await copyTemplate(directory);
         const before = Buffer.concat(segments(directory).map((file) => readFileSync(file)));
         const expected = (await dumpAll(segments(directory))).values.slice(0, boundary(offset));
         const plan = await planCut(nodeFileSystem, logOf(directory), offset);
@@ -516,33 +512,33 @@ describe('a cut', () => {
       }),
   );
 
-  it('at a damaged batch lets the log take appends again; above it is refused with the place', () =>
+  it('succeeds at a corrupt batch, and names that offset when attempted after it', () =>
     withDirectory(async (directory) => {
-      const index = await fill(directory);
+      const index = await copyTemplate(directory);
       const newest = segments(directory).at(-1) ?? '';
       const base = Number(/-0*(\d+)\.log$/.exec(newest)?.[1]);
       const bytes = readFileSync(newest);
       const at = frame.batchByteLengthAt(frame.viewOf(bytes), 0) + 90;
       bytes[at]! ^= 1;
       writeFileSync(newest, bytes);
-      const damagedAt = frame.batchLastOffsetAt(frame.viewOf(bytes), 0) + 1;
-      expect(damagedAt).toBeGreaterThan(base);
-      await expect(planCut(nodeFileSystem, logOf(directory), damagedAt + 1)).rejects.toThrow(
-        `--at ${damagedAt}`,
+      const corruptOffset = frame.batchLastOffsetAt(frame.viewOf(bytes), 0) + 1;
+      expect(corruptOffset).toBeGreaterThan(base);
+      await expect(planCut(nodeFileSystem, logOf(directory), corruptOffset + 1)).rejects.toThrow(
+        `--at ${corruptOffset}`,
       );
-      await cutLog(nodeFileSystem, await planCut(nodeFileSystem, logOf(directory), damagedAt), {
+      await cutLog(nodeFileSystem, await planCut(nodeFileSystem, logOf(directory), corruptOffset), {
         database: index,
         logId: PARTITION.logId,
       });
       expect(await verify(directory, index)).toEqual([]);
       const { store, log } = await reopen(directory, index);
-      expect([log.failed, log.logEndOffset]).toEqual([undefined, damagedAt]);
+      expect([log.failed, log.logEndOffset]).toEqual([undefined, corruptOffset]);
       await store.close();
     }));
 
   it('outside the log is refused', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       expect(await codeOf(planCut(nodeFileSystem, logOf(directory), 31))).toBe('offset-out-of-range');
       rmSync(segments(directory)[0] ?? '');
       rmSync(join(logOf(directory), 'manifest.json'));
@@ -550,22 +546,22 @@ describe('a cut', () => {
       expect(await codeOf(planCut(nodeFileSystem, directory, 0))).toBe('offset-out-of-range');
     }));
 
-  it('that fails anywhere leaves a log that opens, and can be made again', () =>
+  it('leaves a log that opens after a failure at any step, and can be retried', () =>
     withDirectory(async (parent) => {
       let stepsDone = false;
       for (let steps = 0; !stepsDone; steps++) {
         const directory = join(parent, String(steps));
-        const index = await fill(directory);
+        const index = await copyTemplate(directory);
         const plan = await planCut(nodeFileSystem, logOf(directory), 8);
         const rows = { database: index, logId: PARTITION.logId };
         const all = (await dumpAll(segments(directory))).values;
         const failed = await codeOf(cutLog(failingAfter(steps), plan, rows));
         stepsDone = failed === undefined;
         const { store, log } = await reopen(directory, index);
-        const left = valuesOf(await readAll(log));
+        const remaining = valuesOf(await readAll(log));
         expect(log.failed, `${steps} steps`).toBeUndefined();
-        expect(all.slice(0, left.length), `${steps} steps`).toEqual(left);
-        expect(left.length, `${steps} steps`).toBeGreaterThanOrEqual(7);
+        expect(all.slice(0, remaining.length), `${steps} steps`).toEqual(remaining);
+        expect(remaining.length, `${steps} steps`).toBeGreaterThanOrEqual(7);
         await store.close();
         await cutLog(nodeFileSystem, await planCut(nodeFileSystem, logOf(directory), 7), rows);
         expect(await verify(directory, index), `${steps} steps`).toEqual([]);
@@ -573,11 +569,11 @@ describe('a cut', () => {
     }));
 });
 
-/** node's file system, of which everything that changes something fails after so many times. */
+/** A file system whose mutating operations fail after `steps` calls. */
 function failingAfter(steps: number): FileSystem {
-  let left = steps;
+  let remaining = steps;
   const step = async (change: () => Promise<void>): Promise<void> => {
-    if (left-- <= 0) throw new StorageError('io', 'no more');
+    if (remaining-- <= 0) throw new StorageError('io', 'injected failure');
     await change();
   };
   return {
@@ -599,17 +595,17 @@ function failingAfter(steps: number): FileSystem {
   };
 }
 
-describe('what a path stands for', () => {
-  test.prop([fc.string()])('a topic and a partition are read from any words, or not', (text) => {
+describe('target resolution', () => {
+  test.prop([fc.string()])('parses or rejects any selection string', (text) => {
     const parsed = parseLogSelection(text);
     if (parsed === undefined) return;
     const { topic, partition } = parsed;
     expect(partition === undefined ? topic : `${topic}:${partition}`.length <= text.length).toBeTruthy();
   });
 
-  it('a data directory, a topic, a partition, a file, or a selection from the first', () =>
+  it('resolves a data directory, topic, partition, file or selection', () =>
     withDirectory(async (directory) => {
-      await fill(directory);
+      await copyTemplate(directory);
       const found = async (path: string, selection?: string) => {
         const target = await findInspectionTarget(
           nodeFileSystem,
@@ -641,7 +637,7 @@ describe('what a path stands for', () => {
 
   it('a partition that was copied out has no data directory', () =>
     withDirectory(async (directory) => {
-      await fill(join(directory, 'hub'));
+      await copyTemplate(join(directory, 'hub'));
       cpSync(logOf(join(directory, 'hub')), join(directory, 'copy/3'), { recursive: true });
       const target = await findInspectionTarget(nodeFileSystem, join(directory, 'copy/3'));
       expect([target.kind, target.dataDirectory, target.logs[0]?.partition]).toEqual([

@@ -17,8 +17,8 @@ const put = (key: string, value: unknown) => ({ put: [{ key, value }] });
 test('writes that follow a partial append succeed and survive a crash', async () => {
   const directory = temporaryDirectory();
   const script = `
-    import { openMetaStore } from './dist/storage/meta-store.js';
-    import { openLevelIndex } from './dist/storage/index-database.js';
+    import { openMetaStore } from './dist/storage/state/meta-store.js';
+    import { openLevelIndex } from './dist/storage/indexes/database.js';
     const meta = await openMetaStore(process.argv[1] + '/meta');
     const index = await openLevelIndex(process.argv[1] + '/index', () => {});
     for (const [key, value] of [['before', 'a'], ['failed', 'b'.repeat(500_000)], ['after', 'c']]) {
@@ -59,24 +59,24 @@ test('a full disk rejects queued writes but not reads, and a failed reopen is re
   await index.close();
 });
 
-test.each(['the next write', 'closing'])(
-  'a transaction whose drive flush fails is rolled back by %s',
-  async (by) => {
-    const [directory, copy] = [temporaryDirectory(), temporaryDirectory()];
-    const meta = await openMetaStore(directory);
-    await meta.transact(put('topic/a', 1));
-    vi.spyOn(nodeFileSystem, 'syncDirectory').mockRejectedValueOnce(new Error('flush failed'));
-    expect(await meta.transact({ ...put('topic/b', 2), delete: ['topic/a'] })).toMatchObject({
-      outcome: 'unknown',
-    });
-    const expected = [{ key: 'topic/a', value: 1, revision: 1 }];
-    expect(await meta.list('topic/')).toEqual(expected);
-    await (by === 'closing' ? meta.close() : meta.transact(put('other', 3)));
-    cpSync(directory, copy, { recursive: true });
-    await meta.close();
+test.each(['the next write', 'closing'])('a failed rollback is completed by %s', async (by) => {
+  const [directory, copy] = [temporaryDirectory(), temporaryDirectory()];
+  const open = vi.spyOn(nodeFileSystem, 'open');
+  const meta = await openMetaStore(directory);
+  const descriptor = await open.mock.results.at(-1)!.value;
+  await meta.transact(put('topic/a', 1));
+  vi.spyOn(nodeFileSystem, 'freeBytes').mockResolvedValueOnce(0);
+  vi.spyOn(descriptor, 'datasync').mockRejectedValueOnce(new Error('flush failed'));
+  expect(await meta.transact({ ...put('topic/b', 2), delete: ['topic/a'] })).toMatchObject({
+    outcome: 'unknown',
+  });
+  const expected = [{ key: 'topic/a', value: 1, revision: 1 }];
+  expect(await meta.list('topic/')).toEqual(expected);
+  await (by === 'closing' ? meta.close() : meta.transact(put('other', 3)));
+  cpSync(directory, copy, { recursive: true });
+  await meta.close();
 
-    const restarted = await openMetaStore(copy);
-    expect(await restarted.list('topic/')).toEqual(expected);
-    await restarted.close();
-  },
-);
+  const restarted = await openMetaStore(copy);
+  expect(await restarted.list('topic/')).toEqual(expected);
+  await restarted.close();
+});

@@ -1,4 +1,4 @@
-// Detection of damaged metadata: LevelDB's file checksums and the checksum over all entries.
+// Detection of corrupt metadata: LevelDB's file checksums and the checksum over all entries.
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
@@ -31,7 +31,7 @@ async function sampleFile(pattern: RegExp, lastValue = '2') {
   const files = new Map<string, Buffer>(
     readdirSync(directory).map((name) => [name, readFileSync(join(directory, name))]),
   );
-  const [name, original] = [...files].find(([each]) => pattern.test(each))!;
+  const [name, original] = [...files].find(([file]) => pattern.test(file))!;
   const fileSystem: FileSystem = {
     ...nodeFileSystem,
     readdir: async () => [...files.keys()],
@@ -111,7 +111,7 @@ test.each<[string, Record<string, string | null>]>([
   ['a vanished entry', { 'e/a': null }],
   ['a vanished revision', { 's/revision': null }],
   ['invalid JSON', { 'e/a': '{' }],
-])('%s is detected although the file checksums are valid', async (_damage, rows) => {
+])('%s is detected although the file checksums are valid', async (_name, rows) => {
   const directory = temporaryDirectory();
   await putAndClose(directory, 'a');
   await writeRaw(directory, rows);

@@ -75,7 +75,7 @@ test.each([
   expect(await store.revision()).toBe(1);
 });
 
-test('of concurrent transactions on one revision exactly one applies', async () => {
+test('exactly one of several transactions conditional on the same revision applies', async () => {
   await store.transact({ put: [{ key: 'a', value: 0 }] });
   const attempts = [1, 2, 3, 4].map((value) =>
     store.transact({ if: [{ key: 'a', revision: 1 }], put: [{ key: 'a', value }] }),
@@ -112,18 +112,18 @@ test('a watch sees the changes after its revision, transaction by transaction, d
   ]);
 });
 
-test('a watch from before what is remembered says so', async () => {
+test('a watch from before the retained history returns compacted', async () => {
   await store.transact({ put: [{ key: 'a', value: 1 }] });
   await reopen();
   expect(store.watch('', 0, () => undefined)).toBe('compacted');
   expect(store.watch('', 1, () => undefined)).not.toBe('compacted');
 });
 
-test('a second opening of the directory is locked out', async () => {
+test('a second open of the directory fails with locked', async () => {
   await expect(openMetaStore(directory)).rejects.toMatchObject({ code: 'locked' });
 });
 
-test('a failed write is unknown, allocates nothing and leaves the revisions right', async () => {
+test('a failed write has an unknown outcome and advances no counter or revision', async () => {
   await store.close();
   const database = await openMetaDatabase(directory);
   vi.spyOn(database, 'write').mockRejectedValueOnce(new Error('no')).mockRejectedValueOnce(new Error('no'));
@@ -135,7 +135,7 @@ test('a failed write is unknown, allocates nothing and leaves the revisions righ
   expect(await store.revision()).toBe(1);
 });
 
-test('after close a transaction has no effect and says that it does not know', async () => {
+test('a transaction after close has an unknown outcome', async () => {
   await store.close();
   expect(await store.transact({ put: [{ key: 'a', value: 1 }] })).toMatchObject({ outcome: 'unknown' });
   await expect(store.get('a')).rejects.toMatchObject({ code: 'closed' });

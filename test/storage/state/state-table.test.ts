@@ -1,10 +1,9 @@
-// State tables over a log that does not behave.
 import { expect, it } from 'vitest';
 import { StateTable } from '../../../storage/index.ts';
 
-it('a scan that its log leads no further fails, instead of being asked again for ever', async () => {
+it('a scan fails instead of looping when a read makes no progress', async () => {
   const unused = () => {
-    throw new Error('not of this test');
+    throw new Error('unexpected call');
   };
   const table = new StateTable({
     name: 't',
@@ -23,5 +22,5 @@ it('a scan that its log leads no further fails, instead of being asked again for
     read: async (offset) => ({ bytes: Buffer.alloc(0), start: 0, end: 0, nextOffset: offset }),
   });
   highWatermark = 5;
-  await expect(table.scan(0, 3, 1024, unused)).rejects.toThrow('t-0 reads on from 3');
+  await expect(table.scan(0, 3, 1024, unused)).rejects.toThrow('read of t-0 made no progress at 3');
 });

@@ -1,7 +1,9 @@
-// `polylog transactions` against an admin API: what is printed for people and for programs, and the exit codes.
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { type FakeAdmin, NOW_MS, openFakeAdmin } from '../../admin/fake-target.ts';
+import { closedAddress } from '../run-command.ts';
+
+const unreachable = await closedAddress();
 
 let admin: FakeAdmin;
 beforeAll(async () => {
@@ -27,25 +29,25 @@ beforeAll(async () => {
 afterAll(() => admin.close());
 
 async function run(argv: readonly string[], environment: Record<string, string> = {}) {
-  const said = { out: '', err: '' };
+  const output = { out: '', err: '' };
   const exitCode = await runCommandLine(argv, {
     out: (text) => {
-      said.out += text;
+      output.out += text;
     },
     outMuch: async (text) => {
-      said.out += text;
+      output.out += text;
       return true;
     },
     err: (text) => {
-      said.err += text;
+      output.err += text;
     },
     environment: { POLYLOG_ADMIN: admin.url, ...environment },
     workingDirectory: '/',
   });
-  return { exitCode, ...said };
+  return { exitCode, ...output };
 }
 
-it('list: a table, in which names cannot steer the terminal', async () => {
+it('list prints a table with control characters escaped', async () => {
   const { exitCode, out, err } = await run(['transactions', 'list']);
   expect([exitCode, err]).toEqual([0, '']);
   const since = new Date(NOW_MS).toISOString();
@@ -58,7 +60,7 @@ it('list: a table, in which names cannot steer the terminal', async () => {
   ]);
 });
 
-it('list --output json: an object a line, as the API gives it', async () => {
+it('list --output json prints one API object per line', async () => {
   const { out } = await run(['transactions', 'list', '--output', 'json']);
   const lines = out.trim().split('\n');
   expect(lines.map((line) => JSON.parse(line).transactionalId)).toEqual([
@@ -68,21 +70,28 @@ it('list --output json: an object a line, as the API gives it', async () => {
   ]);
 });
 
-it.each(['describe', 'abort'])('%s: the transaction and where it has written', async (verb) => {
-  const { exitCode, out } = await run(['transactions', verb, 'open/1:a ü', '--output', 'json']);
-  expect(exitCode).toBe(0);
-  expect(JSON.parse(out)).toMatchObject({ transactionalId: 'open/1:a ü', groups: ['g'] });
-  expect((await run(['transactions', verb, 'open/1:a ü'])).out).toMatch(/topic +a:3\ngroup +g\n/);
-});
+it.each(['describe', 'abort'])(
+  '%s prints the transaction with its partitions and groups',
+  async (command) => {
+    const { exitCode, out } = await run(['transactions', command, 'open/1:a ü', '--output', 'json']);
+    expect(exitCode).toBe(0);
+    expect(JSON.parse(out)).toMatchObject({ transactionalId: 'open/1:a ü', groups: ['g'] });
+    expect((await run(['transactions', command, 'open/1:a ü'])).out).toMatch(/topic +a:3\ngroup +g\n/);
+  },
+);
 
 it.each([
   [['transactions', 'describe', 'none'], 1, /there is no transactional id none/],
   [['transactions', 'abort', 'closed'], 1, /nothing is open/],
   [['transactions', 'abort'], 2, /missing required argument/],
   [['transactions', 'list', '--output', 'xml'], 2, /Allowed choices are table, json/],
-  [['transactions', 'list', '--admin', 'nowhere'], 2, /nowhere is no URL/],
-  [['transactions', 'list', '--admin', 'http://127.0.0.1:1'], 3, /http:\/\/127\.0\.0\.1:1 cannot be reached/],
-] as const)('%j: exit %i, said on stderr', async (argv, expected, message) => {
+  [['transactions', 'list', '--admin', 'nowhere'], 2, /Invalid admin URL "nowhere"/],
+  [
+    ['transactions', 'list', '--admin', `http://${unreachable}`],
+    3,
+    /http:\/\/127\.0\.0\.1:\d+ cannot be reached/,
+  ],
+] as const)('%j: exit %i with a message on stderr', async (argv, expected, message) => {
   const { exitCode, out, err } = await run(argv);
   expect([exitCode, out]).toEqual([expected, '']);
   expect(err).toMatch(message);

@@ -1,4 +1,4 @@
-// `polylog bench` before a real hub: every record arrives, the result is one line, and what cannot be is told.
+// `polylog bench` against a real hub.
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -28,29 +28,29 @@ afterAll(async () => {
   directory.remove();
 });
 
-const portOf = (name: string): number => polylog.listeners().find((each) => each.name === name)!.port;
+const portOf = (name: string): number => polylog.listeners().find((listener) => listener.name === name)!.port;
 
-async function run(argv: readonly string[], more: { interrupted?: AbortSignal } = {}) {
-  const said = { out: '', err: '' };
+async function run(argv: readonly string[], overrides: { interrupted?: AbortSignal } = {}) {
+  const output = { out: '', err: '' };
   const exitCode = await runCommandLine(['bench', ...argv], {
     out: (text) => {
-      said.out += text;
+      output.out += text;
     },
     outMuch: async () => true,
     err: (text) => {
-      said.err += text;
+      output.err += text;
     },
     environment: {
       POLYLOG_KAFKA: `127.0.0.1:${portOf('kafka')}`,
       POLYLOG_MQTT: `mqtt://127.0.0.1:${portOf('mqtt')}`,
     },
     workingDirectory: '/',
-    ...more,
+    ...overrides,
   });
-  return { exitCode, ...said };
+  return { exitCode, ...output };
 }
 
-describe('each record arrives', () => {
+describe('a complete run', () => {
   it.each([
     [['kafka', '--records', '2500', '--size', '200'], { protocol: 'kafka', sent: 2500, arrived: 2500 }],
     [['kafka', '--records', '300', '--topic', 'wide'], { protocol: 'kafka', arrived: 300 }],
@@ -70,7 +70,7 @@ describe('each record arrives', () => {
     expect(result.p99Ms).toBeGreaterThanOrEqual(result.p50Ms);
   });
 
-  it('is told in one line', async () => {
+  it('prints a one-line result', async () => {
     const { out } = await run(['kafka', '--records', '10', '--size', '16']);
     expect(out).toMatch(
       /^kafka: 10 records of 16 bytes in [\d.]+ s · \d+ records\/s · [\d.]+ MB\/s · p50 [\d.]+ ms · p99 [\d.]+ ms · max [\d.]+ ms\n$/,
@@ -78,13 +78,13 @@ describe('each record arrives', () => {
   });
 });
 
-describe('what cannot be', () => {
+describe('failures', () => {
   it.each([
     [['kafka', '--size', '15'], 2, /between 16 and/],
     [['mqtt', '--qos', '3'], 2, /between 0 and 2/],
-    [['kafka', '--kafka', 'nowhere'], 2, /no address such as 127\.0\.0\.1:9092/],
+    [['kafka', '--kafka', 'nowhere'], 2, /Use host:port, such as 127\.0\.0\.1:9092/],
     [['kafka', '--records', '1', '--topic', 'no spaces'], 1, /Kafka error 17/],
-    [['mqtt', '--url', 'http://127.0.0.1'], 2, /no URL such as/],
+    [['mqtt', '--url', 'http://127.0.0.1'], 2, /Invalid MQTT URL/],
     [['nats'], 2, /unknown command/],
   ])('%j: exit %s', async (argv, expected, message) => {
     const { exitCode, out, err } = await run(argv);
@@ -92,7 +92,7 @@ describe('what cannot be', () => {
     expect(err).toMatch(message);
   });
 
-  it('a hub that is not there: exit 3', async () => {
+  it('exits 3 when the hub is unreachable', async () => {
     const server = await listening();
     const address = `127.0.0.1:${portOfServer(server)}`;
     await new Promise((resolve) => server.close(resolve));
@@ -100,41 +100,41 @@ describe('what cannot be', () => {
     expect(await run(['bridge', '--url', `mqtt://${address}`])).toMatchObject({ exitCode: 3 });
   });
 
-  it('somebody else behind the port', async () => {
+  it('reports a server that does not speak Kafka', async () => {
     const server = await listening((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
     const { exitCode, err } = await run(['kafka', '--kafka', `127.0.0.1:${portOfServer(server)}`]);
     expect([exitCode, err]).toEqual([1, 'invalid response: --kafka must name a Kafka listener\n']);
     server.close();
   });
 
-  it('Ctrl-C ends it with what has arrived', async () => {
+  it('prints a partial result after Ctrl-C', async () => {
     const interrupted = AbortSignal.abort();
     const { exitCode, out } = await run(['mqtt', '--records', '1000000'], { interrupted });
     expect([exitCode, out]).toEqual([0, expect.stringMatching(/^mqtt: 0 records of 100 bytes/)]);
   });
 });
 
-describe('the load', () => {
+describe('Load', () => {
   const options = { records: 10, size: 32, rate: undefined, interrupted: undefined };
   const sender = (send: Sender['send']): Sender => ({ batchMax: 2, windowMax: 4, send });
 
-  it('keeps the window', async () => {
+  it('limits the unacknowledged records', async () => {
     const load = new Load(options);
     let pending = 0;
-    let most = 0;
+    let peak = 0;
     await load.run(
       sender(async (payloads) => {
         pending += payloads.length;
-        most = Math.max(most, pending);
+        peak = Math.max(peak, pending);
         await new Promise(setImmediate);
         for (const payload of payloads) load.take(payload);
         pending -= payloads.length;
       }),
     );
-    expect(most).toBe(4);
+    expect(peak).toBe(4);
   });
 
-  it('counts its own records alone', async () => {
+  it('ignores records from other runs', async () => {
     const load = new Load({ ...options, records: 1 });
     const other = new Load({ ...options, records: 1 });
     const result = await load.run(
@@ -148,7 +148,7 @@ describe('the load', () => {
     expect(result).toMatchObject({ sent: 1, arrived: 1 });
   });
 
-  it('ends with what a sender or a receiver throws', async () => {
+  it('rejects when the sender or receiver fails', async () => {
     const refused = sender(() => Promise.reject(new Error('refused')));
     await expect(new Load(options).run(refused)).rejects.toThrow('refused');
     const load = new Load(options);
@@ -157,8 +157,8 @@ describe('the load', () => {
   });
 });
 
-describe("Kafka's bytes", () => {
-  it('of a batch are those of another encoder', () => {
+describe('recordBatch', () => {
+  it('matches an independent encoder', () => {
     const values = ['a', 'b'.repeat(300)].map((text) => Buffer.from(text));
     const records = values.map((value) => ({ key: null, value, headers: [] }));
     const timeMs = 1_764_000_000_000;

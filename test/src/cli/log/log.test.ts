@@ -1,4 +1,4 @@
-// `polylog log dump`, `verify` and `cut` on a golden data directory: what they print, where, and how they exit.
+// Output and exit codes of `polylog log` on a fixture data directory.
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
@@ -14,7 +14,7 @@ import { openStore, withDirectory } from '../../../helpers/store-fixture.ts';
 const fixture = join(import.meta.dirname, '../../../fixtures/format-1/clean-stop');
 const truth = readTruth(fixture);
 
-/** In a directory where `data/` is a copy of the fixture. */
+/** Runs `use` in a directory whose `data/` is a copy of the fixture. */
 const withData = (use: (directory: string) => Promise<void>): Promise<void> =>
   withDirectory(async (directory) => {
     cpSync(join(fixture, 'directory'), join(directory, 'data'), { recursive: true });
@@ -27,15 +27,14 @@ const lines = ({ out }: CommandResult): Record<string, unknown>[] =>
     .filter((line) => line !== '')
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 
-/** A record as `truth` has it, its bytes in hex before. */
+/** Converts a hex-dumped record to the format of the fixture's expected lines. */
 function truthLine(record: Record<string, unknown>): string {
-  const text = (shown: unknown): unknown =>
-    typeof shown === 'object' && shown !== null && 'hex' in shown
-      ? Buffer.from(String(shown.hex), 'hex').toString('latin1')
-      : shown;
-  // What dump prints as pairs.
-  const pairs = (shown: unknown): unknown =>
-    (shown as [string, unknown][]).map(([name, item]) => [name, text(item)]);
+  const text = (field: unknown): unknown =>
+    typeof field === 'object' && field !== null && 'hex' in field
+      ? Buffer.from(String(field.hex), 'hex').toString('latin1')
+      : field;
+  const pairs = (field: unknown): unknown =>
+    (field as [string, unknown][]).map(([name, item]) => [name, text(item)]);
   const { offset, timestampMs, key, value, headers, sourceAttributes } = record;
   return JSON.stringify([
     offset,
@@ -54,12 +53,12 @@ const newest = (directory: string, log: string): string => {
 
 function flip(file: string, at: number): void {
   const bytes = readFileSync(file);
-  bytes[at < 0 ? bytes.length + at : at]! ^= 1; // the file is longer
+  bytes[at < 0 ? bytes.length + at : at]! ^= 1;
   writeFileSync(file, bytes);
 }
 
 describe('polylog log dump', () => {
-  it('prints a line a frame: each record as it was appended', () =>
+  it('prints every record as it was appended', () =>
     withData(async (directory) => {
       for (const [log, { lines: expected }] of Object.entries(truth)) {
         const dumped = await runLog(['dump', 'data', log, '--key', 'hex', '--value', 'hex'], directory);
@@ -69,7 +68,7 @@ describe('polylog log dump', () => {
       }
     }));
 
-  it('has every field of both kinds of frame', () =>
+  it('prints every field of batch and record frames', () =>
     withData(async (directory) => {
       const [batch, record] = lines(await runLog(['dump', 'data', 'telemetry:0', '--limit', '2'], directory));
       expect(batch).toEqual({
@@ -150,7 +149,7 @@ describe('polylog log dump', () => {
     }),
   );
 
-  it('takes a range of offsets, batches only, and one file', () =>
+  it('supports an offset range, --batches and a single file', () =>
     withData(async (directory) => {
       const range = lines(
         await runLog(['dump', 'data', 'orders:0', '--from', '28', '--to', '33'], directory),
@@ -164,7 +163,7 @@ describe('polylog log dump', () => {
       expect(lines(await runLog(['dump', file, '--limit', '1'], directory))).toEqual([batches[20]]);
     }));
 
-  it('writes integers that no double holds', () =>
+  it('prints integers above 2^53 exactly', () =>
     withData(async (directory) => {
       const file = newest(directory, 'data/topics/orders/0');
       const bytes = readFileSync(file);
@@ -178,27 +177,27 @@ describe('polylog log dump', () => {
       );
     }));
 
-  it('goes on behind damage, tells it, and exits 1; a torn end is told and is no failure', () =>
+  it('skips corruption and exits 1, but exits 0 for a torn write', () =>
     withData(async (directory) => {
       const file = newest(directory, 'data/topics/orders/0');
-      const whole = lines(await runLog(['dump', file], directory)).length;
+      const total = lines(await runLog(['dump', file], directory)).length;
       flip(file, -1);
       const torn = await runLog(['dump', 'data', 'orders:0', '--from', '60'], directory);
-      expect([torn.exitCode, torn.err]).toEqual([0, expect.stringContaining('are passed over')]);
+      expect([torn.exitCode, torn.err]).toEqual([0, expect.stringContaining('; skipped ')]);
       flip(file, 100);
-      const damaged = await runLog(['dump', 'data', 'orders:0', '--from', '60'], directory);
-      expect([damaged.exitCode, damaged.err.split('\n').length]).toEqual([1, 3]);
-      expect(lines(damaged).length).toBeLessThan(whole);
+      const corrupt = await runLog(['dump', 'data', 'orders:0', '--from', '60'], directory);
+      expect([corrupt.exitCode, corrupt.err.split('\n').length]).toEqual([1, 3]);
+      expect(lines(corrupt).length).toBeLessThan(total);
     }));
 
-  it('ends when its reader goes away', () =>
+  it('stops when stdout closes', () =>
     withData(async (directory) => {
       const { exitCode, out, err } = await runLog(['dump', 'data'], directory, 1);
       expect([exitCode, err]).toEqual([0, '']);
       expect(out.length).toBeLessThan(80_000);
     }));
 
-  it('in a pipe that is closed early is no failure', () =>
+  it('exits 0 when piped to head', () =>
     withData(async (directory) => {
       const program = join(import.meta.dirname, '../../../../dist/command/main.cjs');
       const command = `for n in 1 2 3 4 5 6 7 8; do cp -r data/topics/orders/0 data/topics/orders/1$n; done
@@ -212,29 +211,29 @@ describe('polylog log dump', () => {
 });
 
 describe('polylog log verify', () => {
-  it('says what it has looked at, and that nothing is wrong', () =>
+  it('prints totals for a valid directory', () =>
     withData(async (directory) => {
       expect(await runLog(['verify', 'data'], directory)).toEqual({
         exitCode: 0,
         out: expect.stringMatching(
-          /^4 logs, 12 segments, 81 batches, 258 records, \d+ bytes, \d+ index entries: nothing is wrong\n$/,
+          /^4 logs, 12 segments, 81 batches, 258 records, \d+ bytes, \d+ index entries: no errors\n$/,
         ),
         err: '',
       });
       expect((await runLog(['verify', 'data', 'orders', '--no-index'], directory)).out).toMatch(
-        /^2 logs, .* the index left out: nothing is wrong\n$/,
+        /^2 logs, .* index skipped: no errors\n$/,
       );
     }));
 
-  it('tells what is wrong, with file, byte and offset, and exits 1', () =>
+  it('reports corruption with file, byte and offset, and exits 1', () =>
     withData(async (directory) => {
       flip(newest(directory, 'data/topics/telemetry/0'), 100);
       const { exitCode, out } = await runLog(['verify', 'data'], directory);
       expect(exitCode).toBe(1);
       expect(out).toMatch(
-        /^error damaged: data\/topics\/telemetry\/0\/00000003-00000000000000000084\.log byte 0 offset 84: no batch begins here, or its bytes have changed: \d+ bytes, then a good batch follows\n/,
+        /^error damaged: data\/topics\/telemetry\/0\/00000003-00000000000000000084\.log byte 0 offset 84: invalid batch header or checksum: \d+ bytes, followed by a valid batch\n/,
       );
-      expect(out).toMatch(/: \d+ wrong\n$/);
+      expect(out).toMatch(/: \d+ errors?\n$/);
     }));
 
   it.each<[string, string, (content: string) => string]>([
@@ -261,7 +260,7 @@ describe('polylog log verify', () => {
     }),
   );
 
-  it('tells topics that only the disk knows, or only the MetaStore, as warnings', () =>
+  it('warns about topics that are only on disk or only in the MetaStore', () =>
     withData(async (directory) => {
       cpSync(join(directory, 'data/topics/quiet'), join(directory, 'data/topics/other'), { recursive: true });
       rmSync(join(directory, 'data/topics/quiet'), { recursive: true });
@@ -275,79 +274,80 @@ describe('polylog log verify', () => {
       ]);
     }));
 
-  it('of a damaged index is told, and the logs are checked all the same', () =>
+  it('reports a corrupt index and still checks the logs', () =>
     withData(async (directory) => {
       writeFileSync(join(directory, 'data/index/CURRENT'), 'nothing');
       const { exitCode, errors, summary } = await inspect(join(directory, 'data'));
       expect([exitCode, errors.map(({ code }) => code), summary['records']]).toEqual([1, ['index'], 258]);
     }));
 
-  it('refuses a directory that a hub has open, unless the index is left out', () =>
+  it('rejects a locked directory unless --no-index is given', () =>
     withData(async (directory) => {
       const { store } = await openStore({ directory: join(directory, 'data') });
       const refused = await runLog(['verify', 'data'], directory);
       expect([refused.exitCode, refused.out]).toEqual([1, '']);
-      expect(refused.err).toMatch(
-        /has the data directory open .*: stop the hub, or leave the index out \(--no-index\)\n$/,
-      );
+      expect(refused.err).toMatch(/has the data directory open .*: stop the hub or use --no-index\n$/);
       expect((await runLog(['verify', 'data', '--no-index'], directory)).exitCode).toBe(0);
       expect((await runLog(['dump', 'data', '--limit', '1'], directory)).exitCode).toBe(0);
-      expect((await runLog(['cut', 'data', 'orders:0', '--at', '9'], directory)).exitCode).toBe(1);
+      expect((await runLog(['truncate', 'data', 'orders:0', '--at', '9'], directory)).exitCode).toBe(1);
       await store.close();
     }));
 });
 
-describe('polylog log cut', () => {
-  it('says what it does; without doing it on --dry-run', () =>
+describe('polylog log truncate and its alias cut', () => {
+  it('prints the changes, and makes them only without --dry-run', () =>
     withData(async (directory) => {
-      const dry = await runLog(['cut', 'data', 'orders:0', '--at', '32', '--dry-run'], directory);
+      const dry = await runLog(['truncate', 'data', 'orders:0', '--at', '32', '--dry-run'], directory);
       expect(dry.exitCode).toBe(0);
-      expect(dry.err).toBe('polylog: offset 32 is inside a batch or behind a hole: the cut is at 31\n');
+      expect(dry.err).toBe('polylog: offset 32 is inside a batch or after a gap; truncating at 31\n');
       expect(dry.out).toMatch(
-        /^\S+0003-0+60\.log would be set aside, \d+ bytes\n\S+0002-0+30\.log would be cut at byte \d+, \d+ bytes are set aside\ndata\/topics\/orders\/0 would end at offset 31; \d+ bytes would be kept as \*\.cut\n$/,
+        /^\S+0003-0+60\.log would be removed \(\d+ bytes\)\n\S+0002-0+30\.log would be truncated at byte \d+ \(\d+ bytes removed\)\ndata\/topics\/orders\/0 would end at offset 31; \d+ bytes would be kept as \*\.cut\n$/,
       );
       expect((await inspect(join(directory, 'data'))).summary['records']).toBe(258);
       const cut = await runLog(['cut', 'data/topics/orders/0', '--at', '32'], directory);
       expect([cut.exitCode, cut.out]).toEqual([0, expect.stringContaining('ends at offset 31')]);
       const after = await inspect(join(directory, 'data'));
       expect([after.exitCode, after.warnings, after.summary['records']]).toEqual([0, [], 258 - 90 + 31]);
-      expect((await runLog(['cut', 'data', 'orders:0', '--at', '31'], directory)).out).toBe(
-        'data/topics/orders/0 ends at offset 31: nothing to cut\n',
+      expect((await runLog(['truncate', 'data', 'orders:0', '--at', '31'], directory)).out).toBe(
+        'data/topics/orders/0 ends at offset 31: nothing to truncate\n',
       );
     }));
 
-  it('without a MetaStore does not leave rows of the index behind: it refuses', () =>
+  it('refuses to leave stale index rows when the MetaStore is missing', () =>
     withData(async (directory) => {
       rmSync(join(directory, 'data/meta'), { recursive: true });
-      const refused = await runLog(['cut', 'data', 'orders:0', '--at', '9'], directory);
-      expect([refused.exitCode, refused.err]).toEqual([1, expect.stringContaining('and cut again')]);
+      const refused = await runLog(['truncate', 'data', 'orders:0', '--at', '9'], directory);
+      expect([refused.exitCode, refused.err]).toEqual([1, expect.stringContaining('and retry')]);
       rmSync(join(directory, 'data/index'), { recursive: true });
-      expect((await runLog(['cut', 'data', 'orders:0', '--at', '9'], directory)).exitCode).toBe(0);
-      expect((await inspect(join(directory, 'data'))).errors).toEqual([]);
+      expect((await runLog(['truncate', 'data', 'orders:0', '--at', '9'], directory)).exitCode).toBe(0);
+      expect((await inspect(join(directory, 'data'))).errors.map(({ code }) => code)).toEqual(['meta']);
     }));
 
-  it('outside of the log fails', () =>
+  it('fails for an offset past the log end', () =>
     withData(async (directory) => {
-      const { exitCode, err } = await runLog(['cut', 'data', 'orders:0', '--at', '91'], directory);
-      expect([exitCode, err]).toEqual([1, expect.stringMatching(/ends at offset 90, below 91\n$/)]);
+      const { exitCode, err } = await runLog(['truncate', 'data', 'orders:0', '--at', '91'], directory);
+      expect([exitCode, err]).toEqual([
+        1,
+        expect.stringMatching(/offset 91 is past the end offset 90 of \S+\n$/),
+      ]);
     }));
 });
 
-describe('wrong usage', () => {
+describe('invalid arguments', () => {
   it.each([
     [['dump'], /missing required argument 'dir'/],
     [
       ['dump', 'data', 'orders', '--from', 'x'],
-      /'--from <offset>' argument 'x' is invalid\. It must be a whole number\./,
+      /'--from <offset>' argument 'x' is invalid\. It must be a non-negative integer\./,
     ],
     [['dump', 'data', '--value', 'json'], /Allowed choices are text, hex, base64, none/],
     [['dump', 'data', 'a/b'], /a\/b is not TOPIC or TOPIC:PARTITION/],
     [['verify', 'data', 'orders:x'], /orders:x is not TOPIC or TOPIC:PARTITION/],
-    [['cut', 'data', 'orders:0'], /required option '--at <offset>' not specified/],
-    [['cut', 'data', 'orders', '--at', '3'], /is not one partition/],
+    [['truncate', 'data', 'orders:0'], /required option '--at <offset>' not specified/],
+    [['truncate', 'data', 'orders', '--at', '3'], /is not a partition/],
     [['cat', 'data'], /unknown command 'cat'/],
     [[], /Usage: polylog log/],
-  ])('%j: exit 2, said on stderr', (args, expected) =>
+  ])('%j: exit 2 with a message on stderr', (args, expected) =>
     withData(async (directory) => {
       const { exitCode, out, err } = await runLog(args, directory);
       expect([exitCode, out]).toEqual([2, '']);
@@ -356,8 +356,8 @@ describe('wrong usage', () => {
   );
 
   it.each([
-    [['dump', 'nothing'], /nothing is not there\n$/],
-    [['verify', '.'], /is neither a data directory, nor a topic's or a partition's directory in one\n$/],
+    [['dump', 'nothing'], /nothing does not exist\n$/],
+    [['verify', '.'], /is not a data, topic or partition directory\n$/],
     [['verify', 'data', 'nothing'], /has no topic nothing\n$/],
     [['verify', 'data', 'orders:7'], /orders has no partition 7 in /],
     [['verify', 'data/node.json'], /is a file: verify its partition's directory\n$/],
@@ -370,7 +370,7 @@ describe('wrong usage', () => {
   );
 });
 
-describe('output without end', () => {
+describe('StreamOutput', () => {
   const fail = (error: Error): never => {
     throw error;
   };
@@ -381,7 +381,7 @@ describe('output without end', () => {
     const order: string[] = [];
     const writing = output
       .write('more than ten characters')
-      .then((goesOn) => order.push(`written ${goesOn}`));
+      .then((isOpen) => order.push(`written ${isOpen}`));
     await Promise.resolve();
     order.push('reading');
     stream.resume();
@@ -389,7 +389,7 @@ describe('output without end', () => {
     expect(order).toEqual(['reading', 'written true']);
   });
 
-  it('is taken when the reader has it', async () => {
+  it('flushes written data to the reader', async () => {
     const stream = new PassThrough({ highWaterMark: 10 });
     const output = new StreamOutput(stream, fail);
     output.put('some');
@@ -397,7 +397,7 @@ describe('output without end', () => {
     expect(stream.read()?.toString()).toBe('some');
   });
 
-  it('ends when the reader goes away, also in the middle of a wait', async () => {
+  it('stops on EPIPE, even while waiting to drain', async () => {
     const stream = new PassThrough({ highWaterMark: 10 });
     const output = new StreamOutput(stream, fail);
     const writing = output.write('more than ten characters');
@@ -405,20 +405,20 @@ describe('output without end', () => {
     expect([await writing, await output.write('more')]).toEqual([false, false]);
   });
 
-  it('of another failure ends, and is told once', async () => {
+  it('stops on any other error and reports it once', async () => {
     const stream = new PassThrough({ highWaterMark: 10 });
-    const told: string[] = [];
-    const output = new StreamOutput(stream, ({ message }) => told.push(message));
+    const errors: string[] = [];
+    const output = new StreamOutput(stream, ({ message }) => errors.push(message));
     const writing = output.write('more than ten characters');
     stream.destroy(new Error('no space left'));
-    expect([await writing, await output.taken(), told]).toEqual([false, false, ['no space left']]);
+    expect([await writing, await output.taken(), errors]).toEqual([false, false, ['no space left']]);
     output.put('nothing');
   });
 });
 
 describe('polylog log on a terminal', () => {
-  /** Progress is shown at every look at the clock. */
-  async function shownBy(args: readonly string[], directory: string, columns?: number): Promise<string[]> {
+  /** Returns the progress lines, with a clock that makes every update due. */
+  async function progressOf(args: readonly string[], directory: string, columns?: number): Promise<string[]> {
     let nowMs = 0;
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 1_000));
     const shown: string[] = [];
@@ -438,29 +438,29 @@ describe('polylog log on a terminal', () => {
     return shown;
   }
 
-  it.each(['verify', 'dump'])('%s shows how far it is, and nothing once it is done', (verb) =>
+  it.each(['verify', 'dump'])('%s shows progress and clears it at the end', (command) =>
     withData(async (directory) => {
-      const shown = await shownBy([verb, 'data'], directory);
+      const shown = await progressOf([command, 'data'], directory);
       expect(shown.length).toBeGreaterThan(81);
       expect(shown[0]).toMatch(/^\d+(?:\.\d)? (?:B|KiB) of \d+\.\d KiB, 0 %$/);
-      expect(shown.at(-2)).toMatch(verb === 'verify' ? /, 100 %$/ : /, 9\d %$/);
+      expect(shown.at(-2)).toMatch(command === 'verify' ? /, 100 %$/ : /, 9\d %$/);
       expect(shown.at(-1)).toBe('');
     }),
   );
 
-  it('dump shows nothing beside its own lines', () =>
+  it('dump shows no progress when stdout is the terminal', () =>
     withData(async (directory) => {
-      expect(await shownBy(['dump', 'data'], directory, 80)).toEqual([]);
+      expect(await progressOf(['dump', 'data'], directory, 80)).toEqual([]);
     }));
 });
 
-it.each([[], ['dump'], ['verify'], ['cut'], ['rebuild-meta']])(
+it.each([[], ['dump'], ['verify'], ['truncate'], ['cut'], ['rebuild-meta']])(
   'polylog log %s: help has examples and exit codes',
-  async (...verb) => {
-    const { exitCode, out } = await runLog([...verb, '--help'], '.');
+  async (...command) => {
+    const { exitCode, out } = await runLog([...command, '--help'], '.');
     expect([exitCode, out]).toEqual([
       0,
-      expect.stringMatching(/\nExamples:\n {2}polylog log [\s\S]*\nExit codes: 0 [\s\S]*, 2 wrong usage\.\n/),
+      expect.stringMatching(/\nExamples:\n {2}polylog log [\s\S]*\nExit codes: 0 [\s\S]*, 2 usage error\.\n/),
     ]);
   },
 );

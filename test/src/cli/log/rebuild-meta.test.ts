@@ -1,4 +1,4 @@
-// A data directory whose meta/ was lost or damaged: no hub starts on it, and `polylog log rebuild-meta` makes it anew.
+// Startup and `polylog log rebuild-meta` with a missing or corrupt meta/.
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
@@ -17,8 +17,8 @@ const SESSIONS = '__mqtt_sessions';
 const start = (directory: string): Promise<Broker> =>
   runBroker({ ...configOf(path.join(directory, 'data'), []), declaredTopics: [] }, new TestLog(), []);
 
-/** What there is: topics with their ends, and what the state table says. */
-async function whatThereIs({ hub }: Broker) {
+/** Returns the topics with their end offsets, and the contents of the session table. */
+async function snapshotOf({ hub }: Broker) {
   const state: string[] = [];
   await hub.stateTable({
     topic: SESSIONS,
@@ -30,7 +30,7 @@ async function whatThereIs({ hub }: Broker) {
   return { topics, state };
 }
 
-async function filled(directory: string) {
+async function populate(directory: string) {
   const broker = await start(directory);
   const { hub } = broker;
   const create = (name: string, partitions: number, config: Record<string, string> = {}) =>
@@ -43,14 +43,14 @@ async function filled(directory: string) {
   await table.write(0, [{ key: Buffer.from('client'), value: Buffer.from('session') }]);
   const producerId = await hub.cluster.allocateProducerId();
   const epoch = hub.topics.partition('plant', 1)!.leaderEpoch;
-  const there = await whatThereIs(broker);
+  const snapshot = await snapshotOf(broker);
   await broker.stop();
-  return { there, producerId, epoch };
+  return { snapshot, producerId, epoch };
 }
 
-it('lost: the start is refused, and what the files say is there again', async () => {
+it('a missing meta/ prevents startup until it is rebuilt from the topic directories', async () => {
   const directory = temporaryDirectory();
-  const { there, producerId, epoch } = await filled(directory);
+  const { snapshot, producerId, epoch } = await populate(directory);
   const meta = path.join(directory, 'data', 'meta');
   rmSync(meta, { recursive: true });
   expect(await runLog(['rebuild-meta', 'data', '--dry-run'], directory)).toMatchObject({
@@ -70,9 +70,9 @@ it('lost: the start is refused, and what the files say is there again', async ()
 
   expect(await runLog(['rebuild-meta', 'data'], directory)).toMatchObject({ exitCode: 0, err: '' });
   const broker = await start(directory);
-  expect(await whatThereIs(broker)).toEqual(there);
+  expect(await snapshotOf(broker)).toEqual(snapshot);
   const { hub } = broker;
-  // What topics were to keep is not known: nothing of them goes.
+  // Topic configs are lost, so retention is disabled.
   const kept = hub.topics.describeConfig('latest')?.filter(({ name }) => /^(?:retention|cleanup)/.test(name));
   expect(kept?.map(({ name, value }) => `${name}=${value}`).sort()).toEqual([
     ...['cleanup.policy=delete', 'retention.bytes=-1', 'retention.ms=-1'],
@@ -87,12 +87,12 @@ it('lost: the start is refused, and what the files say is there again', async ()
   expect(again).toMatchObject({
     exitCode: 1,
     out: '',
-    err: expect.stringContaining('knows of 3 topics: it is not lost'),
+    err: expect.stringContaining('is intact and lists 3 topics'),
   });
   expect((await runLog(['verify', 'data'], directory)).exitCode).toBe(0);
 });
 
-it('a crash on the way leaves it as lost as before: what is made anew is one transaction', async () => {
+it('rebuilds the metadata in a single transaction', async () => {
   const directory = temporaryDirectory();
   const store = await openMetaStore(path.join(directory, 'meta'));
   const topics = [
@@ -107,9 +107,9 @@ it('a crash on the way leaves it as lost as before: what is made anew is one tra
   await store.close();
 });
 
-it('lost, but for counters: the start is refused, and it is made anew all the same', async () => {
+it('rebuilds a meta/ that has counters but no topics', async () => {
   const directory = temporaryDirectory();
-  const { there, producerId } = await filled(directory);
+  const { snapshot, producerId } = await populate(directory);
   const meta = path.join(directory, 'data', 'meta');
   rmSync(meta, { recursive: true });
   const store = await openMetaStore(meta);
@@ -119,16 +119,16 @@ it('lost, but for counters: the start is refused, and it is made anew all the sa
   await expect(start(directory)).rejects.toMatchObject({ code: 'data-directory' });
   expect(await runLog(['rebuild-meta', 'data'], directory)).toMatchObject({ exitCode: 0, err: '' });
   const broker = await start(directory);
-  expect(await whatThereIs(broker)).toEqual(there);
+  expect(await snapshotOf(broker)).toEqual(snapshot);
   expect(await broker.hub.cluster.allocateProducerId()).toBeGreaterThan(producerId);
   await broker.stop();
 });
 
-it.each(['CURRENT', '.ldb'])('damaged in %s: it is set aside, and made anew', async (file) => {
+it.each(['CURRENT', '.ldb'])('renames and rebuilds a meta/ with a corrupt %s file', async (file) => {
   const directory = temporaryDirectory();
-  const { there } = await filled(directory);
+  const { snapshot } = await populate(directory);
   const data = path.join(directory, 'data');
-  // An opening puts what was written in tables.
+  // Opening moves LevelDB's log into tables.
   await (await openMetaStore(path.join(data, 'meta'))).close();
   for (const name of readdirSync(path.join(data, 'meta'))) {
     if (name.endsWith(file)) writeFileSync(path.join(data, 'meta', name), 'nothing\n');
@@ -137,15 +137,15 @@ it.each(['CURRENT', '.ldb'])('damaged in %s: it is set aside, and made anew', as
   const { exitCode, out } = await runLog(['rebuild-meta', 'data'], directory);
   expect([exitCode, out]).toEqual([
     0,
-    expect.stringMatching(/^data\/meta is damaged, and is meta.damaged-\d+ now\n/),
+    expect.stringMatching(/^data\/meta is corrupt; renamed it to meta.damaged-\d+\n/),
   ]);
   expect(readdirSync(data).filter((name) => name.startsWith('meta'))).toHaveLength(2);
   const broker = await start(directory);
-  expect(await whatThereIs(broker)).toEqual(there);
+  expect(await snapshotOf(broker)).toEqual(snapshot);
   await broker.stop();
 });
 
-it('is for data directories alone', async () => {
+it('fails for a path that is not a data directory', async () => {
   const directory = temporaryDirectory();
   await (await start(directory)).stop();
   expect(await runLog(['rebuild-meta', 'elsewhere'], directory)).toMatchObject({ exitCode: 1, out: '' });
@@ -169,12 +169,12 @@ it.each([
   ['a missing table', /ldb$/, rmSync],
   ['a missing CURRENT', /^CURRENT/, rmSync],
   ['a missing log', /log$/, rmSync],
-])('%s is reported by verify, and the refused start changes nothing', async (_what, pattern, damage) => {
+])('%s is reported by verify, and the refused start changes nothing', async (_name, pattern, corrupt) => {
   const directory = temporaryDirectory();
-  await filled(directory);
+  await populate(directory);
   const meta = path.join(directory, 'data', 'meta');
-  const name = readdirSync(meta).find((each) => pattern.test(each))!;
-  damage(path.join(meta, name));
+  const name = readdirSync(meta).find((entry) => pattern.test(entry))!;
+  corrupt(path.join(meta, name));
   const [before, metaBefore] = [contentsOf(directory), contentsOf(meta)];
   await expect(start(directory)).rejects.toMatchObject({
     code: 'corrupt',
@@ -190,7 +190,7 @@ it.each([
 
 it('a start refused for a wrong node ID or a missing meta/ changes nothing', async () => {
   const directory = temporaryDirectory();
-  await filled(directory);
+  await populate(directory);
   const data = path.join(directory, 'data');
   rmSync(path.join(data, 'meta'), { recursive: true });
   const before = contentsOf(data);
@@ -203,7 +203,7 @@ it('a start refused for a wrong node ID or a missing meta/ changes nothing', asy
 
 it('log verify reports empty or missing metadata and does not create it', async () => {
   const directory = temporaryDirectory();
-  await filled(directory);
+  await populate(directory);
   const meta = path.join(directory, 'data', 'meta');
   const failure = { exitCode: 1, out: expect.stringMatching(/^error meta: .*rebuild-meta/) };
   for (const name of readdirSync(meta)) rmSync(path.join(meta, name));

@@ -1,4 +1,4 @@
-// The parts of `polylog start` that need no hub: signals, the banner, the line for a start that failed.
+// Signal handling, startup errors and the banner.
 import { EventEmitter } from 'node:events';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { type BannerFacts, banner } from '../../../../src/cli/server/banner.ts';
@@ -24,21 +24,21 @@ describe('signals', () => {
     return { source, exits, events, first };
   }
 
-  it('the first asks for a stop', async () => {
+  it('the first signal requests a shutdown', async () => {
     const { source, exits, first } = listen();
     source.emit('SIGTERM', 'SIGTERM');
     expect(await first).toBe('SIGTERM');
     expect(exits).toEqual([]);
   });
 
-  it('the second ends the process at once', () => {
+  it('a second signal exits immediately', () => {
     const { source, exits, events } = listen();
     source.emit('SIGTERM', 'SIGTERM');
     source.emit('SIGINT', 'SIGINT');
     expect([exits, events]).toEqual([[1], ['stopped-at-once']]);
   });
 
-  it('the echo of the first is not the second, but the same one later is', () => {
+  it('a duplicate signal is ignored for one second', () => {
     const { source, exits } = listen();
     source.emit('SIGINT', 'SIGINT');
     vi.advanceTimersByTime(50);
@@ -49,7 +49,7 @@ describe('signals', () => {
     expect(exits).toEqual([1]);
   });
 
-  it('a stop that hangs ends before 5 s', () => {
+  it('a hung shutdown exits within 5 s', () => {
     const { source, exits, events } = listen();
     source.emit('SIGINT', 'SIGINT');
     vi.advanceTimersByTime(4_999);
@@ -57,15 +57,15 @@ describe('signals', () => {
   });
 });
 
-describe('a start that failed', () => {
+describe('startup errors', () => {
   const nodeError = (code: string, message: string) => Object.assign(new Error(message), { code });
 
   it.each([
-    ['EADDRINUSE', 'another program listens there already (stop it, or choose another port)'],
-    ['EADDRNOTAVAIL', 'this machine has no such address'],
-    ['EACCES', 'this user may not (ports below 1024 need a privilege)'],
-    ['ENOTFOUND', 'the host name is not known'],
-  ])('listening: %s', (code, words) => {
+    ['EADDRINUSE', 'address already in use (stop the other program or choose another port)'],
+    ['EADDRNOTAVAIL', 'address not available on this machine'],
+    ['EACCES', 'permission denied (ports below 1024 require privileges)'],
+    ['ENOTFOUND', 'host name not found'],
+  ])('listening: %s', (code, reason) => {
     const cause = nodeError(code, `listen ${code}: 127.0.0.1:9092`);
     const error = new BrokerError(
       'listen',
@@ -73,19 +73,19 @@ describe('a start that failed', () => {
       cause,
     );
     expect(startupProblem(error)).toEqual({
-      line: `cannot start: listener "kafka" cannot listen on 127.0.0.1:9092: ${words}`,
+      line: `cannot start: listener "kafka" cannot listen on 127.0.0.1:9092: ${reason}`,
       isExpected: true,
     });
   });
 
-  it('the data directory of another process', () => {
+  it('a locked data directory is an expected error', () => {
     expect(startupProblem(new StorageError('locked', 'another process has /data open'))).toEqual({
       line: 'cannot start: another process has /data open',
       isExpected: true,
     });
   });
 
-  it('a fault of ours keeps its stack', () => {
+  it('an internal error is marked as unexpected', () => {
     expect(startupProblem(new TypeError('x is not a function\n  at y'))).toEqual({
       line: 'cannot start: x is not a function at y',
       isExpected: false,
@@ -95,7 +95,7 @@ describe('a start that failed', () => {
 });
 
 describe('the banner', () => {
-  const facts: BannerFacts = {
+  const info: BannerFacts = {
     version: '1.2.3',
     readyAfterMs: 321.4,
     configFile: 'my.toml',
@@ -108,26 +108,26 @@ describe('the banner', () => {
     recovery: { durationMs: 12, partitions: 17, recoveredBytes: 0, cutBytes: 0, previousStopWasClean: true },
   };
 
-  it('says where, what, how long, and how to try it', () => {
-    expect(banner(facts)).toBe(`Polylog 1.2.3 is ready after 321 ms.
+  it('shows listeners, paths, timings and example commands', () => {
+    expect(banner(info)).toBe(`Polylog 1.2.3 is ready after 321 ms.
 
   kafka    127.0.0.1:9092        Kafka clients
   mqtt     0.0.0.0:1883          MQTT 3.1, 3.1.1 and 5 clients
   admin    [::1]:9640            admin HTTP
 
-Data is in /srv/data; recovery took 12 ms (17 partitions, nothing to read again).
-Configured by my.toml.
+Data directory: /srv/data; recovery took 12 ms (17 partitions, nothing to replay).
+Configuration: my.toml
 
-Try it, a terminal each:
+Try these, each in its own terminal:
   mosquitto_sub -h 127.0.0.1 -p 1883 -t '#' -v
   echo 'hello from Kafka' | kcat -P -b 127.0.0.1:9092 -t hello
   curl -s http://[::1]:9640/api/v1/topics/hello/offsets
 
-Ctrl-C stops it.
+Press Ctrl-C to stop.
 `);
   });
 
-  it('says what a crash cost', () => {
+  it('shows the bytes replayed and truncated after a crash', () => {
     const recovery = {
       durationMs: 12,
       partitions: 1,
@@ -135,12 +135,12 @@ Ctrl-C stops it.
       cutBytes: 17,
       previousStopWasClean: false,
     };
-    expect(banner({ ...facts, recovery })).toContain(
-      'recovery took 12 ms (1 partition, 5000 bytes read again, 17 bytes of torn batches cut).',
+    expect(banner({ ...info, recovery })).toContain(
+      'recovery took 12 ms (1 partition, 5000 bytes replayed, 17 bytes of torn writes truncated).',
     );
   });
 
-  it('offers nothing that does not listen', () => {
-    expect(banner({ ...facts, listeners: facts.listeners.slice(2) })).not.toMatch(/kcat|mosquitto/);
+  it('omits examples for protocols without a listener', () => {
+    expect(banner({ ...info, listeners: info.listeners.slice(2) })).not.toMatch(/kcat|mosquitto/);
   });
 });

@@ -1,4 +1,4 @@
-// `polylog start` as a process: what it prints, what it answers, how it stops, and the one line when it cannot start.
+// `polylog start` as a child process.
 
 import { once } from 'node:events';
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
@@ -8,7 +8,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, inject, it, vi } from 'vitest';
 import { Child } from '../../../helpers/child.ts';
 
-// Processes that start on a busy machine take their time; nothing here depends on how much.
+// Process startup can be slow on a busy machine.
 vi.setConfig({ testTimeout: 60_000 });
 
 const REPOSITORY = path.join(import.meta.dirname, '../../../..');
@@ -45,9 +45,9 @@ function run(nodeArgv: readonly string[], argv: readonly string[]): Child {
   return child;
 }
 
-/** Resolves with the admin API's address, which the banner tells. */
+/** Waits for the banner and returns the admin URL from it. */
 async function ready(child: Child): Promise<string> {
-  const [, url] = await child.waitFor(/curl -s (http:\/\/[^/]+)[\s\S]*Ctrl-C stops it/);
+  const [, url] = await child.waitFor(/curl -s (http:\/\/[^/]+)[\s\S]*Press Ctrl-C to stop/);
   return url!;
 }
 
@@ -55,14 +55,14 @@ async function json(url: string): Promise<unknown> {
   return (await fetch(url)).json();
 }
 
-/** What is said on stderr by a start that fails with exit code 1, nothing being said on stdout. */
+/** Expects exit code 1 and empty stdout, and returns stderr. */
 async function failure(child: Child): Promise<string> {
   const { code, stdout, stderr } = await child.finished;
   expect([code, stdout.toString()]).toEqual([1, '']);
   return stderr.toString();
 }
 
-/** Connections that say nothing, one to each listener. */
+/** Opens an idle connection to each listener. */
 function silentConnections(listeners: readonly { readonly port: number }[]): Promise<Socket[]> {
   return Promise.all(
     listeners.map(async ({ port }) => {
@@ -74,7 +74,7 @@ function silentConnections(listeners: readonly { readonly port: number }[]): Pro
 }
 
 describe('a hub', () => {
-  it('says where it listens and how to try it, answers, stops on SIGTERM whoever is connected, and starts again on its data', async () => {
+  it('prints the banner, serves requests, stops on SIGTERM with open connections, and restarts', async () => {
     const first = start();
     const url = await ready(first);
     expect(first.output).toMatch(/^Polylog 0\.1\.0 is ready after \d+ ms\.$/m);
@@ -87,7 +87,7 @@ describe('a hub', () => {
     ]) {
       expect(first.output).toMatch(line);
     }
-    expect(first.output).toContain(`Data is in ${data}; recovery took `);
+    expect(first.output).toContain(`Data directory: ${data}; recovery took `);
     expect(await json(`${url}/health/ready`)).toEqual({ ready: true });
     const before = (await json(`${url}/api/v1/info`)) as { clusterId: string };
     const { items } = (await json(`${url}/api/v1/listeners`)) as { items: { host: string; port: number }[] };
@@ -101,12 +101,12 @@ describe('a hub', () => {
     const second = start();
     const after = (await json(`${await ready(second)}/api/v1/info`)) as { clusterId: string };
     expect(after.clusterId).toBe(before.clusterId);
-    expect(second.output).toContain('nothing to read again');
+    expect(second.output).toContain('nothing to replay');
     second.kill('SIGINT');
     expect((await second.finished).code).toBe(0);
   });
 
-  it('logs JSON and nothing else on request, reads its file again on SIGHUP, and keeps its data directory to itself', async () => {
+  it('logs only JSON if configured, reloads on SIGHUP, and locks its data directory', async () => {
     const child = start('--set', 'log.format=json');
     await child.waitFor(/"event":"ready"/);
     child.kill('SIGHUP');
@@ -128,7 +128,7 @@ describe('a hub', () => {
   });
 });
 
-describe('a fault of ours', () => {
+describe('an uncaught error', () => {
   it('is logged as fatal with its stack, and ends the process with exit 1', async () => {
     const preload = `process.on('SIGUSR2', () => Promise.reject(new Error('boom')))`;
     const child = run(['--import', `data:text/javascript,${preload}`], ['--set', 'log.format=json']);
@@ -146,18 +146,18 @@ describe('a fault of ours', () => {
   });
 });
 
-describe('one clear line, exit 1, no stack:', () => {
+describe('exits 1 with a one-line message for', () => {
   it.each(['kafka', 'admin'])('a port in use (%s)', async (listener) => {
     const rival = createServer().listen(0, '127.0.0.1');
     await new Promise((resolve) => rival.once('listening', resolve));
     const address = rival.address();
     const port = typeof address === 'object' ? address?.port : undefined;
-    const said = await failure(
+    const output = await failure(
       start('--set', `listener.${listener}.bind=127.0.0.1:${port}`, '--set', 'log.level=error'),
     );
     rival.close();
-    expect(said).toBe(
-      `polylog: cannot start: listener "${listener}" cannot listen on 127.0.0.1:${port}: another program listens there already (stop it, or choose another port)\n`,
+    expect(output).toBe(
+      `polylog: cannot start: listener "${listener}" cannot listen on 127.0.0.1:${port}: address already in use (stop the other program or choose another port)\n`,
     );
   });
 
@@ -167,16 +167,16 @@ describe('one clear line, exit 1, no stack:', () => {
   });
 
   it('a data directory that cannot be written', async () => {
-    // Even root may make nothing here.
-    const said = await failure(start('--set', 'server.data_dir=/proc/polylog'));
-    expect(said).toMatch(/^(?:polylog: cannot start|--set server\.data_dir): .*\/proc\/polylog.*\n$/);
+    // Not even root can create a directory here.
+    const output = await failure(start('--set', 'server.data_dir=/proc/polylog'));
+    expect(output).toMatch(/^(?:polylog: cannot start|--set server\.data_dir): .*\/proc\/polylog.*\n$/);
   });
 
-  it('a directory of something else in its place', async () => {
+  it('an invalid node.json', async () => {
     await mkdir(data);
     await writeFile(path.join(data, 'node.json'), 'not ours');
-    const said = await failure(start('--set', 'log.level=error'));
-    expect(said).toMatch(/^polylog: cannot start: .*node\.json.*\n$/);
+    const output = await failure(start('--set', 'log.level=error'));
+    expect(output).toMatch(/^polylog: cannot start: .*node\.json.*\n$/);
     expect(await readdir(data)).toContain('node.json');
   });
 

@@ -1,4 +1,4 @@
-// What systemd is told, by a program of its name that writes down what it is called with.
+// Uses a fake systemd-notify that records its arguments.
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
@@ -6,29 +6,30 @@ import { supervisor, watchdogMs } from '../../../../src/cli/server/systemd.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 
 const directory = temporaryDirectory();
-const told = path.join(directory.path, 'told');
+const callsFile = path.join(directory.path, 'calls');
 const program = path.join(directory.path, 'systemd-notify');
-writeFileSync(program, `#!/bin/sh\necho "$@" >> ${told}\n`);
+writeFileSync(program, `#!/bin/sh\necho "$@" >> ${callsFile}\n`);
 chmodSync(program, 0o755);
 vi.stubEnv('PATH', `${directory.path}:${process.env['PATH']}`);
-afterEach(() => writeFileSync(told, ''));
+afterEach(() => writeFileSync(callsFile, ''));
 
-const lines = (): string[] => (existsSync(told) ? readFileSync(told, 'utf8').trim().split('\n') : []);
+const lines = (): string[] =>
+  existsSync(callsFile) ? readFileSync(callsFile, 'utf8').trim().split('\n') : [];
 
-it('says that the hub is ready, that it lives, and that it stops', async () => {
-  const watching = supervisor({ NOTIFY_SOCKET: '/run/x', WATCHDOG_USEC: '20000' }, { warn: () => undefined });
-  watching.ready();
+it('sends READY, WATCHDOG and STOPPING', async () => {
+  const systemd = supervisor({ NOTIFY_SOCKET: '/run/x', WATCHDOG_USEC: '20000' }, { warn: () => undefined });
+  systemd.ready();
   await vi.waitFor(() => expect(lines()).toContain('WATCHDOG=1'), { timeout: 10_000 });
   expect(lines()).toContain('READY=1 STATUS=serving');
-  watching.stopping();
+  systemd.stopping();
   await vi.waitFor(() => expect(lines()).toContain('STOPPING=1 STATUS=stopping'), { timeout: 10_000 });
 });
 
-it('says nothing where nobody listens', () => {
+it('does nothing without NOTIFY_SOCKET', () => {
   const warn = vi.fn();
-  const watching = supervisor({}, { warn });
-  watching.ready();
-  watching.stopping();
+  const systemd = supervisor({}, { warn });
+  systemd.ready();
+  systemd.stopping();
   expect(warn).not.toHaveBeenCalled();
 });
 
