@@ -9,7 +9,6 @@ export function listener(name: string, protocol: string): ListenerConfig {
   return { name, protocol, host: '127.0.0.1', port: 0, connectionsMax: 10 };
 }
 
-/** What counts where the configuration says nothing. */
 export const KAFKA_DEFAULTS = resolveBroker(configSchema.parse({}), '.').kafka;
 
 export function configOf(dataDirectory: string, listeners: readonly ListenerConfig[]): BrokerConfig {

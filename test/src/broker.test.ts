@@ -1,4 +1,4 @@
-// The whole hub with its own front ends, over a restart: what each door left is there for the other.
+// Starts and restarts a broker with the real front ends.
 import { expect, test } from 'vitest';
 import { startBroker } from '../../src/broker.ts';
 import type { BrokerConfig } from '../../src/config/broker-config.ts';
@@ -12,7 +12,7 @@ import { TestLog } from './hub/test-log.ts';
 async function start(config: BrokerConfig) {
   const log = new TestLog();
   const broker = await startBroker(config, log);
-  const portOf = (name: string) => broker.listeners().find((each) => each.name === name)!.port;
+  const portOf = (name: string) => broker.listeners().find((view) => view.name === name)!.port;
   return { broker, log, kafkaPort: portOf('kafka'), mqttPort: portOf('mqtt') };
 }
 
@@ -20,13 +20,13 @@ function record(key: string, value: string): PlainRecord {
   return { key: Buffer.from(key), value: Buffer.from(value), headers: [] };
 }
 
-/** Of the partitions in order. */
+/** Committed offsets in partition order. */
 function committedTo(broker: Broker): number[] {
   const offsets = broker.groups.offsets('g') ?? [];
   return offsets.toSorted((a, b) => a.partition - b.partition).map(({ committed }) => committed);
 }
 
-test('records, ids and committed offsets survive a restart, and groups go on', async () => {
+test('records, topic IDs and committed offsets survive a restart', async () => {
   const config = configOf(temporaryDirectory(), [listener('kafka', 'kafka'), listener('mqtt', 'mqtt')]);
   const first = await start(config);
   const mqtt = await mqttJsOn(first.mqttPort, 5);
@@ -44,7 +44,7 @@ test('records, ids and committed offsets survive a restart, and groups go on', a
   expect(broker.recovery).toMatchObject({ previousStopWasClean: true, recoveredBytes: 0 });
   expect(broker.hub.topics.get('declared')?.topicId).toBe(topicId);
   expect(committedTo(broker)).toEqual(committed);
-  expect(committed.reduce((sum, each) => sum + each, 0)).toBe(2);
+  expect(committed.reduce((sum, offset) => sum + offset, 0)).toBe(2);
   await kafkajs.produce(kafkaPort, 'declared', [record('k', 'later')]);
   const [next] = await kafkajs.consume(kafkaPort, 'g', 'declared', 1);
   expect(next?.value?.toString()).toBe('later');
@@ -52,7 +52,7 @@ test('records, ids and committed offsets survive a restart, and groups go on', a
   expect(log.events('error')).toEqual([]);
 });
 
-test('a port that is taken is said in one sentence', async () => {
+test('reports an address already in use with the listener name', async () => {
   const first = await start(
     configOf(temporaryDirectory(), [listener('kafka', 'kafka'), listener('mqtt', 'mqtt')]),
   );

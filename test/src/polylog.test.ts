@@ -1,6 +1,4 @@
-// A hub in an application's own process.
-//
-// What it imports when it starts comes before the first test, not within its time.
+// The embedded hub. Its lazy imports are loaded up front, so that they do not count toward the first test's timeout.
 import '../../protocols/kafka/front-end.ts';
 import '../../protocols/mqtt/front-end.ts';
 import '../../src/admin/server.ts';
@@ -29,10 +27,10 @@ async function start(config: PolylogConfig = {}): Promise<Polylog> {
   return polylog;
 }
 
-it('opens no port that it was not told to, and has all of MQTT but its listeners', async () => {
+it('opens no port by default and provides MQTT messaging without a listener', async () => {
   const polylog = await start({ mapping: [{ match: 'a/#', topic: 'letters' }] });
   expect([polylog.listeners(), polylog.ready()]).toEqual([[], []]);
-  const who = { name: 'ANONYMOUS', listener: 'own', remoteAddress: '' };
+  const principal = { name: 'ANONYMOUS', listener: 'own', remoteAddress: '' };
   const message = {
     topic: 'a/b',
     payload: Buffer.from('x'),
@@ -40,14 +38,16 @@ it('opens no port that it was not told to, and has all of MQTT but its listeners
     retain: true,
     userProperties: [],
   } as const;
-  const places: unknown[] = [];
-  const published = await polylog.messaging.publisher.publish(who, message, (place) => places.push(place));
-  expect([published, places]).toEqual([{ topic: 'letters', partition: 0, offset: 0 }, [published]]);
+  const positions: unknown[] = [];
+  const published = await polylog.messaging.publisher.publish(principal, message, (position) =>
+    positions.push(position),
+  );
+  expect([published, positions]).toEqual([{ topic: 'letters', partition: 0, offset: 0 }, [published]]);
   const { items } = await polylog.messaging.retained.find({ filter: '#', limit: 10, bytesMax: 1000 });
   expect(items).toMatchObject([{ topic: 'a/b', clientId: '$admin' }]);
 });
 
-it('tells where it listens', async () => {
+it('reports listener addresses', async () => {
   const bind = '127.0.0.1:0';
   const polylog = await start({
     listener: [
@@ -57,18 +57,17 @@ it('tells where it listens', async () => {
   });
   expect(polylog.address('k')).toMatch(/^127\.0\.0\.1:[1-9]\d*$/);
   expect((await fetch(`http://${polylog.address('h')}/health/ready`)).status).toBe(200);
-  expect(() => polylog.address('none')).toThrow('there is no listener "none"');
+  expect(() => polylog.address('none')).toThrow('listener "none" does not exist');
 });
 
-it('shows its options as the configuration that it has; reading a file again is not for it', async () => {
+it('shows its options in the admin API and rejects a reload', async () => {
   const polylog = await start({ listener: [{ name: 'h', protocol: 'http', bind: '127.0.0.1:0' }] });
-  const ask = async (path: string, method = 'GET') => {
-    const answer = await fetch(`http://${polylog.address('h')}/api/v1/${path}`, { method });
-    // As the document promises it.
-    const body = (await answer.json()) as { readonly values?: unknown };
-    return { status: answer.status, body };
+  const request = async (path: string, method = 'GET') => {
+    const response = await fetch(`http://${polylog.address('h')}/api/v1/${path}`, { method });
+    const body = (await response.json()) as { readonly values?: unknown };
+    return { status: response.status, body };
   };
-  const shown = await ask('config');
+  const shown = await request('config');
   expect(shown).toMatchObject({ status: 200, body: { file: 'options' } });
   expect(shown.body.values).toContainEqual({
     key: 'listener.h.bind',
@@ -76,15 +75,14 @@ it('shows its options as the configuration that it has; reading a file again is 
     source: 'options',
     restart: true,
   });
-  expect(await ask('config:reload', 'POST')).toMatchObject({
+  expect(await request('config:reload', 'POST')).toMatchObject({
     status: 409,
     body: { error: { code: 'conflict' } },
   });
-  expect(await ask('loggers')).toMatchObject({ status: 404, body: { error: { code: 'not_found' } } });
+  expect(await request('loggers')).toMatchObject({ status: 404, body: { error: { code: 'not_found' } } });
 });
 
-it('refuses what a file would be refused for, in the same words, all at once', async () => {
-  // A key that the types do not know either.
+it('reports all configuration errors together', async () => {
   const config = { topics: { partitons: 3 }, storage: { flush_messages: -1 } } as unknown as PolylogConfig;
   await expect(startPolylog({ config, workingDirectory: directory })).rejects.toMatchObject({
     code: 'config',
@@ -95,7 +93,7 @@ it('refuses what a file would be refused for, in the same words, all at once', a
   });
 });
 
-it('two of them do not share their data', async () => {
+it('rejects a second hub on the same data directory', async () => {
   await start();
   await expect(start()).rejects.toMatchObject({ name: 'StorageError' });
 });

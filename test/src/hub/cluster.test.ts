@@ -1,4 +1,3 @@
-// The answers about the cluster, and producer ids that never come back.
 import { expect, test } from 'vitest';
 import type { Endpoint } from '../../../protocols/port/index.ts';
 import { OneNodeCluster } from '../../../src/hub/cluster.ts';
@@ -6,7 +5,7 @@ import { NumberBlocks } from '../../../src/hub/number-blocks.ts';
 import type { MetaStore } from '../../../storage/index.ts';
 import { copyAsIfKilled, createTopic, openTestHub, temporaryDirectory } from './hub-fixture.ts';
 
-test('nodes, leaders and replicas are those of the configured node', async () => {
+test('reports the configured node as controller, leader and replica', async () => {
   const { hub, store } = await openTestHub(temporaryDirectory());
   await createTopic(hub, 't', 2);
   expect(hub.cluster.clusterId).toBe(store.identity.clusterId);
@@ -18,7 +17,7 @@ test('nodes, leaders and replicas are those of the configured node', async () =>
   expect([hub.cluster.replicasOf('t', 0), hub.cluster.replicasOf('u', 0)]).toEqual([[7], []]);
 });
 
-test('a listener has the endpoint that it advertises, else none', async () => {
+test('returns an endpoint only for listeners with an advertised address', async () => {
   const { hub, metaStore } = await openTestHub(temporaryDirectory());
   const endpoint: Endpoint = { host: 'broker.example', port: 9092 };
   const cluster = new OneNodeCluster({
@@ -34,7 +33,7 @@ test('a listener has the endpoint that it advertises, else none', async () => {
   expect(cluster.endpoint(4, 'outside')).toBeUndefined();
 });
 
-test('producer ids never come back, concurrently, over blocks, after a clean stop or a kill', async () => {
+test('producer IDs are unique across concurrent calls, blocks, restarts and crashes', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const ids = await Promise.all(Array.from({ length: 2500 }, () => first.hub.cluster.allocateProducerId()));
@@ -46,13 +45,13 @@ test('producer ids never come back, concurrently, over blocks, after a clean sto
   expect(ids.slice(0, 2500)).not.toContain(await hub.cluster.allocateProducerId());
 });
 
-test('an allocation that fails is an error for who asked, and the next one tries again', async () => {
+test('a failed allocation rejects, and the next one retries', async () => {
   let failing = true;
   const allocate: MetaStore['allocate'] = async () => {
     if (failing) throw new Error('no');
     return 5000;
   };
-  const blocks = new NumberBlocks({ allocate } as MetaStore, 'n', 2); // it uses nothing else
+  const blocks = new NumberBlocks({ allocate } as MetaStore, 'n', 2);
   const failed = await Promise.allSettled([blocks.allocate(), blocks.allocate()]);
   expect(failed.map(({ status }) => status)).toEqual(['rejected', 'rejected']);
   failing = false;

@@ -1,4 +1,4 @@
-// A hub over a real store in a directory of its own, and small verbs for records that are texts.
+// A hub on a real store in a temporary directory, with helpers for text records.
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -34,7 +34,7 @@ export interface TestHubOptions {
   readonly fileSystem?: FileSystem;
   readonly clock?: Clock;
   readonly diskReserveBytes?: number;
-  /** Puts faults between the hub and its MetaStore. */
+  /** Injects faults into the MetaStore. */
   readonly wrapMetaStore?: (metaStore: MetaStore) => MetaStore;
 }
 
@@ -54,7 +54,7 @@ export function temporaryDirectory(): string {
   return directory;
 }
 
-/** What a process that is killed now would leave behind. */
+/** Copies the directory as kill -9 would leave it. */
 export function copyAsIfKilled(directory: string): string {
   const copy = path.join(temporaryDirectory(), 'data');
   cpSync(directory, copy, { recursive: true });
@@ -64,12 +64,12 @@ export function copyAsIfKilled(directory: string): string {
 export async function openTestHub(directory: string, options: TestHubOptions = {}): Promise<TestHub> {
   const log = new TestLog();
   const { fileSystem, clock = SYSTEM_CLOCK, diskReserveBytes = 0 } = options;
-  const surroundings = { clock, random: SYSTEM_RANDOM, log };
+  const environment = { clock, random: SYSTEM_RANDOM, log };
   const store = await openLogStore({
     directory,
     nodeId: 7,
     diskReserveBytes,
-    ...surroundings,
+    ...environment,
     ...(fileSystem === undefined ? {} : { fileSystem }),
   });
   const opened = await openMetaStore(path.join(directory, 'meta'));
@@ -82,7 +82,7 @@ export async function openTestHub(directory: string, options: TestHubOptions = {
     topics: { ...TOPIC_DEFAULTS, ...options.topics },
     declaredTopics: options.declaredTopics ?? [],
     advertised: new Map(),
-    ...surroundings,
+    ...environment,
   });
   let closed = false;
   const close = async (): Promise<void> => {
@@ -97,8 +97,8 @@ export async function openTestHub(directory: string, options: TestHubOptions = {
 }
 
 export async function createTopic(hub: LocalHub, name: string, partitions = 1): Promise<HubTopic> {
-  const made = await hub.topics.create({ name, partitions, replicationFactor: -1, config: {} });
-  if ('error' in made) throw new Error(`${made.error}: ${made.message}`);
+  const created = await hub.topics.create({ name, partitions, replicationFactor: -1, config: {} });
+  if ('error' in created) throw new Error(`${created.error}: ${created.message}`);
   return hub.topics.get(name)!;
 }
 
@@ -106,14 +106,14 @@ export async function createPartition(hub: LocalHub, name: string): Promise<HubP
   return (await createTopic(hub, name)).partitions[0]!;
 }
 
-/** One record without a key whose value is the text. */
+/** Writes a record with a null key. */
 export function writeText(writer: RecordWriter, text: string): void {
   const value = Buffer.from(text);
   writer.startRecord(1000, value, -1, -1, 0);
   writer.endRecord(value, 0, value.length, null);
 }
 
-/** One batch of texts, flushed. */
+/** Appends one batch and waits for its flush. */
 export async function append(partition: Partition, ...texts: string[]): Promise<Appended | Refused> {
   const appended = partition.append({ acks: 'flushed' }, (writer) => {
     for (const text of texts) writeText(writer, text);
@@ -133,7 +133,7 @@ export function textsOf(hub: LocalHub, range: RecordRange): string[] {
   return texts;
 }
 
-/** All that a reader sees from the log start on. */
+/** Reads all values from the log start offset to the high watermark. */
 export async function readTexts(hub: LocalHub, partition: Partition): Promise<string[]> {
   const texts: string[] = [];
   let offset = partition.logStartOffset;
@@ -146,7 +146,7 @@ export async function readTexts(hub: LocalHub, partition: Partition): Promise<st
   return texts;
 }
 
-/** Node's own file system, but for the flushes of logs while `failFlushes` is set. */
+/** The real file system, except that segment flushes fail while `failFlushes` is set. */
 export class FaultyFileSystem {
   failFlushes = false;
 

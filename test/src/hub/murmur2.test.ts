@@ -14,9 +14,9 @@ const GOLDEN_URL = new URL('../../golden/default-partitioner.jsonl', import.meta
 const VECTORS = readFileSync(GOLDEN_URL, 'utf8')
   .trim()
   .split('\n')
-  .map((line) => JSON.parse(line) as Vector); // the file is ours, its shape is the interface above
+  .map((line) => JSON.parse(line) as Vector);
 
-test.each(VECTORS)('murmur2 of $key is what Kafka computes', (vector) => {
+test.each(VECTORS)('murmur2 of $key matches Kafka', (vector) => {
   const key = Buffer.from(vector.key, 'utf8');
   expect(murmur2(key)).toBe(vector.murmur2);
   expect(partitionOfKey(key, 3)).toBe(vector.of3);

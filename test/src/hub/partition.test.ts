@@ -1,4 +1,3 @@
-// A partition as front ends see it: offsets, visibility, wake-ups, shared promises, refusals.
 import { expect, test } from 'vitest';
 import type { Appended, Refused } from '../../../protocols/port/index.ts';
 import {
@@ -24,7 +23,7 @@ function acknowledgedOf(result: Appended | Refused): Appended['acknowledged'] {
   return result.acknowledged;
 }
 
-test('what is appended is read, after a clean stop and after a kill', async () => {
+test('appended records survive a restart and a crash', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const partition = await createPartition(first.hub, 't');
@@ -41,7 +40,7 @@ test('what is appended is read, after a clean stop and after a kill', async () =
   expect(await readTexts(hub, reopened)).toEqual(['a', 'b', 'c', 'd']);
 });
 
-test('where records with headers end is known, and so is where those end that their writer has marked', async () => {
+test('markedEnd advances past batches with headers or marked records', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const partition = await createPartition(first.hub, 't');
@@ -65,7 +64,7 @@ test('where records with headers end is known, and so is where those end that th
   await append(partition, 'g');
   expect(partition.markedEnd).toBe(6);
   await first.close();
-  // Of what was there before nothing is known.
+  // Records from before the restart all count as marked.
   const { hub } = await openTestHub(directory);
   const reopened = hub.topics.partition('t', 0)!;
   expect(reopened.markedEnd).toBe(7);
@@ -73,28 +72,29 @@ test('where records with headers end is known, and so is where those end that th
   expect(reopened.markedEnd).toBe(7);
 });
 
-test('concurrent producers get offsets that are unique, contiguous and in the order of their appends', async () => {
+test('concurrent producers get unique, contiguous offsets in append order', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
-  const told: { producer: number; baseOffset: number }[] = [];
+  const acknowledged: { producer: number; baseOffset: number }[] = [];
   const produce = async (producer: number): Promise<void> => {
-    for (let turn = 0; turn < 20; turn++) {
-      const result = await append(partition, `${producer}:${turn}:0`, `${producer}:${turn}:1`);
-      told.push({ producer, baseOffset: baseOffsetOf(result) });
+    for (let batch = 0; batch < 20; batch++) {
+      const result = await append(partition, `${producer}:${batch}:0`, `${producer}:${batch}:1`);
+      acknowledged.push({ producer, baseOffset: baseOffsetOf(result) });
     }
   };
   await Promise.all(Array.from({ length: 10 }, (_, producer) => produce(producer)));
-  const offsets = told.map(({ baseOffset }) => baseOffset).sort((a, b) => a - b);
+  const offsets = acknowledged.map(({ baseOffset }) => baseOffset).sort((a, b) => a - b);
   expect(offsets).toEqual(Array.from({ length: 200 }, (_, index) => index * 2));
   const texts = await readTexts(hub, partition);
-  for (const { producer, baseOffset } of told) expect(texts[baseOffset]).toMatch(new RegExp(`^${producer}:`));
+  for (const { producer, baseOffset } of acknowledged)
+    expect(texts[baseOffset]).toMatch(new RegExp(`^${producer}:`));
   for (let producer = 0; producer < 10; producer++) {
     const own = texts.filter((text) => text.startsWith(`${producer}:`));
     expect(own).toEqual(Array.from({ length: 40 }, (_, n) => `${producer}:${n >> 1}:${n & 1}`));
   }
 });
 
-test('records are visible, and waiters woken, when they are flushed and not before', async () => {
+test('records become visible and listeners are notified only after the flush', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const seen: number[] = [];
@@ -107,7 +107,7 @@ test('records are visible, and waiters woken, when they are flushed and not befo
   expect(seen).toEqual([2]);
 });
 
-test('a listener may remove itself and others while it is called, and a failing one harms nobody', async () => {
+test('a listener may remove listeners or throw without affecting the rest', async () => {
   const { hub, log } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const calls: string[] = [];
@@ -141,7 +141,7 @@ test.each([
   if (result.refused === undefined) expect(textsOf(hub, result)).toEqual([]);
 });
 
-test('what fill throws is thrown, and nothing is appended', async () => {
+test('rethrows an error from fill and appends nothing', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const fail = () => {
@@ -152,7 +152,7 @@ test('what fill throws is thrown, and nothing is appended', async () => {
   expect(baseOffsetOf(await append(partition, 'a'))).toBe(0);
 });
 
-test('an append answers as its acks ask, with its offset', async () => {
+test('assigns offsets and acknowledges at every acks level', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const results = (['none', 'written', 'flushed'] as const).map((acks) =>
@@ -163,17 +163,20 @@ test('an append answers as its acks ask, with its offset', async () => {
   expect(await readTexts(hub, partition)).toEqual(['none', 'written', 'flushed']);
 });
 
-test.each(['written', 'flushed'] as const)('appends %s in one tick share their promise', async (acks) => {
-  const { hub } = await openTestHub(temporaryDirectory());
-  const partition = await createPartition(hub, 't');
-  const appended = (text: string) => partition.append({ acks }, (writer) => writeText(writer, text));
-  const shared = ['a', 'b', 'c'].map((text) => acknowledgedOf(appended(text)));
-  expect(new Set(shared).size).toBe(1);
-  expect(await shared[0]).toEqual({});
-  expect(acknowledgedOf(appended('d'))).not.toBe(shared[0]);
-});
+test.each(['written', 'flushed'] as const)(
+  'appends with acks=%s in one tick share a promise',
+  async (acks) => {
+    const { hub } = await openTestHub(temporaryDirectory());
+    const partition = await createPartition(hub, 't');
+    const appended = (text: string) => partition.append({ acks }, (writer) => writeText(writer, text));
+    const shared = ['a', 'b', 'c'].map((text) => acknowledgedOf(appended(text)));
+    expect(new Set(shared).size).toBe(1);
+    expect(await shared[0]).toEqual({});
+    expect(acknowledgedOf(appended('d'))).not.toBe(shared[0]);
+  },
+);
 
-test('an append for another leader epoch is refused', async () => {
+test('rejects an append with an unknown leader epoch', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const first = await createPartition(hub, 't');
   const options = { acks: 'flushed', leaderEpoch: first.leaderEpoch + 1 } as const;
@@ -193,7 +196,7 @@ test('records published in one tick share their promise, and are stored in order
   expect(await readTexts(hub, partition)).toEqual(['a', 'b', 'c', 'd', 'e']);
 });
 
-test('a failed flush is a refusal for everyone it was for, and the records stay invisible', async () => {
+test('a failed flush fails all its appends, and their records stay invisible', async () => {
   const faulty = new FaultyFileSystem();
   const { hub } = await openTestHub(temporaryDirectory(), { fileSystem: faulty.fileSystem });
   const partition = await createPartition(hub, 't');
@@ -207,10 +210,10 @@ test('a failed flush is a refusal for everyone it was for, and the records stay 
   faulty.failFlushes = false;
   expect(await append(partition, 'd')).toMatchObject({ refused: 'storage' });
   expect(await readTexts(hub, partition)).toEqual(['a']);
-  expect(hub.faults()).toEqual([expect.stringContaining('partition t-0 takes no appends')]);
+  expect(hub.faults()).toEqual([expect.stringContaining('partition t-0 rejects appends')]);
 });
 
-test('with flush.messages above 1 all are acknowledged, and records seen, when they are written', async () => {
+test('with flush.messages above 1, records are acknowledged and visible after the write', async () => {
   const faulty = new FaultyFileSystem();
   const { hub, store } = await openTestHub(temporaryDirectory(), {
     fileSystem: faulty.fileSystem,
@@ -226,7 +229,7 @@ test('with flush.messages above 1 all are acknowledged, and records seen, when t
   faulty.failFlushes = false;
 });
 
-test("the logs of the hub's own topics take no appends from front ends", async () => {
+test('internal topics reject appends from front ends', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   await hub.stateTable({ topic: '__consumer_offsets', apply: () => undefined });
   const partition = hub.topics.partition('__consumer_offsets', 0)!;
@@ -236,7 +239,7 @@ test("the logs of the hub's own topics take no appends from front ends", async (
   expect(partition.logEndOffset).toBe(0);
 });
 
-test('offsets are found by time, below the bound', async () => {
+test('looks up offsets by timestamp', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const { partitions } = await createTopic(hub, 't');
   const partition = partitions[0]!;

@@ -1,4 +1,3 @@
-// State tables: live and replayed state are the same, and a failed write leaves no trace.
 import { expect, test } from 'vitest';
 import type { StatePartitionState } from '../../../protocols/port/index.ts';
 import type { LocalHub } from '../../../src/hub/hub.ts';
@@ -39,7 +38,7 @@ async function openTable(hub: LocalHub, topic = '__test') {
 const byPartition = (applied: readonly Applied[]) =>
   applied.toSorted((a, b) => a.partition - b.partition || a.offset - b.offset);
 
-test('a write is applied in order when it resolves; null and empty values stay apart', async () => {
+test('applies writes in order and distinguishes null from empty values', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const { table, applied, write } = await openTable(hub);
   expect(table.partitions).toBe(4);
@@ -55,12 +54,12 @@ test('a write is applied in order when it resolves; null and empty values stay a
   expect(await write(1, {})).toBeUndefined();
 });
 
-test('a restart replays what was applied live, after a clean stop and after a kill', async () => {
+test('replays the same records after a restart and a crash', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const live = await openTable(first.hub);
-  for (let turn = 0; turn < 40; turn++) {
-    await live.write(turn % 4, { [`key ${turn % 7}`]: turn % 5 === 0 ? null : `value ${turn}` });
+  for (let index = 0; index < 40; index++) {
+    await live.write(index % 4, { [`key ${index % 7}`]: index % 5 === 0 ? null : `value ${index}` });
   }
   const killed = await openTable((await openTestHub(copyAsIfKilled(directory))).hub);
   expect(byPartition(killed.applied)).toEqual(byPartition(live.applied));
@@ -74,7 +73,7 @@ test('a restart replays what was applied live, after a clean stop and after a ki
   ]);
 });
 
-test('a record is read back by its offset, out of a batch too; nothing stands where none was written', async () => {
+test('reads a record by offset, and returns undefined past the end', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const { table, write } = await openTable(first.hub);
@@ -92,7 +91,7 @@ test('a record is read back by its offset, out of a batch too; nothing stands wh
   expect(await readAll((offset) => reopened.read(0, offset))).toEqual(expected);
 });
 
-test('a failed write is refused and never applied', async () => {
+test('does not apply a failed write', async () => {
   const faulty = new FaultyFileSystem();
   const { hub } = await openTestHub(temporaryDirectory(), { fileSystem: faulty.fileSystem });
   const { applied, write } = await openTable(hub);
@@ -106,7 +105,7 @@ test('a failed write is refused and never applied', async () => {
   expect(applied.map(({ key }) => key)).toEqual(['a', 'e']);
 });
 
-test('a record that its reader does not understand does not keep the others from it', async () => {
+test('continues after apply throws for a record', async () => {
   const { hub, log } = await openTestHub(temporaryDirectory());
   const applied: string[] = [];
   const table = await hub.stateTable({
@@ -122,24 +121,24 @@ test('a record that its reader does not understand does not keep the others from
   expect(log.events('error')).toEqual(['state-record-refused']);
 });
 
-test('a scan hands over every record of a partition in its order, stretch by stretch, the replaced ones too', async () => {
+test('scans all records in order, including superseded ones', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const { table, write } = await openTable(hub);
   for (const key of ['1', '2', null, '4']) await write(0, { key });
   const seen: string[] = [];
-  const stretches: number[] = [];
-  for (let next = 0; next < 4; stretches.push(next)) {
+  const nextOffsets: number[] = [];
+  for (let next = 0; next < 4; nextOffsets.push(next)) {
     next = await table.scan(0, next, 1, (key, value, offset) => seen.push(`${offset} ${key} ${value}`));
   }
   expect(seen).toEqual(['0 key 1', '1 key 2', '2 key null', '3 key 4']);
-  expect(stretches).toEqual([1, 2, 3, 4]);
+  expect(nextOffsets).toEqual([1, 2, 3, 4]);
   expect(await table.scan(0, 4, 1, () => seen.push('more'))).toBe(4);
   expect(seen).toHaveLength(4);
   hub.close();
   await expect(table.scan(0, 0, 1, () => {})).rejects.toMatchObject({ code: 'closed' });
 });
 
-test('after the hub is closed a table serves nothing and its state is dropped', async () => {
+test('closing the hub unloads the table and rejects writes', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const { table, states, write } = await openTable(hub);
   hub.close();
@@ -148,7 +147,7 @@ test('after the hub is closed a table serves nothing and its state is dropped', 
   expect(await write(0, { a: '1' })).toMatchObject({ refused: 'not-leader' });
 });
 
-test('the partition of an id is the one of its key, and its leader coordinates it', async () => {
+test('the coordinator of an ID is the leader of its partition', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const { table } = await openTable(hub, '__consumer_offsets');
   expect(table.partitionOf('device-1')).toBe(hub.partitionFor(Buffer.from('device-1'), 4));
@@ -160,7 +159,7 @@ test('the partition of an id is the one of its key, and its leader coordinates i
   });
 });
 
-test('the number of partitions is fixed when the topic is first made', async () => {
+test('the partition count is fixed when the topic is created', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory, { topics: { statePartitions: 2 } });
   await openTable(first.hub);
@@ -169,7 +168,7 @@ test('the number of partitions is fixed when the topic is first made', async () 
   expect((await openTable(hub)).table.partitions).toBe(2);
 });
 
-test('a restart reads what compaction has left, not all that was ever written', async () => {
+test('a restart replays only the records that compaction kept', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const live = await openTable(first.hub);
@@ -178,7 +177,7 @@ test('a restart reads what compaction has left, not all that was ever written', 
   const perWrite = 500;
   for (let at = 0; at < commits; at += perWrite) {
     const records = Array.from({ length: perWrite }, (_, index) => ({
-      key: Buffer.from(groups[(at + index) % groups.length]!), // below the length
+      key: Buffer.from(groups[(at + index) % groups.length]!),
       value: Buffer.from(`${at + index}`.padEnd(80)),
     }));
     expect(await live.table.write(1, records)).toBeUndefined();
@@ -190,14 +189,14 @@ test('a restart reads what compaction has left, not all that was ever written', 
   const second = await openTestHub(directory);
   const reread = await openTable(second.hub);
   expect(reread.applied.length).toBeLessThan(commits / 10);
-  // What was written to last is compacted now that it is closed.
+  // The previously active segment is now closed and can be compacted.
   await second.store.maintain();
   await second.close();
 
   const third = await openTestHub(directory);
   const replayed = await openTable(third.hub);
   const last = (applied: readonly Applied[]) => [
-    ...new Map(applied.map((each) => [each.key, each])).values(),
+    ...new Map(applied.map((record) => [record.key, record])).values(),
   ];
   const byOffset = (applied: readonly Applied[]) => last(applied).toSorted((a, b) => a.offset - b.offset);
   expect(replayed.applied).toEqual(byOffset(live.applied));

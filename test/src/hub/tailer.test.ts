@@ -1,4 +1,3 @@
-// Following a partition: every record once and in order, whatever the follower, the store or the topic does.
 import { expect, test } from 'vitest';
 import type { Clock, RecordRange } from '../../../protocols/port/index.ts';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
@@ -8,7 +7,6 @@ import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { append, createPartition, openTestHub, temporaryDirectory, textsOf } from './hub-fixture.ts';
 import { TestLog } from './test-log.ts';
 
-/** Collects until as many texts have come as were waited for. */
 class Collector {
   readonly texts: string[] = [];
   #waiting: { count: number; resolve: () => void } | undefined;
@@ -26,7 +24,7 @@ class Collector {
   }
 }
 
-test('a follower sees every record once and in order, across its own restarts', async () => {
+test('delivers every record once and in order across tailer restarts', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const collector = new Collector();
@@ -41,21 +39,21 @@ test('a follower sees every record once and in order, across its own restarts', 
       },
     });
   const expected = Array.from({ length: 200 }, (_, index) => `record ${index}`);
-  let follower = follow(0);
+  let tailer = follow(0);
   for (const [index, text] of expected.entries()) {
     const appended = append(partition, text);
     if (index % 10 === 0) await appended;
     if (index % 50 === 25) {
       await collector.reached(index - 20);
-      follower.close();
-      follower = follow(nextOffset);
+      tailer.close();
+      tailer = follow(nextOffset);
     }
   }
   await collector.reached(expected.length);
   expect(collector.texts).toEqual(expected);
 });
 
-test('without an offset it begins at the high watermark of now', async () => {
+test('starts at the current end by default', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   await append(partition, 'old');
@@ -66,17 +64,17 @@ test('without an offset it begins at the high watermark of now', async () => {
   expect(collector.texts).toEqual(['new']);
 });
 
-test('the next range waits for the last one to be dealt with', async () => {
+test('reads the next range only after onRange completes', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   let release = (): void => undefined;
   let handling = 0;
-  let most = 0;
+  let peakConcurrency = 0;
   const collector = new Collector();
   hub.follow(partition, {
     fromOffset: 0,
     onRange: async (range) => {
-      most = Math.max(most, ++handling);
+      peakConcurrency = Math.max(peakConcurrency, ++handling);
       await new Promise<void>((resolve) => {
         release = resolve;
         collector.add(...textsOf(hub, range));
@@ -91,16 +89,19 @@ test('the next range waits for the last one to be dealt with', async () => {
   expect(collector.texts).toEqual(['a']);
   release();
   await collector.reached(3);
-  expect({ texts: collector.texts, most }).toEqual({ texts: ['a', 'b', 'c'], most: 1 });
+  expect({ texts: collector.texts, peakConcurrency }).toEqual({ texts: ['a', 'b', 'c'], peakConcurrency: 1 });
 });
 
-test('a closed follower hears nothing more, one on a deleted topic is told so once', async () => {
+test('delivers nothing after close, and reports a deleted topic', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const collector = new Collector();
   const closed = hub.follow(partition, { onRange: () => collector.add('closed') });
   const errors = new Promise<string>((resolve) => {
-    hub.follow(partition, { onRange: () => collector.add('live'), onError: (refusal) => resolve(refusal) });
+    hub.follow(partition, {
+      onRange: () => collector.add('live'),
+      onError: (rejection) => resolve(rejection),
+    });
   });
   closed.close();
   closed.close();
@@ -111,7 +112,7 @@ test('a closed follower hears nothing more, one on a deleted topic is told so on
   expect(collector.texts).toEqual(['live']);
 });
 
-test('a fault of the follower costs it the range and nothing else', async () => {
+test('skips a range whose handler throws, and continues', async () => {
   const { hub, log } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const collector = new Collector();
@@ -129,11 +130,9 @@ test('a fault of the follower costs it the range and nothing else', async () => 
   expect(log.events('error')).toEqual(['follower-failed']);
 });
 
-// ------------------------------------------------------------- what only a log of the test's own can show
-
 const EMPTY_RANGE = { bytes: Buffer.alloc(0), start: 0, end: 0 };
 
-/** A log that answers each read by the next step of a script. */
+/** A partition whose log serves each read from the next step of a script. */
 function scriptedPartition(start: number, end: number, script: ((offset: number) => RecordRange)[]) {
   const log = {
     logStartOffset: start,
@@ -145,11 +144,11 @@ function scriptedPartition(start: number, end: number, script: ((offset: number)
   };
   const options = { topic: 't', topicId: 'id', partition: 0, leaderEpoch: 0, internal: false };
   const partition = new HubPartition({ ...options, clock: SYSTEM_CLOCK, log: new TestLog() });
-  partition.open(log as unknown as PartitionLog); // the follower uses these members alone
+  partition.open(log as unknown as PartitionLog);
   return { partition, log };
 }
 
-test('retention that overtakes it moves it to the log start, and it says so', async () => {
+test('skips to the log start offset and calls onSkip', async () => {
   const { partition } = scriptedPartition(5, 8, [() => ({ ...EMPTY_RANGE, nextOffset: 8 })]);
   const skips: number[][] = [];
   const range = await new Promise<RecordRange>((resolve) => {
@@ -161,7 +160,7 @@ test('retention that overtakes it moves it to the log start, and it says so', as
   expect(range.nextOffset).toBe(8);
 });
 
-test('records that are deleted before a follower gets to them are skipped, and it wakes for the next ones', async () => {
+test('skips deleted records and delivers later ones', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   for (const text of ['a', 'b', 'c']) await append(partition, text);
@@ -189,7 +188,7 @@ test('records that are deleted before a follower gets to them are skipped, and i
   expect(skips).toEqual([[1, 3]]);
 });
 
-test('a log that lost its end, which was never flushed, takes it back to where the new records come', async () => {
+test('rewinds to the log end offset after an unflushed tail is lost', async () => {
   const log = new TestLog();
   const { partition } = scriptedPartition(0, 8, [(offset) => ({ ...EMPTY_RANGE, nextOffset: offset + 1 })]);
   const seen: number[] = [];
@@ -209,17 +208,17 @@ test('a log that lost its end, which was never flushed, takes it back to where t
   expect(log.events('warn')).toEqual(['follower-beyond-end', 'follower-beyond-end']);
 });
 
-test('a failed read, whatever failed, is reported, tried again later and later, and goes on from the same offset', async () => {
+test('reports a failed read and retries the same offset with backoff', async () => {
   const fail = () => {
     throw new StorageError('io', 'no');
   };
   const failUnexpectedly = () => {
-    throw new TypeError('a fault of ours');
+    throw new TypeError('internal error');
   };
   const log = new TestLog();
-  const asked: number[] = [];
+  const readOffsets: number[] = [];
   const succeed = (offset: number) => {
-    asked.push(offset);
+    readOffsets.push(offset);
     return { ...EMPTY_RANGE, nextOffset: offset + 1 };
   };
   const { partition } = scriptedPartition(0, 4, [succeed, fail, failUnexpectedly, succeed, succeed, succeed]);
@@ -235,11 +234,11 @@ test('a failed read, whatever failed, is reported, tried again later and later, 
   };
   await new Promise<void>((resolve) => {
     const onRange = (range: RecordRange) => (range.nextOffset === 4 ? resolve() : undefined);
-    const options = { fromOffset: 0, onRange, onError: (refusal: string) => errors.push(refusal) };
+    const options = { fromOffset: 0, onRange, onError: (rejection: string) => errors.push(rejection) };
     new Follower(partition, options, { clock, log, onClosed: () => undefined });
   });
-  expect({ asked, errors, delays }).toEqual({
-    asked: [0, 1, 2, 3],
+  expect({ readOffsets, errors, delays }).toEqual({
+    readOffsets: [0, 1, 2, 3],
     errors: ['storage', 'storage'],
     delays: [1000, 2000],
   });

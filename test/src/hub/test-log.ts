@@ -1,4 +1,4 @@
-// A log that keeps what it is told, for tests that look at it.
+// A logger that records its entries for assertions.
 import type { Log } from '../../../protocols/port/index.ts';
 
 export class TestLog implements Log {

@@ -1,4 +1,4 @@
-// Transactions in a partition as front ends see them: what is refused, what ends one, and who is given what.
+// Transaction markers, fencing and isolation in one partition.
 import { expect, test } from 'vitest';
 import type { Partition, Visibility } from '../../../protocols/port/index.ts';
 import type { LocalHub } from '../../../src/hub/hub.ts';
@@ -11,7 +11,7 @@ import {
   writeText,
 } from './hub-fixture.ts';
 
-/** Code of the refusal, or base offset. */
+/** Returns the rejection reason or the base offset. */
 function send(partition: Partition, text: string, sequence: number, producerId = 1, transactional = true) {
   const result = partition.append(
     { acks: 'flushed', producerId, producerEpoch: 0, baseSequence: sequence, recordCount: 1, transactional },
@@ -28,28 +28,28 @@ const end = (
   coordinatorEpoch = 4,
 ) => partition.endTransaction({ producerId, producerEpoch, outcome, coordinatorEpoch });
 
-/** What a follower is given, until it has been given the text `last`. */
-function followed(hub: LocalHub, partition: Partition, visibility: 'lastStable' | 'highWatermark') {
+/** Collects the values that a tailer delivers, up to the value `last`. */
+function tailUntilLast(hub: LocalHub, partition: Partition, visibility: 'lastStable' | 'highWatermark') {
   return new Promise<string[]>((resolve) => {
     const texts: string[] = [];
-    const following = hub.follow(partition, {
+    const tailer = hub.follow(partition, {
       fromOffset: 0,
       visibility,
       onRange: (range) => {
         texts.push(...textsOf(hub, range));
         if (texts.at(-1) !== 'last') return;
-        following.close();
+        tailer.close();
         resolve(texts);
       },
     });
   });
 }
 
-test('who follows what is stable is given committed records alone, in order, the others all but the ends', async () => {
+test('a lastStable tailer gets committed records, and a highWatermark tailer gets all but the markers', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
-  const stable = followed(hub, partition, 'lastStable');
-  const all = followed(hub, partition, 'highWatermark');
+  const stable = tailUntilLast(hub, partition, 'lastStable');
+  const all = tailUntilLast(hub, partition, 'highWatermark');
   send(partition, 'void', 0, 1);
   send(partition, 'good', 0, 2);
   await end(partition, 'commit', 2);
@@ -61,7 +61,7 @@ test('who follows what is stable is given committed records alone, in order, the
   expect(await all).toEqual(['void', 'good', 'last']);
 });
 
-test('a batch outside of the open transaction of its producer is refused', async () => {
+test('rejects a non-transactional batch while its producer has an open transaction', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   expect(send(partition, 'a', 0)).toBe(0);
@@ -72,7 +72,7 @@ test('a batch outside of the open transaction of its producer is refused', async
   expect(send(partition, 'b', 1, 1, false)).toBe(2);
 });
 
-test('an end without a transaction raises the epoch, and a lower epoch is refused from then on', async () => {
+test('a marker without a transaction raises the epoch and fences lower epochs', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   expect(await end(partition, 'abort', 9, 3)).toEqual({});
@@ -81,7 +81,7 @@ test('an end without a transaction raises the epoch, and a lower epoch is refuse
   expect(send(partition, 'a', 0, 9)).toBe('fenced-producer');
 });
 
-test('a coordinator of the past ends nothing: the log knows who ended a transaction last, after a start too', async () => {
+test('fences a stale coordinator epoch, also after a crash', async () => {
   const directory = temporaryDirectory();
   const { hub } = await openTestHub(directory);
   const partition = await createPartition(hub, 't');
@@ -90,7 +90,7 @@ test('a coordinator of the past ends nothing: the log knows who ended a transact
   send(partition, 'b', 1);
   const { logEndOffset } = partition;
   expect(await end(partition, 'commit', 1, 0, 3)).toMatchObject({ refused: 'fenced-coordinator' });
-  // A higher epoch of the producer changes nothing about that.
+  // A higher producer epoch does not lift the fence.
   expect(await end(partition, 'commit', 1, 1, 3)).toMatchObject({ refused: 'fenced-coordinator' });
   expect(partition.logEndOffset).toBe(logEndOffset);
   const reopened = (await openTestHub(copyAsIfKilled(directory))).hub.topics.partition('t', 0)!;
@@ -98,7 +98,7 @@ test('a coordinator of the past ends nothing: the log knows who ended a transact
   expect(await end(reopened, 'abort', 1, 0, 5)).toEqual({});
 });
 
-test('a producer whose epoch is raised has no last sequence; one that keeps it has', async () => {
+test('an epoch bump resets the last sequence', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   send(partition, 'a', 0);
@@ -109,7 +109,7 @@ test('a producer whose epoch is raised has no last sequence; one that keeps it h
   expect(send(partition, 'b', 1, 1)).toBe('fenced-producer');
 });
 
-test('an end is on disk when it resolves, though records need not be', async () => {
+test('flushes a marker regardless of flush.messages', async () => {
   const directory = temporaryDirectory();
   const { hub } = await openTestHub(directory);
   const config = { 'flush.messages': '1000' };
@@ -124,7 +124,7 @@ test('an end is on disk when it resolves, though records need not be', async () 
   expect(reopened.producers()).toMatchObject([{ coordinatorEpoch: 4, transactionStartOffset: -1 }]);
 });
 
-test('when the beginning of an open transaction is deleted, what is stable ends where the log begins', async () => {
+test('the last stable offset never falls below the log start offset', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   for (let sequence = 0; sequence < 3; sequence++) send(partition, 'a', sequence);
@@ -140,7 +140,7 @@ test('when the beginning of an open transaction is deleted, what is stable ends 
   });
 });
 
-test('an internal topic takes no ends', async () => {
+test('an internal topic rejects markers', async () => {
   const { hub } = await openTestHub(temporaryDirectory());
   await hub.stateTable({ topic: '__consumer_offsets', apply: () => {} });
   const partition = hub.topics.partition('__consumer_offsets', 0)!;

@@ -1,5 +1,4 @@
-// A running hub reads its file again: what may change is in effect at every door, connections stay, and a file that cannot
-// be put into effect changes nothing. Each limit of a protocol has its test beside the protocol (reconfiguring.test.ts).
+// Configuration reload on a running hub. Protocol limits are covered by each protocol's reconfiguring.test.ts.
 import { rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import path from 'node:path';
@@ -16,11 +15,11 @@ const MQTT = listener('mqtt', 'mqtt');
 
 const POLICY_VIOLATION = 44;
 
-async function refused(port: number): Promise<void> {
+async function expectConnectionRefused(port: number): Promise<void> {
   await expect(KafkaSocket.connect(port)).rejects.toMatchObject({ code: 'ECONNREFUSED' });
 }
 
-test('mapping rules are others for the next publish, and its client stays', async () => {
+test('new mapping rules apply to the next publish of a connected client', async () => {
   const hub = await startReloadable(MQTT);
   const client = await mqttJsOn(hub.portOf('mqtt'), 5);
   await client.publishAsync('plant/a', 'x', { qos: 1 });
@@ -32,7 +31,7 @@ test('mapping rules are others for the next publish, and its client stays', asyn
   await client.endAsync();
 });
 
-test('listeners of every protocol come and go, and clients of the others stay', async () => {
+test('adds and removes listeners without disconnecting clients of the others', async () => {
   const hub = await startReloadable(KAFKA);
   const early = await KafkaSocket.connect(hub.portOf('kafka'));
   const added = `${listener('m', 'mqtt')}${listener('k2', 'kafka')}${listener('admin2', 'http')}`;
@@ -41,28 +40,28 @@ test('listeners of every protocol come and go, and clients of the others stay', 
   const second = await KafkaSocket.connect(hub.portOf('k2'));
   await second.ask(api.metadata, 1, metadataOf());
   const [mqttPort, kafkaPort] = [hub.portOf('m'), hub.portOf('k2')];
-  // Asked where it ends: the answer comes first.
+  // The request arrives on a listener that it removes, and must still get its response.
   hub.write(KAFKA);
   const url = `http://127.0.0.1:${hub.portOf('admin2')}/api/v1/config:reload`;
-  const answer = await fetch(url, { method: 'POST' });
-  expect(await answer.json()).toMatchObject({
+  const response = await fetch(url, { method: 'POST' });
+  expect(await response.json()).toMatchObject({
     ok: true,
     applied: ['listener.m', 'listener.k2', 'listener.admin2'],
   });
   await second.closed;
-  await refused(mqttPort);
-  await refused(kafkaPort);
+  await expectConnectionRefused(mqttPort);
+  await expectConnectionRefused(kafkaPort);
   expect(hub.broker.listeners().map(({ name }) => name)).toEqual(['admin', 'kafka']);
   await early.ask(api.metadata, 1, metadataOf());
   mqtt.end(true);
 });
 
-test('a listener that cannot be opened changes nothing at all', async () => {
+test('a listener that cannot bind leaves the configuration unchanged', async () => {
   const hub = await startReloadable(KAFKA);
-  const taken = createServer();
-  await new Promise<void>((resolve) => taken.listen(0, '127.0.0.1', resolve));
-  onTestFinished(() => void taken.close());
-  const address = taken.address();
+  const blocker = createServer();
+  await new Promise<void>((resolve) => blocker.listen(0, '127.0.0.1', resolve));
+  onTestFinished(() => void blocker.close());
+  const address = blocker.address();
   const port = typeof address === 'object' && address !== null ? address.port : 0;
   const next = `${KAFKA}${listener('new', 'kafka')}${listener('m', 'mqtt', port)}[topics]\npartitions = 5\n`;
   expect(await hub.reload(next)).toEqual([
@@ -74,26 +73,26 @@ test('a listener that cannot be opened changes nothing at all', async () => {
   expect(hub.events).toContain('config-refused');
 });
 
-test('a topic that cannot be what is declared changes nothing at all', async () => {
+test('an invalid topic declaration leaves the configuration unchanged', async () => {
   const hub = await startReloadable(KAFKA);
   await hub.broker.hub.topics.create({ name: 'a.b', partitions: 1, replicationFactor: 1, config: {} });
   const next = `${KAFKA}${listener('new', 'kafka')}[[topic]]\nname = "a_b"\n[mqtt]\nreceive_maximum = 5\n`;
   expect(await hub.reload(next)).toEqual([
-    'polylog.toml: [[topic]] "a_b": topic a_b collides with the existing topic a.b',
+    'polylog.toml: [[topic]] "a_b": topic "a_b" collides with existing topic "a.b"',
   ]);
   expect(hub.broker.listeners().map(({ name }) => name)).toEqual(['admin', 'kafka']);
   expect(hub.broker.config.mqtt.receiveMaximum).toBe(1024);
 });
 
-test('a disk that fails half way: what is in effect all the same is named', async () => {
+test('reports the changes applied before a storage failure', async () => {
   const hub = await startReloadable(KAFKA);
   const topic = (name: string) => `[[topic]]\nname = "${name}"\npartitions = 2\n`;
-  const inTheWay = path.join(hub.directory, 'data', 'topics', 'b');
-  writeFileSync(inTheWay, '');
+  const blockingFile = path.join(hub.directory, 'data', 'topics', 'b');
+  writeFileSync(blockingFile, '');
   hub.write(`${KAFKA}${topic('a')}${topic('b')}${topic('c')}`);
   const reload = async () => {
-    const answer = await fetch(`${hub.adminUrl}/api/v1/config:reload`, { method: 'POST' });
-    return (await answer.json()) as Record<string, unknown>; // of the API's schema
+    const response = await fetch(`${hub.adminUrl}/api/v1/config:reload`, { method: 'POST' });
+    return (await response.json()) as Record<string, unknown>;
   };
   expect(await reload()).toMatchObject({
     ok: false,
@@ -101,16 +100,16 @@ test('a disk that fails half way: what is in effect all the same is named', asyn
     needsRestart: [],
     unchanged: [],
     problems: [
-      { message: expect.stringMatching(/"b": .*; topics that were changed before that stay so: a$/) },
+      { message: expect.stringMatching(/"b": .*; changes to these topics were already applied: a$/) },
     ],
   });
   expect(hub.broker.hub.topics.get('a')?.partitions).toHaveLength(2);
   expect(hub.broker.hub.topics.get('c')).toBeUndefined();
-  rmSync(inTheWay);
+  rmSync(blockingFile);
   expect(await reload()).toMatchObject({ ok: true, applied: ['topic.a', 'topic.b', 'topic.c'] });
 });
 
-test('topic defaults, the flush dial among them, and the advertised address', async () => {
+test('reloads topic defaults, the flush policy and the advertised address', async () => {
   const hub = await startReloadable(KAFKA);
   const { topics } = hub.broker.hub;
   await topics.create({ name: 't', partitions: -1, replicationFactor: -1, config: {} });
@@ -129,16 +128,16 @@ test('topic defaults, the flush dial among them, and the advertised address', as
   expect(await topics.addPartitions('t', 4)).toMatchObject({ error: 'limit' });
 });
 
-test('topics whose partitions the metrics tell of', async () => {
+test('reloads metrics.detailed_topics', async () => {
   const hub = await startReloadable(KAFKA);
   await hub.broker.hub.topics.create({ name: 't', partitions: 1, replicationFactor: 1, config: {} });
-  const told = async () => (await fetch(`${hub.adminUrl}/metrics/detailed`)).text();
-  expect(await told()).not.toContain('topic="t"');
+  const scrape = async () => (await fetch(`${hub.adminUrl}/metrics/detailed`)).text();
+  expect(await scrape()).not.toContain('topic="t"');
   await hub.reload(`${KAFKA}[metrics]\ndetailed_topics = ["t"]\n`);
-  expect(await told()).toContain('topic="t"');
+  expect(await scrape()).toContain('topic="t"');
 });
 
-test('the level of the log', async () => {
+test('reloads the log level', async () => {
   const hub = await startReloadable(KAFKA);
   await hub.reload(`${KAFKA}[log]\nlevel = "error"\n`);
   const before = hub.events.length;
@@ -146,11 +145,11 @@ test('the level of the log', async () => {
   expect(hub.events.slice(before)).toEqual([]);
 });
 
-test('what the file declares of a topic is changed at no door, and each says the same words', async () => {
+test('Kafka and the admin API reject changes to a declared topic with the same message', async () => {
   const declared = '[[topic]]\nname = "t"\npartitions = 2\nconfig = { "retention.ms" = "5s" }\n';
   const hub = await startReloadable(KAFKA + declared);
   const client = await KafkaSocket.connect(hub.portOf('kafka'));
-  const message = 'topic t has retention.ms=5000 declared at polylog.toml:15: change it there, and reload';
+  const message = 'topic "t" has retention.ms=5000 declared at polylog.toml:15; change it there and reload';
 
   const { results } = await client.ask(api.createPartitions, 0, {
     topics: [{ name: 't', count: 3, assignments: null }],
@@ -160,7 +159,7 @@ test('what the file declares of a topic is changed at no door, and each says the
   expect(results).toMatchObject([
     {
       errorCode: POLICY_VIOLATION,
-      errorMessage: 'topic t has 2 partitions declared at polylog.toml:14: change it there, and reload',
+      errorMessage: 'topic "t" has 2 partitions declared at polylog.toml:14; change it there and reload',
     },
   ]);
   const resource = { resourceType: 2, resourceName: 't' };
@@ -176,8 +175,8 @@ test('what the file declares of a topic is changed at no door, and each says the
     expect(responses).toMatchObject([{ errorCode: POLICY_VIOLATION, errorMessage: message }]);
   const deletion = { topicNames: ['t'], timeoutMs: 5000 };
   const deleted = await client.ask(api.deleteTopics, 5, deletion);
-  const taken = 'topic t is declared at polylog.toml:13: take it out there, and reload';
-  expect(deleted.responses).toMatchObject([{ errorCode: POLICY_VIOLATION, errorMessage: taken }]);
+  const deleteMessage = 'topic "t" is declared at polylog.toml:13; remove it there and reload';
+  expect(deleted.responses).toMatchObject([{ errorCode: POLICY_VIOLATION, errorMessage: deleteMessage }]);
 
   const patched = await fetch(`${hub.adminUrl}/api/v1/topics/t`, {
     method: 'PATCH',
@@ -191,15 +190,15 @@ test('what the file declares of a topic is changed at no door, and each says the
   const removed = await fetch(`${hub.adminUrl}/api/v1/topics/t`, { method: 'DELETE' });
   expect([removed.status, await removed.json()]).toMatchObject([
     409,
-    { error: { code: 'declared', message: taken } },
+    { error: { code: 'declared', message: deleteMessage } },
   ]);
 
-  // With the declaration taken out it is a topic like others.
+  // Without its declaration, the topic can be deleted.
   expect(await hub.reload(KAFKA)).toEqual(['topic.t']);
   expect((await client.ask(api.deleteTopics, 5, deletion)).responses[0]?.errorCode).toBe(0);
 });
 
-test('records that are on their way while the file is read again are all there', async () => {
+test('loses no in-flight publishes during a reload', async () => {
   const hub = await startReloadable(KAFKA + MQTT);
   const client = await mqttJsOn(hub.portOf('mqtt'), 5);
   const publishes = Array.from({ length: 200 }, (_, index) =>

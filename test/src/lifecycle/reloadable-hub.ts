@@ -1,4 +1,4 @@
-// A hub in this process that reads its file again, put together as `polylog start` does it.
+// An in-process hub with configuration reload, wired like `polylog start`.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -15,15 +15,15 @@ export interface ReloadableHub {
   readonly broker: Broker;
   readonly adminUrl: string;
   readonly directory: string;
-  /** Names of the events that the log has written. */
+  /** Names of the logged events. */
   readonly events: readonly string[];
   portOf(listener: string): number;
   write(text: string): void;
-  /** Writes the file and reads it again: what is applied, or what is wrong. */
+  /** Writes and reloads the file. Returns the applied keys or the errors. */
   reload(text: string): Promise<readonly string[]>;
 }
 
-/** The text is put behind a data directory and an admin listener. Closed when the test is over. */
+/** Starts a hub with `text` plus a data directory and an admin listener. It stops when the test ends. */
 export async function startReloadable(text: string): Promise<ReloadableHub> {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-reload-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
@@ -54,7 +54,7 @@ export async function startReloadable(text: string): Promise<ReloadableHub> {
   });
   running.broker = broker;
   onTestFinished(() => broker.stop());
-  const portOf = (name: string) => broker.listeners().find((each) => each.name === name)?.port ?? -1;
+  const portOf = (name: string) => broker.listeners().find((view) => view.name === name)?.port ?? -1;
   return {
     broker,
     directory,

@@ -1,4 +1,4 @@
-// The order of start and stop, with front ends that only write down what is asked of them.
+// Startup and shutdown order, tested with fake front ends.
 import path from 'node:path';
 import { afterEach, expect, test, vi } from 'vitest';
 import type { FrontEnd, ListenerOptions, ListenerView } from '../../../protocols/port/index.ts';
@@ -10,7 +10,7 @@ import { TestLog } from '../hub/test-log.ts';
 
 afterEach(() => void vi.useRealTimers());
 
-/** A front end that only writes down what is asked of it; `changes` replace what it does. */
+/** A front end that records its calls. `changes` overrides its methods. */
 function recorded(protocol: string, steps: string[], changes: Partial<FrontEnd> = {}): FrontEndFactory {
   const views: ListenerView[] = [];
   const note = (step: string) => void steps.push(`${protocol}: ${step}`);
@@ -37,28 +37,28 @@ function recorded(protocol: string, steps: string[], changes: Partial<FrontEnd> 
 }
 
 interface Signal {
-  readonly given: Promise<void>;
-  give(): void;
+  readonly promise: Promise<void>;
+  fire(): void;
 }
 
 function signal(): Signal {
-  let give = (): void => undefined;
-  const given = new Promise<void>((resolve) => {
-    give = resolve;
+  let fire = (): void => undefined;
+  const promise = new Promise<void>((resolve) => {
+    fire = resolve;
   });
-  return { given, give: () => give() };
+  return { promise, fire: () => fire() };
 }
 
-const adminServer = (own: Partial<AdminServer>): AdminServer => ({
+const adminServer = (overrides: Partial<AdminServer>): AdminServer => ({
   listeners: () => [],
   listen: async () => undefined,
   changeListener: () => undefined,
   closeListener: async () => undefined,
   close: async () => undefined,
-  ...own,
+  ...overrides,
 });
 
-test('starts the hub, one front end for each protocol and the admin server; stops them in reverse', async () => {
+test('starts one front end per protocol, then the admin server, which also stops after them', async () => {
   const steps: string[] = [];
   const listeners = [
     listener('admin', 'http'),
@@ -66,8 +66,8 @@ test('starts the hub, one front end for each protocol and the admin server; stop
     listener('b1', 'b'),
     listener('a2', 'a'),
   ];
-  const startAdmin: BrokerOptions['startAdmin'] = async (broker, wanted) => {
-    steps.push(`admin: ${wanted.map(({ name }) => name)}, ready: ${broker.ready()}`);
+  const startAdmin: BrokerOptions['startAdmin'] = async (broker, configs) => {
+    steps.push(`admin: ${configs.map(({ name }) => name)}, ready: ${broker.ready()}`);
     const close = async () => void steps.push(`admin: close, ready: ${broker.ready()}`);
     return adminServer({ listeners: () => [{ ...listeners[0]!, port: 5000, connections: 0 }], close });
   };
@@ -99,7 +99,7 @@ test('starts the hub, one front end for each protocol and the admin server; stop
   ]);
 });
 
-test('a restart after a stop finds everything, and that the stop was clean', async () => {
+test('a restart keeps the IDs and reports a clean shutdown', async () => {
   const config = configOf(temporaryDirectory(), []);
   const first = await runBroker(config, new TestLog(), []);
   const topicId = first.hub.topics.get('declared')?.topicId;
@@ -111,7 +111,7 @@ test('a restart after a stop finds everything, and that the stop was clean', asy
   await second.stop();
 });
 
-test('a listener that cannot be opened stops the start with one sentence and leaves nothing open', async () => {
+test('a bind failure fails startup and closes everything', async () => {
   const steps: string[] = [];
   const listen = () => Promise.reject(new Error('address already in use'));
   const factories = [recorded('a', steps), recorded('b', steps, { listen })];
@@ -124,12 +124,12 @@ test('a listener that cannot be opened stops the start with one sentence and lea
   await (await runBroker(configOf(config.dataDirectory, []), new TestLog(), [])).stop();
 });
 
-test('a protocol that nobody speaks stops the start', async () => {
+test('an unknown protocol fails startup', async () => {
   const config = configOf(temporaryDirectory(), [listener('x', 'amqp')]);
   await expect(runBroker(config, new TestLog(), [])).rejects.toMatchObject({ code: 'protocol' });
 });
 
-test('a second broker on the same data directory is refused, the first goes on', async () => {
+test('rejects a second broker on the same data directory', async () => {
   const config = configOf(temporaryDirectory(), []);
   const first = await runBroker(config, new TestLog(), []);
   await expect(runBroker(config, new TestLog(), [])).rejects.toMatchObject({ code: 'locked' });
@@ -137,7 +137,7 @@ test('a second broker on the same data directory is refused, the first goes on',
   await first.stop();
 });
 
-test('a front end that hangs or fails while it stops keeps nothing else from being closed', async () => {
+test('shutdown completes even if a front end hangs or fails', async () => {
   const log = new TestLog();
   const hang = () => new Promise<void>(() => undefined);
   const fail = () => Promise.reject(new Error('mine'));
@@ -163,11 +163,11 @@ test.each(['create', 'listen'] as const)(
   'a stop while a reload waits for %s leaves nothing open, and nothing is opened after it',
   async (waitsFor) => {
     const steps: string[] = [];
-    const [begun, over] = [signal(), signal()];
+    const [begun, released] = [signal(), signal()];
     const slowly = async (step: string): Promise<void> => {
       if (step !== waitsFor) return;
-      begun.give();
-      await over.given;
+      begun.fire();
+      await released.promise;
     };
     const listen = async ({ name, host, port }: ListenerOptions): Promise<ListenerView> => {
       await slowly('listen');
@@ -186,17 +186,17 @@ test.each(['create', 'listen'] as const)(
     const broker = await runBroker(config, new TestLog(), [recorded('a', steps), slow]);
     const next = { ...config, listeners: [...config.listeners, listener('b1', 'b'), listener('b2', 'b')] };
     const reconfigured = broker.reconfigure(next).catch((error: { code?: string }) => error.code);
-    await begun.given;
+    await begun.promise;
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
     const stopped = broker.stop();
     await vi.advanceTimersByTimeAsync(500);
     vi.useRealTimers();
     await stopped;
-    over.give();
+    released.fire();
     expect(await reconfigured).toBe('stopping');
-    const ofB = steps.filter((step) => step.startsWith('b:'));
-    expect(ofB).not.toContain('b: listen b2');
-    expect(ofB).toEqual(
+    const stepsOfB = steps.filter((step) => step.startsWith('b:'));
+    expect(stepsOfB).not.toContain('b: listen b2');
+    expect(stepsOfB).toEqual(
       waitsFor === 'create'
         ? ['b: create', 'b: close']
         : ['b: create', 'b: drain', 'b: close', 'b: listen b1', 'b: close'],

@@ -1,4 +1,4 @@
-// Connections over real sockets: order, pipelining, limits, bad input, and their end.
+// Kafka connections over real sockets: ordering, pipelining, limits, invalid input and shutdown.
 
 import { connect } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
@@ -30,14 +30,14 @@ describe('ApiVersions', () => {
   });
   afterAll(() => shared.close());
 
-  test('a version too new is answered in version 0 with error 35 and the list; the connection goes on', async () => {
+  test('an unsupported version gets a v0 UNSUPPORTED_VERSION response, and the connection stays open', async () => {
     const client = await shared.connect();
     for (const version of [5, 60, 32767]) {
       const header = Buffer.from('001200000000000700046b63617400', 'hex');
       header.writeInt16BE(version, 2);
-      const answer = client.answerRaw();
+      const response = client.answerRaw();
       client.socket.write(Buffer.concat([Buffer.of(0, 0, 0, header.length), header]));
-      const body = await answer;
+      const body = await response;
       expect(body.readInt32BE(0)).toBe(7);
       const { errorCode, apiKeys } = readAnswer(api.apiVersions.response, 0, body.subarray(4));
       expect(errorCode).toBe(ERROR_CODES.UNSUPPORTED_VERSION);
@@ -47,23 +47,23 @@ describe('ApiVersions', () => {
     expect(apiKeys.find(({ apiKey }) => apiKey === 0)).toMatchObject({ minVersion: 0, maxVersion: 13 });
   });
 
-  test.each([0, 1, 2, 3, 4])('version %i has a header of version 0', async (version) => {
+  test.each([0, 1, 2, 3, 4])('version %i uses response header v0', async (version) => {
     const client = await shared.connect();
-    const answer = await client.ask(api.apiVersions, version, version < 3 ? {} : named);
-    expect(answer).toMatchObject({ errorCode: 0, throttleTimeMs: 0 });
+    const response = await client.ask(api.apiVersions, version, version < 3 ? {} : named);
+    expect(response).toMatchObject({ errorCode: 0, throttleTimeMs: 0 });
   });
 
-  test('a client name that is none is refused', async () => {
+  test('rejects an invalid client software name', async () => {
     const client = await shared.connect();
-    const answer = await client.ask(api.apiVersions, 3, { ...named, clientSoftwareName: '-dash' });
-    expect(answer).toMatchObject({ errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] });
+    const response = await client.ask(api.apiVersions, 3, { ...named, clientSoftwareName: '-dash' });
+    expect(response).toMatchObject({ errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] });
   });
 
   const named = { clientSoftwareName: 'test', clientSoftwareVersion: '1.0' };
 });
 
 describe('order', () => {
-  test('pipelined requests take effect and are answered in order', async () => {
+  test('handles pipelined requests and sends their responses in order', async () => {
     const client = await (await openWithTopic()).connect();
     const [before, produced, fetched, after] = await Promise.all([
       client.ask(api.listOffsets, 5, offsetsOf('t', -1)),
@@ -82,17 +82,17 @@ describe('order', () => {
     const { connect, store } = await openWithTopic();
     const client = await connect();
     const flushesBefore = store.counters.flushes;
-    const asked = Array.from(
+    const requests = Array.from(
       { length: 40 },
       (_, index) => [api.produce, 7, produceOf('t', batch(`${index}`))] as const,
     );
-    const answers = await client.askAtOnce(asked);
-    const offsets = answers.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset);
+    const results = await client.askAtOnce(requests);
+    const offsets = results.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset);
     expect(offsets).toEqual(Array.from({ length: 40 }, (_, index) => index));
     expect(store.counters.flushes - flushesBefore).toBeLessThan(40);
   });
 
-  test('a long poll holds back later answers, not what later requests do', async () => {
+  test('a long poll delays later responses but not their processing', async () => {
     const client = await (await openWithTopic()).connect();
     const [polled, produced] = await Promise.all([
       client.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 30_000, minBytes: 1 })),
@@ -103,7 +103,7 @@ describe('order', () => {
     expect(client.answered).toEqual([1, 2]);
   });
 
-  test('what was acknowledged with acks=1 is seen by the next request', async () => {
+  test('records acknowledged with acks=1 are visible to the next request', async () => {
     const client = await (await openWithTopic()).connect();
     const produced = Array.from({ length: 10 }, () =>
       client.ask(api.produce, 7, produceOf('t', batch('a'), { acks: 1 })),
@@ -113,7 +113,7 @@ describe('order', () => {
     await Promise.all(produced);
   });
 
-  test('acks=0 is not answered, and the next request sees the records', async () => {
+  test('acks=0 gets no response, and the next request sees the records', async () => {
     const client = await (await openWithTopic()).connect();
     client.tell(api.produce, 7, produceOf('t', batch('a', 'b'), { acks: 0 }));
     const { topics } = await client.ask(api.listOffsets, 5, offsetsOf('t', -1));
@@ -121,7 +121,7 @@ describe('order', () => {
     expect(client.answered).toEqual([2]);
   });
 
-  test('acks=0 that fails closes the connection after what came before is answered', async () => {
+  test('a failed acks=0 request closes the connection after earlier responses are sent', async () => {
     const client = await (await openWithTopic()).connect();
     const before = client.ask(api.listOffsets, 5, offsetsOf('t', -1));
     client.tell(api.produce, 7, produceOf('nowhere', batch('a'), { acks: 0 }));
@@ -131,7 +131,7 @@ describe('order', () => {
 });
 
 describe('limits', () => {
-  test('requests beyond the unanswered limit are not taken until answers are out', async () => {
+  test('stops dispatching at the pending request limit', async () => {
     const client = await (await openWithTopic({ unansweredRequestsMax: 1 })).connect();
     const [polled, produced] = await Promise.all([
       client.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 50, minBytes: 1 })),
@@ -141,38 +141,38 @@ describe('limits', () => {
     expect(produced.responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
   });
 
-  test('more bytes than may be read ahead are not lost', async () => {
+  test('loses no input beyond the read-ahead limit', async () => {
     const client = await (await openWithTopic({ unansweredRequestsMax: 2 })).connect();
     const value = 'v'.repeat(100_000);
-    const answers = await client.askAtOnce(
+    const results = await client.askAtOnce(
       Array.from({ length: 30 }, () => [api.produce, 7, produceOf('t', batch(value))] as const),
     );
-    expect(answers.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset).at(-1)).toBe(29);
+    expect(results.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset).at(-1)).toBe(29);
   });
 
-  test('a client that does not read is not served on, and goes on where it stopped', async () => {
+  test('pauses for a client that does not read, and resumes when it does', async () => {
     const { connect, hub } = await openWithTopic({ writeBacklogBytesMax: 1 << 20 });
     await (await connect()).ask(api.produce, 7, produceOf('t', batch('v'.repeat(1_000_000))));
     const slow = await connect();
     const other = await connect();
     const reads = vi.spyOn(hub.topics.partition('t', 0)!, 'read');
     slow.socket.pause();
-    const answers = slow.askAtOnce(
+    const results = slow.askAtOnce(
       Array.from({ length: 60 }, () => [api.fetch, 11, fetchOf('t', 0)] as const),
     );
-    // Kernel buffers take some answers; then nothing moves any more, however often others are served.
+    // Wait until the kernel buffers are full and the reads stop.
     for (let settled = -1; settled !== reads.mock.calls.length; ) {
       settled = reads.mock.calls.length;
       for (let index = 0; index < 20; index++) await other.ask(api.metadata, 1, metadataOf());
     }
     expect(reads.mock.calls.length).toBeLessThan(60);
     slow.socket.resume();
-    const lengths = (await answers).map(({ responses }) => responses[0]?.partitions[0]?.records?.length);
+    const lengths = (await results).map(({ responses }) => responses[0]?.partitions[0]?.records?.length);
     expect(new Set(lengths)).toEqual(new Set([lengths[0]]));
     expect(lengths[0]).toBeGreaterThan(1_000_000);
   });
 
-  test('requests that do not end are closed, oldest first, when all of them hold too much', async () => {
+  test('closes connections with incomplete requests, oldest first, at the total memory limit', async () => {
     const { connect } = await openWithTopic({ connectionBytesTotalMax: 4 << 20 });
     const other = await connect();
     const value = 'v'.repeat(900_000);
@@ -183,7 +183,7 @@ describe('limits', () => {
       client.socket.once('close', () => closed.push(index));
       client.socket.write(Buffer.concat([Buffer.of(2, 0, 0, 0), Buffer.alloc(900_000)]));
       stuck.push(client);
-      // Others are served, large requests too, which come whole.
+      // Complete requests on other connections still succeed.
       const produced = await other.ask(api.produce, 7, produceOf('t', batch(value)));
       expect(produced.responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
     }
@@ -193,7 +193,7 @@ describe('limits', () => {
     for (const { socket } of stuck) socket.destroy();
   });
 
-  test('a connection too many is closed, and the others go on', async () => {
+  test('closes a connection over the listener limit and keeps the others', async () => {
     const kafka = await openTestKafka();
     const { port } = await kafka.frontEnd.listen({
       name: 'small',
@@ -209,7 +209,7 @@ describe('limits', () => {
     expect(kafka.log.events('warn')).toContain('kafka-connection-refused');
   });
 
-  test('a connection too many of one address is closed and counted; one that goes makes room', async () => {
+  test('enforces the per-address limit and frees a slot on disconnect', async () => {
     const kafka = await openTestKafka({ connectionsPerAddressMax: 2 });
     const [first, second] = [await kafka.connect(), await kafka.connect()];
     for (const client of [first, second]) await client.ask(api.metadata, 1, metadataOf());
@@ -222,7 +222,7 @@ describe('limits', () => {
     await second.ask(api.metadata, 1, metadataOf());
   });
 
-  test('an idle connection is closed; one whose request waits is not', async () => {
+  test('closes an idle connection, but not one with a pending request', async () => {
     const { connect } = await openWithTopic({ idleTimeoutMs: 40 });
     const idle = await connect();
     const waiting = await connect();
@@ -233,7 +233,7 @@ describe('limits', () => {
   });
 });
 
-describe('bad input closes its connection, says why, and touches no other', () => {
+describe('invalid input closes only its own connection and logs the reason', () => {
   let shared: TestKafka;
   beforeAll(async () => {
     shared = await openKafka();
@@ -246,8 +246,8 @@ describe('bad input closes its connection, says why, and touches no other', () =
     ['an empty frame', '00000000', 'request header'],
     ['a frame without a correlation id', '0000000400120000', 'request header'],
     ['an unknown API key', '0000000a03e7000000000001ffff', 'unknown API key 999'],
-    ['a version that is not served', '0000000a0003006300000001ffff', 'API 3 has no version 99'],
-    ['a body that ends too early', '0000000e0003000100000001ffff00000003', 'Metadata'],
+    ['an unsupported version', '0000000a0003006300000001ffff', 'unsupported version 99 for API key 3'],
+    ['a truncated body', '0000000e0003000100000001ffff00000003', 'Metadata'],
     ['a list longer than its frame', '0000000e0003000100000001ffff7fffffff', 'Metadata'],
     ['HTTP', Buffer.from('GET / HTTP/1.1\r\n\r\n').toString('hex'), 'too-large'],
     ['TLS', '16030100f8010000f40303', 'too-large'],
@@ -270,7 +270,7 @@ describe('bad input closes its connection, says why, and touches no other', () =
     await client.closed;
   });
 
-  test('half a request and a hang-up', async () => {
+  test('a disconnect in the middle of a request', async () => {
     const { port } = shared;
     const half = connect({ port, host: '127.0.0.1' });
     await new Promise((resolve) => half.end(Buffer.from('000000ff0003', 'hex'), () => resolve(undefined)));
@@ -278,7 +278,7 @@ describe('bad input closes its connection, says why, and touches no other', () =
     await (await shared.connect()).ask(api.metadata, 1, metadataOf());
   });
 
-  test('Produce before version 3 is answered with an error', async () => {
+  test('Produce before version 3 gets UNSUPPORTED_VERSION', async () => {
     const client = await (await openWithTopic()).connect();
     for (const version of [0, 1, 2]) {
       const { responses } = await client.ask(api.legacyProduce, version, {
@@ -294,8 +294,8 @@ describe('bad input closes its connection, says why, and touches no other', () =
   });
 });
 
-describe('stopping', () => {
-  test('a Fetch that waits is answered, then the connection closed', async () => {
+describe('shutdown', () => {
+  test('completes a pending Fetch before closing the connection', async () => {
     const { connect, frontEnd, hub } = await openWithTopic();
     const client = await connect();
     const parked = whenCalled(hub.topics.partition('t', 0)!, 'onAdvance');
@@ -305,7 +305,7 @@ describe('stopping', () => {
     expect((await polled).responses[0]?.partitions[0]?.errorCode).toBe(0);
   });
 
-  test('a Produce in flight is answered', async () => {
+  test('completes an in-flight Produce', async () => {
     const { connect, frontEnd, hub } = await openWithTopic();
     const client = await connect();
     const appended = whenCalled(hub.topics.partition('t', 0)!, 'append');
@@ -318,7 +318,7 @@ describe('stopping', () => {
     });
   });
 
-  test('nobody is accepted any more', async () => {
+  test('refuses new connections', async () => {
     const { frontEnd, port } = await openTestKafka();
     await frontEnd.drain();
     await expect(KafkaSocket.connect(port)).rejects.toThrow('ECONNREFUSED');
@@ -327,7 +327,7 @@ describe('stopping', () => {
   });
 });
 
-test('answers of one tick leave in one write', async () => {
+test('sends the responses of one tick in one write', async () => {
   const client = await (await openWithTopic()).connect();
   await client.ask(api.metadata, 1, metadataOf());
   let chunks = 0;

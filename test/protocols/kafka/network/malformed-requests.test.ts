@@ -1,5 +1,4 @@
-// Kafka's own request bytes of every version that is served, as they are and damaged: each is answered or closes its
-// connection, and nothing that was not foreseen happens inside the hub.
+// Sends Kafka's golden requests, intact and corrupted, and checks that none causes an internal error.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -20,14 +19,14 @@ interface Vector {
 
 const golden = path.join(import.meta.dirname, '../../../golden/kafka');
 
-/** Requests with every field set, and with none, whole with their headers. */
+/** Full and minimal requests of every supported version, with headers. */
 const requests: readonly Buffer[] = readdirSync(golden)
   .filter((name) => /^\d\d-/.test(name))
   .flatMap((name) => readFileSync(path.join(golden, name), 'utf8').trim().split('\n'))
   .map((line) => JSON.parse(line) as Vector)
   .filter(({ message }) => message.endsWith('Request'))
   .filter(({ key, version }) =>
-    APIS.some((each) => each.key === key && version >= each.min && version <= each.max),
+    APIS.some((supported) => supported.key === key && version >= supported.min && version <= supported.max),
   )
   .map(({ key, version, flexible, hex }) => {
     const header = Buffer.from(`0000000000000001ffff${flexible ? '00' : ''}`, 'hex');
@@ -36,21 +35,21 @@ const requests: readonly Buffer[] = readdirSync(golden)
     return Buffer.concat([header, Buffer.from(hex, 'hex')]);
   });
 
-/** Sends one request; resolves when it is answered, or closed its connection, or others are served past it: it waits. */
+/** Sends a request and waits for its response, a disconnect, or five round trips on another connection. */
 async function send(kafka: TestKafka, other: KafkaSocket, request: Buffer): Promise<void> {
   const client = await kafka.connect();
   const length = Buffer.alloc(4);
   length.writeInt32BE(request.length);
-  const answered = client.answerRaw();
+  const response = client.answerRaw();
   client.socket.write(Buffer.concat([length, request]));
-  const isServed = async (): Promise<void> => {
+  const roundTrips = async (): Promise<void> => {
     for (let round = 0; round < 5; round++) await other.ask(api.metadata, 1, metadataOf());
   };
-  await Promise.race([answered, client.closed, isServed()]);
+  await Promise.race([response, client.closed, roundTrips()]);
   client.socket.destroy();
 }
 
-test('whole requests of every version', async () => {
+test('handles intact requests of every version', async () => {
   const kafka = await openTestKafka({ fetchMaxWaitMs: 1 });
   expect(requests.length).toBeGreaterThan(200);
   const other = await kafka.connect();
@@ -59,19 +58,23 @@ test('whole requests of every version', async () => {
   expect(kafka.log.events('error')).toEqual([]);
 });
 
-test('damaged requests', async () => {
+test('handles corrupt requests', async () => {
   const kafka = await openTestKafka({ fetchMaxWaitMs: 1, groupsMax: 100 });
   const other = await kafka.connect();
-  const damaged = fc.record({
+  const corruption = fc.record({
     index: fc.nat(requests.length - 1),
     flips: fc.array(fc.tuple(fc.nat(), fc.integer({ min: 1, max: 255 })), { minLength: 1, maxLength: 4 }),
     cut: fc.option(fc.nat()),
   });
   await fc.assert(
-    fc.asyncProperty(damaged, async ({ index, flips, cut }) => {
+    fc.asyncProperty(corruption, async ({ index, flips, cut: truncateAt }) => {
       const request = Buffer.from(requests[index]!);
       for (const [at, bits] of flips) request[10 + (at % (request.length - 10))]! ^= bits;
-      await send(kafka, other, cut === null ? request : request.subarray(0, cut % request.length));
+      await send(
+        kafka,
+        other,
+        truncateAt === null ? request : request.subarray(0, truncateAt % request.length),
+      );
       expect(kafka.log.entries.filter(({ level }) => level === 'error')).toEqual([]);
     }),
     { numRuns: 300 },

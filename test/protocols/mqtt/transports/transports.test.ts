@@ -1,4 +1,4 @@
-// What MQTT comes by: WebSocket (section 6) and the PROXY protocol, in front of a front end with a hub in memory.
+// MQTT over WebSocket (section 6) and behind the PROXY protocol.
 import { connect as connectTcp } from 'node:net';
 import mqtt from 'mqtt';
 import mqttPacket from 'mqtt-packet';
@@ -22,7 +22,7 @@ async function listen(serving: Serving, options: Partial<ListenerOptions>): Prom
   return port;
 }
 
-/** The frames that come, and how it ends: an HTTP status, or the status of a close. */
+/** A WebSocket client that collects received bytes. `ended` is the HTTP status or the close code. */
 class Frames {
   readonly socket: WebSocket;
   readonly ended: Promise<number>;
@@ -59,7 +59,7 @@ const PING = Buffer.from('c000', 'hex');
 const CONNACK = '20020000';
 
 describe('WebSocket', () => {
-  it('serves a client of MQTT.js, both ways', async () => {
+  it('an MQTT.js client can publish and subscribe', async () => {
     const serving = await serve();
     const port = await listen(serving, { protocol: 'mqtt-ws' });
     const client = await mqtt.connectAsync(`ws://127.0.0.1:${port}/mqtt`, { protocolVersion: 5 });
@@ -75,7 +75,7 @@ describe('WebSocket', () => {
     ).toEqual(['mqtt 0', 'mqtt-ws 1']);
   });
 
-  it('takes packets split over frames and fragments, and several in one', async () => {
+  it('accepts packets that span frames or share a frame', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     const frames = new Frames(port);
     await frames.opened();
@@ -86,7 +86,7 @@ describe('WebSocket', () => {
     await frames.expect(new RegExp(`^${CONNACK}d000d000d000$`));
   });
 
-  it('sends what one turn has made as one frame', async () => {
+  it('sends the output of one event-loop iteration as one frame', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     const frames = new Frames(port);
     await frames.opened();
@@ -98,19 +98,19 @@ describe('WebSocket', () => {
   });
 
   it.each([
-    ['another path', { path: '/other' }, 404],
+    ['an unknown path', { path: '/other' }, 404],
     ['no subprotocol', { subprotocols: [] as string[] }, 400],
-    ['another subprotocol', { subprotocols: ['soap'] }, 400],
+    ['an unknown subprotocol', { subprotocols: ['soap'] }, 400],
     [
       'a rebound DNS name',
       { headers: { Host: 'page.example:8083', Origin: 'http://page.example:8083' } },
       403,
     ],
     ['an origin that is not listed', { headers: { Origin: 'https://elsewhere.example' } }, 403],
-  ])('refuses %s', async (_what, how, status) => {
+  ])('rejects %s', async (_title, options, status) => {
     const serving = await serve();
     const port = await listen(serving, { protocol: 'mqtt-ws', origins: ['https://here.example'] });
-    expect(await new Frames(port, how).ended).toBe(status);
+    expect(await new Frames(port, options).ended).toBe(status);
     expect(serving.frontEnd.counters.connectionsRefused).toBe(1);
   });
 
@@ -119,7 +119,7 @@ describe('WebSocket', () => {
     ['any origin', ['*'], { Origin: 'https://elsewhere.example' }],
     ['its own address as origin', [], { Host: '127.0.0.1:8083', Origin: 'http://127.0.0.1:8083' }],
     ['no origin', [], {}],
-  ])('lets %s in', async (_what, origins, headers) => {
+  ])('accepts %s', async (_title, origins, headers) => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws', origins });
     const frames = new Frames(port, { headers: headers as Record<string, string> });
     await frames.opened();
@@ -171,14 +171,14 @@ describe('WebSocket', () => {
     await frames.expect(/d000$/);
   });
 
-  it('answers what is no WebSocket', async () => {
+  it('returns an error status for plain HTTP requests', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     expect((await fetch(`http://127.0.0.1:${port}/mqtt`)).status).toBe(426);
     expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(426);
     expect((await fetch(`http://127.0.0.1:${port}/other`)).status).toBe(404);
   });
 
-  it('ends with a text frame [MQTT-6.0.0-1]', async () => {
+  it('closes on a text frame [MQTT-6.0.0-1]', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     const frames = new Frames(port);
     await frames.opened();
@@ -186,7 +186,7 @@ describe('WebSocket', () => {
     expect(await frames.ended).toBe(1003);
   });
 
-  it('puts nothing long together before CONNECT, and nothing too long after it', async () => {
+  it('limits the message size before and after CONNECT', async () => {
     const serving = await serve({ packetBytesMax: 200_000 });
     const port = await listen(serving, { protocol: 'mqtt-ws' });
     const early = new Frames(port);
@@ -202,19 +202,19 @@ describe('WebSocket', () => {
     await serving.expectAlive();
   });
 
-  it('ends a client whose protocol is wrong, as everywhere', async () => {
+  it('disconnects a client that sends a malformed packet', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     const frames = new Frames(port);
     await frames.opened();
     frames.socket.send(mqttPacket.generate(connectPacket(5, { clientId: 'ws5' })));
     frames.socket.send(Buffer.from('36', 'hex'));
     frames.socket.send(Buffer.from('0000', 'hex'));
-    // DISCONNECT 0x81, then the end.
+    // DISCONNECT with reason code 0x81.
     await frames.expect(/e0..81/);
     expect(await frames.ended).toBe(1000);
   });
 
-  it('publishes the will of a client that is cut off', async () => {
+  it('publishes the will after an abrupt disconnect', async () => {
     const serving = await serve();
     const port = await listen(serving, { protocol: 'mqtt-ws' });
     const watcher = await serving.client(4);
@@ -240,27 +240,23 @@ describe('a PROXY header', () => {
     return Buffer.concat([head, rest]);
   };
 
-  const sound: readonly (readonly [string, Buffer, string | undefined])[] = [
+  const validHeaders: readonly (readonly [string, Buffer, string | undefined])[] = [
     ['1, IPv4', Buffer.from('PROXY TCP4 192.0.2.7 10.0.0.1 5000 1883\r\n'), '192.0.2.7'],
     ['1, IPv6', Buffer.from('PROXY TCP6 2001:db8::7 ::1 5000 1883\r\n'), '2001:db8::7'],
     ['1, unknown', Buffer.from('PROXY UNKNOWN\r\n'), undefined],
-    ['1, unknown with more', Buffer.from('PROXY UNKNOWN ffff::1 ffff::2 1 2\r\n'), undefined],
+    ['1, unknown with addresses', Buffer.from('PROXY UNKNOWN ffff::1 ffff::2 1 2\r\n'), undefined],
     ['2, IPv4', v2(0x21, 0x11, 'c0000207 0a000001 1388 075b'.replaceAll(' ', '')), '192.0.2.7'],
     [
       '2, IPv6',
       v2(0x21, 0x21, `20010db8${'00'.repeat(11)}07${'00'.repeat(15)}01 1388 075b`.replaceAll(' ', '')),
       '2001:db8:0:0:0:0:0:7',
     ],
-    [
-      '2, with more behind the addresses',
-      v2(0x21, 0x11, `c00002070a0000011388075b${'04000100'.repeat(4)}`),
-      '192.0.2.7',
-    ],
-    ['2, the proxy itself', v2(0x20, 0x00, ''), undefined],
-    ['2, a local socket', v2(0x21, 0x31, '00'.repeat(216)), undefined],
+    ['2, with TLVs', v2(0x21, 0x11, `c00002070a0000011388075b${'04000100'.repeat(4)}`), '192.0.2.7'],
+    ['2, LOCAL command', v2(0x20, 0x00, ''), undefined],
+    ['2, Unix socket', v2(0x21, 0x31, '00'.repeat(216)), undefined],
   ];
 
-  it.each(sound)('of version %s', (_what, header, address) => {
+  it.each(validHeaders)('is parsed in version %s', (_title, header, address) => {
     const whole = Buffer.concat([header, CONNECT]);
     expect(readProxyHeader(whole)).toEqual({ kind: 'complete', length: header.length, address });
     for (let length = 0; length < header.length; length++) {
@@ -270,89 +266,91 @@ describe('a PROXY header', () => {
 
   it.each([
     ['none', CONNECT],
-    ['a line without end', Buffer.from(`PROXY TCP4 ${'1'.repeat(200)}`)],
+    ['an unterminated line', Buffer.from(`PROXY TCP4 ${'1'.repeat(200)}`)],
     ['an address of the other family', Buffer.from('PROXY TCP4 ::1 ::1 1 2\r\n')],
-    ['a port that is none', Buffer.from('PROXY TCP4 1.1.1.1 1.1.1.1 1 70000\r\n')],
-    ['a port too few', Buffer.from('PROXY TCP4 1.1.1.1 1.1.1.1 1\r\n')],
-    ['another version', v2(0x31, 0x11, 'c00002070a0000011388075b')],
+    ['an invalid port', Buffer.from('PROXY TCP4 1.1.1.1 1.1.1.1 1 70000\r\n')],
+    ['a missing port', Buffer.from('PROXY TCP4 1.1.1.1 1.1.1.1 1\r\n')],
+    ['an unknown version', v2(0x31, 0x11, 'c00002070a0000011388075b')],
     ['UDP', v2(0x21, 0x12, 'c00002070a0000011388075b')],
-    ['addresses cut short', v2(0x21, 0x11, 'c0000207')],
-    ['a length without measure', v2(0x21, 0x11, '00'.repeat(5000)).subarray(0, 20)],
-  ])('is none: %s', (_what, bytes) => {
+    ['truncated addresses', v2(0x21, 0x11, 'c0000207')],
+    ['an excessive length', v2(0x21, 0x11, '00'.repeat(5000)).subarray(0, 20)],
+  ])('is malformed: %s', (_title, bytes) => {
     expect(readProxyHeader(bytes).kind).toBe('malformed');
   });
 
-  async function connectBehind(port: number, pieces: readonly Buffer[]): Promise<string> {
+  async function connectViaProxy(port: number, chunks: readonly Buffer[]): Promise<string> {
     const socket = connectTcp({ port, host: '127.0.0.1', noDelay: true });
     onTestFinished(() => {
       socket.destroy();
     });
     let received = Buffer.alloc(0);
     const ended = new Promise<void>((resolve) => {
-      socket.on('data', (piece) => {
-        received = Buffer.concat([received, piece]);
+      socket.on('data', (chunk) => {
+        received = Buffer.concat([received, chunk]);
         if (received.length >= 4) resolve();
       });
       socket.on('close', () => resolve());
       socket.on('error', () => resolve());
     });
-    for (const piece of pieces) await new Promise((resolve) => socket.write(piece, resolve));
+    for (const chunk of chunks) await new Promise((resolve) => socket.write(chunk, resolve));
     await ended;
     return received.toString('hex');
   }
 
-  it('says where a client is', async () => {
+  it('sets the client address', async () => {
     const serving = await serve();
     const port = await listen(serving, { proxyTrusted: ['127.0.0.0/8'] });
-    for (const [, header, address] of sound) {
+    for (const [, header, address] of validHeaders) {
       serving.hub.log.entries.length = 0;
-      expect(await connectBehind(port, [Buffer.concat([header, CONNECT])])).toBe(CONNACK);
+      expect(await connectViaProxy(port, [Buffer.concat([header, CONNECT])])).toBe(CONNACK);
       const fields = serving.hub.log.entries.find(({ event }) => event === 'mqtt-connected')?.fields;
       expect(fields).toMatchObject({ remoteAddress: address ?? '127.0.0.1' });
     }
   });
 
-  it('comes byte by byte', async () => {
+  it('may arrive byte by byte', async () => {
     const port = await listen(await serve(), { proxyTrusted: ['127.0.0.1'] });
-    const bytes = Buffer.concat([sound[4]![1], CONNECT]);
+    const bytes = Buffer.concat([validHeaders[4]![1], CONNECT]);
     expect(
-      await connectBehind(
+      await connectViaProxy(
         port,
         Array.from(bytes, (byte) => Buffer.from([byte])),
       ),
     ).toBe(CONNACK);
   });
 
-  it('comes before a WebSocket too', async () => {
+  it('may precede a WebSocket handshake', async () => {
     const port = await listen(await serve(), { proxyTrusted: ['127.0.0.1'], protocol: 'mqtt-ws' });
     const request =
       'GET /mqtt HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n' +
       'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n';
-    const answer = await connectBehind(port, [Buffer.concat([sound[0]![1], Buffer.from(request)])]);
-    expect(Buffer.from(answer, 'hex').toString()).toMatch(/^HTTP\/1\.1 101 /);
+    const response = await connectViaProxy(port, [
+      Buffer.concat([validHeaders[0]![1], Buffer.from(request)]),
+    ]);
+    expect(Buffer.from(response, 'hex').toString()).toMatch(/^HTTP\/1\.1 101 /);
   });
 
-  it('must be there, and from somebody who is trusted', async () => {
+  it('is required, and must come from a trusted proxy', async () => {
     const serving = await serve();
-    expect(await connectBehind(await listen(serving, { proxyTrusted: ['127.0.0.1'] }), [CONNECT])).toBe('');
-    expect(await connectBehind(await listen(serving, { proxyTrusted: ['10.0.0.0/8'] }), [sound[0]![1]])).toBe(
-      '',
-    );
+    expect(await connectViaProxy(await listen(serving, { proxyTrusted: ['127.0.0.1'] }), [CONNECT])).toBe('');
+    expect(
+      await connectViaProxy(await listen(serving, { proxyTrusted: ['10.0.0.0/8'] }), [validHeaders[0]![1]]),
+    ).toBe('');
     expect(serving.frontEnd.counters.connectionsRefused).toBe(2);
   });
 
-  it('is waited for no longer than CONNECT', async () => {
+  it('must arrive within the connect timeout', async () => {
     const serving = await serve({ connectTimeoutMs: 5000 });
     const port = await listen(serving, { proxyTrusted: ['127.0.0.1'] });
     const { timerCount } = serving.hub.clock;
-    const received = connectBehind(port, []);
+    const received = connectViaProxy(port, []);
     await eventually(() => serving.hub.clock.timerCount > timerCount);
     serving.hub.clock.advance(5000);
     expect(await received).toBe('');
   });
 });
 
-describe('a list of addresses', () => {
+describe('addressList', () => {
   it.each([
     ['10.0.0.0/8', '10.1.2.3', true],
     ['10.0.0.0/8', '::ffff:10.1.2.3', true],
@@ -360,11 +358,11 @@ describe('a list of addresses', () => {
     ['::1', '::1', true],
     ['2001:db8::/32', '2001:db8:1::1', true],
     ['2001:db8::/32', 'unknown', false],
-  ])('%s has %s: %s', (text, address, has) => {
+  ])('%s contains %s: %s', (text, address, has) => {
     expect(addressList([text]).has(address)).toBe(has);
   });
 
-  it.each(['10.0.0.0/33', 'a', '1.2.3', '::1/129', '1.2.3.4/', '1.2.3.4/8/8'])('%s is none', (text) => {
+  it.each(['10.0.0.0/33', 'a', '1.2.3', '::1/129', '1.2.3.4/', '1.2.3.4/8/8'])('rejects %s', (text) => {
     expect(() => addressList([text])).toThrow(RangeError);
   });
 });

@@ -1,4 +1,3 @@
-// Which topic configs are accepted, and what is in effect.
 import { expect, test } from 'vitest';
 import {
   changedConfig,
@@ -23,7 +22,7 @@ test.each([
   ['retention.bytes', '-1'],
   ['flush.messages', '9223372036854775807'],
   ['min.cleanable.dirty.ratio', '0.1'],
-])('%s=%s is honoured, so it is accepted', (name, value) => {
+])('%s=%s is accepted and has an effect', (name, value) => {
   expect(checkTopicConfig({ [name]: value })).toBeUndefined();
   expect(isWithoutEffect(name, value)).toBe(false);
 });
@@ -33,7 +32,7 @@ test.each([
   ['remote.storage.enable', 'FALSE'],
   ['compression.type', 'uncompressed'],
   ['file.delete.delay.ms', '0'],
-])('%s=%s says what happens anyway, so it is accepted', (name, value) => {
+])('%s=%s is accepted and matches the actual behaviour', (name, value) => {
   expect(checkTopicConfig({ [name]: value })).toBeUndefined();
   expect(isWithoutEffect(name, value)).toBe(false);
 });
@@ -76,18 +75,18 @@ test.each([
   ['compression.type', 'brotli', 'one of'],
   ['min.cleanable.dirty.ratio', '2', 'a number from 0 to 1'],
   ['unclean.leader.election.enable', 'maybe', 'true or false'],
-])('%s=%s is out of range', (name, value, wanted) => {
-  expect(checkTopicConfig({ [name]: value })).toContain(`must be ${wanted}`);
+])('%s=%s is out of range', (name, value, expected) => {
+  expect(checkTopicConfig({ [name]: value })).toContain(`must be ${expected}`);
 });
 
-test('a name that Kafka does not know is refused', () => {
+test('rejects an unknown config name', () => {
   expect(checkTopicConfig({ 'retention.sm': '-1' })).toBe('unknown topic config "retention.sm"');
 });
 
-test("in effect is the topic's own value, else the hub's default, else Kafka's", () => {
-  const own = { 'segment.bytes': ' 2048 ' };
+test('precedence is topic override, hub default, built-in default', () => {
+  const overrides = { 'segment.bytes': ' 2048 ' };
   const defaults = { 'segment.bytes': '4096', 'message.timestamp.type': 'LogAppendTime' };
-  expect(effectiveTopicConfig(own, defaults)).toEqual({
+  expect(effectiveTopicConfig(overrides, defaults)).toEqual({
     cleanupPolicy: 'delete',
     maxMessageBytes: 1048588,
     messageTimestampType: 'LogAppendTime',
@@ -95,11 +94,11 @@ test("in effect is the topic's own value, else the hub's default, else Kafka's",
     messageTimestampAfterMaxMs: 3_600_000,
     minInsyncReplicas: 1,
   });
-  expect(logConfigOf(own, defaults).segmentBytes).toBe(2048);
-  expect(valueInEffect('max.message.bytes', own, defaults)).toBe('1048588');
+  expect(logConfigOf(overrides, defaults).segmentBytes).toBe(2048);
+  expect(valueInEffect('max.message.bytes', overrides, defaults)).toBe('1048588');
 });
 
-test('what has no limit is Infinity to the store', () => {
+test('unlimited values become Infinity in the log config', () => {
   expect(logConfigOf({ 'retention.ms': '-1', 'flush.ms': '9223372036854775807' }, {})).toMatchObject({
     retentionMs: Number.POSITIVE_INFINITY,
     flushMs: Number.POSITIVE_INFINITY,
@@ -107,10 +106,10 @@ test('what has no limit is Infinity to the store', () => {
   });
 });
 
-test('a list of policies is both of them, in any order and spacing', () => {
-  const own = { 'cleanup.policy': 'delete, compact' };
-  expect(effectiveTopicConfig(own, {}).cleanupPolicy).toBe('compact,delete');
-  expect(logConfigOf(own, {})).toMatchObject({ compacts: true, deletes: true });
+test('cleanup.policy accepts both policies in any order and spacing', () => {
+  const overrides = { 'cleanup.policy': 'delete, compact' };
+  expect(effectiveTopicConfig(overrides, {}).cleanupPolicy).toBe('compact,delete');
+  expect(logConfigOf(overrides, {})).toMatchObject({ compacts: true, deletes: true });
   expect(logConfigOf({}, {})).toMatchObject({ compacts: false, deletes: true });
 });
 
@@ -122,28 +121,28 @@ const change = (name: string, operation: 'set' | 'delete' | 'append' | 'subtract
   { name, operation, value },
 ];
 
-test('a change sets and deletes entries, and appends to and subtracts from what is in effect', () => {
-  const own = { 'retention.ms': '1' };
-  const changed = (changes: ReturnType<typeof change>) => changedConfig(own, {}, changes);
+test('applies set, delete, append and subtract', () => {
+  const overrides = { 'retention.ms': '1' };
+  const changed = (changes: ReturnType<typeof change>) => changedConfig(overrides, {}, changes);
   expect(changed(change('retention.ms', 'set', '2'))).toEqual({ config: { 'retention.ms': '2' } });
   expect(changed(change('retention.ms', 'delete'))).toEqual({ config: {} });
-  expect(changed(change('no.such', 'delete'))).toEqual({ config: own });
+  expect(changed(change('no.such', 'delete'))).toEqual({ config: overrides });
   expect(changed(change('cleanup.policy', 'append', 'compact,delete'))).toEqual({
-    config: { ...own, 'cleanup.policy': 'delete,compact' },
+    config: { ...overrides, 'cleanup.policy': 'delete,compact' },
   });
   expect(changed(change('cleanup.policy', 'subtract', 'delete'))).toEqual({
-    config: { ...own, 'cleanup.policy': '' },
+    config: { ...overrides, 'cleanup.policy': '' },
   });
 });
 
 test.each([
-  [change('retention.ms', 'append', '5'), 'is no list'],
+  [change('retention.ms', 'append', '5'), 'is not a list'],
   [change('retention.ms', 'set', 'soon'), 'must be an integer'],
   [change('no.such', 'set', '1'), 'unknown topic config'],
   [change('__proto__', 'set', '1'), 'unknown topic config'],
   [change('constructor', 'append', '1'), 'unknown topic config'],
   [change('cleanup.policy', 'append', 'shred'), 'a list of'],
   [[...change('min.compaction.lag.ms', 'set', '9'), ...change('max.compaction.lag.ms', 'set', '8')], 'above'],
-])('a change that cannot be made says why: %j', (changes, problem) => {
+])('rejects an invalid change: %j', (changes, problem) => {
   expect(changedConfig({}, {}, changes)).toEqual({ problem: expect.stringContaining(problem) });
 });

@@ -1,4 +1,3 @@
-// Legal, reserved and colliding topic names.
 import { expect, test } from 'vitest';
 import { collisionKeyOf, illegalTopicName, isReservedTopicName } from '../../../../src/hub/topics/names.ts';
 
@@ -10,22 +9,22 @@ test.each([
   ['', 'must not be empty'],
   ['.', 'must not be "."'],
   ['..', 'must not be "."'],
-  ['x'.repeat(250), 'at most 249 characters'],
-  ['a/b', 'consists of'],
-  ['größe', 'consists of'],
-  ['a b', 'consists of'],
-  ['a\n', 'consists of'],
-  ['a\0', 'consists of'],
-])('%j is no topic name', (name, reason) => {
+  ['x'.repeat(250), 'longer than 249 characters'],
+  ['a/b', 'may contain only'],
+  ['größe', 'may contain only'],
+  ['a b', 'may contain only'],
+  ['a\n', 'may contain only'],
+  ['a\0', 'may contain only'],
+])('rejects the topic name %j', (name, reason) => {
   expect(illegalTopicName(name)).toContain(reason);
 });
 
-test('names that differ in "." and "_" alone collide', () => {
+test('names that differ only in "." and "_" collide', () => {
   expect(collisionKeyOf('a.b_c')).toBe(collisionKeyOf('a_b.c'));
   expect(collisionKeyOf('a-b')).not.toBe(collisionKeyOf('a_b'));
 });
 
-test("the hub's own topics and Kafka's are reserved, other underscores are not", () => {
+test('reserves internal topic names but not other names with leading underscores', () => {
   expect(['__consumer_offsets', '__mqtt_retained', '__cluster_metadata'].every(isReservedTopicName)).toBe(
     true,
   );

@@ -1,5 +1,4 @@
-// A disk that is full and has room again: what is refused, with what, and that everything comes back by itself with
-// nothing lost that was promised.
+// Behaviour on a full disk, and automatic recovery once space is free.
 import { describe, expect, test } from 'vitest';
 import type { LocalHub } from '../../../../src/hub/hub.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
@@ -38,17 +37,17 @@ async function openMachine(
   };
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** Lets the clock run until something is so. */
-async function until({ clock }: Machine, isSo: () => boolean): Promise<void> {
-  for (let each = 0; !isSo(); each++) {
-    if (each % 100 === 99) clock.advance(1000);
-    await turn();
+/** Advances the clock until the condition holds. */
+async function until({ clock }: Machine, condition: () => boolean): Promise<void> {
+  for (let step = 0; !condition(); step++) {
+    if (step % 100 === 99) clock.advance(1000);
+    await yieldToEventLoop();
   }
 }
 
-/** Appends until that is refused; returns how many were acknowledged, and the refusal. */
+/** Appends until one is rejected. Returns the number acknowledged and the rejection. */
 async function fill(partition: HubPartition): Promise<{ readonly count: number; readonly refused: string }> {
   for (let count = 0; ; count++) {
     const result = await append(partition, `${count} ${TEXT}`);
@@ -72,7 +71,7 @@ async function openTable(hub: LocalHub) {
 }
 
 describe('with a reserve', () => {
-  test('appends are refused as disk-full and nothing fails; consumers may go on committing', async () => {
+  test('rejects appends with disk-full but still accepts state writes', async () => {
     const machine = await openMachine({ diskReserveBytes: MIB, capacityBytes: 2 * MIB });
     const { hub, files } = machine;
     const { applied, write } = await openTable(hub);
@@ -82,7 +81,7 @@ describe('with a reserve', () => {
     expect(await write('group', 'offset')).toBeUndefined();
     expect(applied.get('group')).toBe('offset');
     expect(numbersOf(await readTexts(hub, partition))).toEqual(upTo(count));
-    expect(hub.faults()).toEqual(['appends are refused: less is free on the disk than its reserve']);
+    expect(hub.faults()).toEqual(['appends are rejected: free disk space is below the reserve']);
     expect(await hub.topics.ensure('new')).toMatchObject({ error: 'limit' });
     expect(hub.topics.get('new')).toBeUndefined();
 
@@ -92,7 +91,7 @@ describe('with a reserve', () => {
     expect(partition.leaderEpoch).toBe(0);
   });
 
-  test('deleting a topic makes room', async () => {
+  test('deleting a topic frees space', async () => {
     const machine = await openMachine({ diskReserveBytes: MIB, capacityBytes: 3 * MIB });
     const { hub } = machine;
     const partition = await createPartition(hub, 't');
@@ -107,7 +106,7 @@ describe('with a reserve', () => {
 });
 
 describe('without a reserve', () => {
-  test('a partition that met a full disk opens again under the next leader epoch, whole', async () => {
+  test('a partition reopens under the next leader epoch with all acknowledged records', async () => {
     const machine = await openMachine();
     const { hub, files, log } = machine;
     const partition = await createPartition(hub, 't');
@@ -117,11 +116,11 @@ describe('without a reserve', () => {
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'disk-full' });
     expect(numbersOf(await readTexts(hub, partition))).toEqual(upTo(count));
 
-    // Not for as little as this.
+    // Not enough free space to reopen.
     files.capacityBytes += MIB;
-    for (let each = 0; each < 3; each++) {
+    for (let step = 0; step < 3; step++) {
       machine.clock.advance(1000);
-      await turn();
+      await yieldToEventLoop();
     }
     expect(partition.leaderEpoch).toBe(0);
     files.capacityBytes += 16 * MIB;
@@ -132,7 +131,7 @@ describe('without a reserve', () => {
     expect(log.events('info').filter((event) => event === 'partition-reopened')).toHaveLength(1);
   });
 
-  test('followers go on where they are, and see no torn batch', async () => {
+  test('tailers resume at their position and see no torn batch', async () => {
     const machine = await openMachine();
     const { hub, files } = machine;
     const partition = await createPartition(hub, 't');
@@ -154,7 +153,7 @@ describe('without a reserve', () => {
     expect(numbersOf(seen)).toEqual(upTo(count + 1));
   });
 
-  test('a state table survives it, with all that was written and nothing else', async () => {
+  test('a state table keeps exactly its acknowledged writes', async () => {
     const machine = await openMachine();
     const { hub, files } = machine;
     const { table, applied, write } = await openTable(hub);
@@ -171,7 +170,7 @@ describe('without a reserve', () => {
     expect(partitions.slice(1).map(({ leaderEpoch }) => leaderEpoch)).toEqual([0, 0, 0]);
   });
 
-  test('all partitions of all topics come back', async () => {
+  test('reopens all partitions of all topics', async () => {
     const machine = await openMachine();
     const { hub, files } = machine;
     const topics = [await createTopic(hub, 'a', 3), await createTopic(hub, 'b', 2)];
@@ -186,7 +185,7 @@ describe('without a reserve', () => {
     expect(partitions.map(({ leaderEpoch }) => leaderEpoch)).toEqual([1, 1, 1, 1, 1]);
   });
 
-  test('a topic that is deleted meanwhile does not come back', async () => {
+  test('does not reopen a deleted topic', async () => {
     const machine = await openMachine();
     const { hub, files } = machine;
     const partition = await createPartition(hub, 't');
@@ -194,16 +193,16 @@ describe('without a reserve', () => {
     await append(partition, 'lost');
     expect(await hub.topics.delete('t')).toBeUndefined();
     files.capacityBytes += 16 * MIB;
-    for (let each = 0; each < 300; each++) {
-      if (each % 100 === 0) machine.clock.advance(1000);
-      await turn();
+    for (let step = 0; step < 300; step++) {
+      if (step % 100 === 0) machine.clock.advance(1000);
+      await yieldToEventLoop();
     }
     expect(partition.deleted).toBe(true);
     expect(files.paths().filter((path) => path.includes('/topics/'))).toEqual([]);
     await createPartition(hub, 't');
   });
 
-  test('a partition that does not open is tried again, less and less often', async () => {
+  test('retries a partition that fails to reopen', async () => {
     const machine = await openMachine();
     const { hub, files, log } = machine;
     const partition = await createPartition(hub, 't');
@@ -224,16 +223,16 @@ describe('any other failure', () => {
   test.each<[string, Fault]>([
     ['a failed write', { kind: 'write-fails', code: 'EIO', afterBytes: 10 }],
     ['a failed flush', { kind: 'datasync-fails' }],
-  ])('%s stays until somebody asks for it', async (_what, fault) => {
+  ])('%s requires an explicit reopen', async (_title, fault) => {
     const machine = await openMachine();
     const { hub, files, clock } = machine;
     const partition = await createPartition(hub, 't');
     await append(partition, 'kept');
     files.arm(fault);
     await append(partition, 'lost');
-    for (let each = 0; each < 300; each++) {
-      if (each % 100 === 0) clock.advance(10_000);
-      await turn();
+    for (let step = 0; step < 300; step++) {
+      if (step % 100 === 0) clock.advance(10_000);
+      await yieldToEventLoop();
     }
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'storage' });
     expect(hub.faults()).toHaveLength(1);
@@ -243,7 +242,7 @@ describe('any other failure', () => {
     expect([hub.faults(), partition.leaderEpoch]).toEqual([[], 1]);
   });
 
-  test('a partition that is well is left alone', async () => {
+  test('reopening a healthy partition does nothing', async () => {
     const { hub } = await openMachine();
     const partition = await createPartition(hub, 't');
     expect(await hub.reopen(partition)).toBe(true);

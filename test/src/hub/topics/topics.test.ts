@@ -1,5 +1,3 @@
-// Topics over their life: creation, first use, deletion, restart, also when several do it at once or the store is
-// in doubt.
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from 'vitest';
@@ -19,7 +17,7 @@ function request(name: string, changes: Partial<CreateTopicRequest> = {}): Creat
 }
 
 describe('creating', () => {
-  test('a topic has the partitions asked for, is found by name and id, and is announced', async () => {
+  test('creates the partitions, indexes the topic by name and ID, and notifies listeners', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     const changes: string[] = [];
     hub.topics.onChange(({ kind, topic }) => changes.push(`${kind} ${topic.name}`));
@@ -37,7 +35,7 @@ describe('creating', () => {
     expect(changes).toEqual(['created b', 'created a']);
   });
 
-  test('-1 partitions are the configured default', async () => {
+  test('a partition count of -1 selects the default', async () => {
     const { hub } = await openTestHub(temporaryDirectory(), { topics: { partitions: 5 } });
     await hub.topics.create(request('t'));
     expect(hub.topics.get('t')?.partitions).toHaveLength(5);
@@ -54,30 +52,30 @@ describe('creating', () => {
     ['invalid-config', request('t', { config: { 'no.such.config': '1' } })],
     ['invalid-config', request('t', { config: { preallocate: 'maybe' } })],
     ['internal-topic', request('__consumer_offsets')],
-  ])('%s: %o', async (error, refused) => {
+  ])('%s: %o', async (error, invalidRequest) => {
     const { hub } = await openTestHub(temporaryDirectory());
-    expect(await hub.topics.create(refused)).toMatchObject({ error });
+    expect(await hub.topics.create(invalidRequest)).toMatchObject({ error });
     expect(hub.topics.list()).toEqual([]);
   });
 
-  test('a name that exists or collides is refused', async () => {
+  test('rejects an existing or colliding name', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     await createTopic(hub, 'a.b');
     expect(await hub.topics.create(request('a.b'))).toMatchObject({ error: 'exists' });
     expect(await hub.topics.create(request('a_b'))).toMatchObject({ error: 'invalid-name' });
   });
 
-  test('of names that collide, created at once, one is made', async () => {
+  test('only one of several concurrent creations with colliding names succeeds', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
-    const made = await Promise.all(['a.b', 'a_b', 'a.b'].map((name) => hub.topics.create(request(name))));
-    expect(made.map((each) => ('error' in each ? each.error : each.name))).toEqual([
+    const results = await Promise.all(['a.b', 'a_b', 'a.b'].map((name) => hub.topics.create(request(name))));
+    expect(results.map((result) => ('error' in result ? result.error : result.name))).toEqual([
       'a.b',
       'invalid-name',
       'exists',
     ]);
   });
 
-  test('validateOnly answers what would be and makes nothing', async () => {
+  test('validateOnly returns the result without creating the topic', async () => {
     const directory = temporaryDirectory();
     const { hub } = await openTestHub(directory);
     const planned = await hub.topics.create(request('t', { partitions: 2, validateOnly: true }));
@@ -90,7 +88,7 @@ describe('creating', () => {
     expect(await hub.topics.create(request('t', { validateOnly: true }))).toMatchObject({ error: 'exists' });
   });
 
-  test('the configuration is kept, described with its sources, and in effect after a restart', async () => {
+  test('configs survive a restart and are described with their sources', async () => {
     const directory = temporaryDirectory();
     const first = await openTestHub(directory);
     const config = { 'segment.bytes': '65536', 'retention.ms': '-1' };
@@ -111,7 +109,7 @@ describe('creating', () => {
     expect(hub.topics.describeConfig('u')).toBeUndefined();
   });
 
-  test('a topic whose files cannot be made leaves nothing behind', async () => {
+  test('rolls back a topic whose files cannot be created', async () => {
     const directory = temporaryDirectory();
     const { hub } = await openTestHub(directory);
     mkdirSync(path.join(directory, 'topics'), { recursive: true });
@@ -121,25 +119,25 @@ describe('creating', () => {
   });
 });
 
-describe('first use', () => {
-  test('makes the topic with the defaults, once for all who come at the same time', async () => {
+describe('auto-creation', () => {
+  test('concurrent calls create one topic with the defaults', async () => {
     const { hub } = await openTestHub(temporaryDirectory(), { topics: { partitions: 2 } });
-    const made = await Promise.all(Array.from({ length: 20 }, () => hub.topics.ensure('t')));
-    expect(new Set(made)).toEqual(new Set([hub.topics.get('t')]));
+    const results = await Promise.all(Array.from({ length: 20 }, () => hub.topics.ensure('t')));
+    expect(new Set(results)).toEqual(new Set([hub.topics.get('t')]));
     expect(hub.topics.get('t')?.partitions).toHaveLength(2);
   });
 
-  test('and an explicit creation at the same time make one topic', async () => {
+  test('returns the topic of a concurrent explicit creation', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     const [created, ensured] = await Promise.all([hub.topics.create(request('t')), hub.topics.ensure('t')]);
     expect(ensured).toBe(created);
   });
 
-  test('stops at the limit, those being made included', async () => {
+  test('counts creations in progress toward the limit', async () => {
     const { hub } = await openTestHub(temporaryDirectory(), { topics: { autoCreateLimit: 3 } });
     const names = ['a', 'b', 'c', 'd', 'e'];
-    const made = await Promise.all(names.map((name) => hub.topics.ensure(name)));
-    expect(made.map((each) => ('error' in each ? each.error : each.name))).toEqual([
+    const results = await Promise.all(names.map((name) => hub.topics.ensure(name)));
+    expect(results.map((result) => ('error' in result ? result.error : result.name))).toEqual([
       'a',
       'b',
       'c',
@@ -153,14 +151,14 @@ describe('first use', () => {
     ['unknown-topic', 't', { autoCreate: false }],
     ['invalid-name', 'a b', {}],
     ['internal-topic', '__consumer_offsets', {}],
-  ])('is refused: %s', async (error, name, topics) => {
+  ])('fails with %s', async (error, name, topics) => {
     const { hub } = await openTestHub(temporaryDirectory(), { topics });
     expect(await hub.topics.ensure(name)).toMatchObject({ error });
   });
 });
 
 describe('deleting', () => {
-  test('kills the handles, wakes who waits on them, removes the files and is announced', async () => {
+  test('invalidates the handles, removes the files and notifies listeners', async () => {
     const directory = temporaryDirectory();
     const { hub } = await openTestHub(directory);
     const topic = await createTopic(hub, 't');
@@ -179,31 +177,31 @@ describe('deleting', () => {
     expect(readdirSync(path.join(directory, 'topics'))).toEqual([]);
   });
 
-  test('a topic deleted and made again is another topic, after a restart too', async () => {
+  test('a recreated topic has a new ID and none of the old records', async () => {
     const directory = temporaryDirectory();
     const first = await openTestHub(directory);
     const old = await createTopic(first.hub, 't');
     await append(old.partitions[0]!, 'old');
     await first.hub.topics.delete('t');
-    const young = await createTopic(first.hub, 't');
-    expect(young.topicId).not.toBe(old.topicId);
-    expect(young.record.logIds).not.toEqual(old.record.logIds);
-    expect(young.partitions[0]!.logEndOffset).toBe(0);
-    await append(young.partitions[0]!, 'new');
+    const recreated = await createTopic(first.hub, 't');
+    expect(recreated.topicId).not.toBe(old.topicId);
+    expect(recreated.record.logIds).not.toEqual(old.record.logIds);
+    expect(recreated.partitions[0]!.logEndOffset).toBe(0);
+    await append(recreated.partitions[0]!, 'new');
     await first.close();
     const { hub } = await openTestHub(directory);
-    expect(hub.topics.get('t')?.topicId).toBe(young.topicId);
+    expect(hub.topics.get('t')?.topicId).toBe(recreated.topicId);
     expect(await readTexts(hub, hub.topics.partition('t', 0)!)).toEqual(['new']);
   });
 
-  test('what is not there or not theirs is refused', async () => {
+  test('rejects unknown and internal topics', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     await hub.stateTable({ topic: '__consumer_offsets', apply: () => undefined });
     expect(await hub.topics.delete('t')).toMatchObject({ error: 'unknown-topic' });
     expect(await hub.topics.delete('__consumer_offsets')).toMatchObject({ error: 'internal-topic' });
   });
 
-  test('deletions and creations of one name at the same time take turns', async () => {
+  test('serializes concurrent deletions and creations of one name', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     await createTopic(hub, 't');
     const results = await Promise.all([
@@ -219,8 +217,8 @@ describe('deleting', () => {
   });
 
   test.each([
-    ['before the files went', false],
-    ['after the files went', true],
+    ['before removing the files', false],
+    ['after removing the files', true],
   ])('a deletion that a crash interrupted %s is finished at the next start', async (_, filesGone) => {
     const directory = temporaryDirectory();
     const { hub, metaStore, store } = await openTestHub(directory);
@@ -236,10 +234,10 @@ describe('deleting', () => {
   });
 });
 
-describe('when the MetaStore does not know whether it stored', () => {
-  /** Every transaction is `unknown` from the moment `begin` is called; `applied` ones do take effect. */
-  function doubtful(applied: boolean) {
-    let doubting = false;
+describe('when the outcome of a MetaStore transaction is unknown', () => {
+  /** After `begin`, every transaction reports `unknown`. It takes effect only if `applied` is set. */
+  function unknownOutcomes(applied: boolean) {
+    let isFailing = false;
     const wrapMetaStore = (metaStore: MetaStore): MetaStore => ({
       revision: () => metaStore.revision(),
       get: (key) => metaStore.get(key),
@@ -248,49 +246,55 @@ describe('when the MetaStore does not know whether it stored', () => {
       allocate: (...args) => metaStore.allocate(...args),
       close: () => metaStore.close(),
       transact: async (transaction) => {
-        if (!doubting || applied) await metaStore.transact(transaction);
-        return doubting
+        if (!isFailing || applied) await metaStore.transact(transaction);
+        return isFailing
           ? { outcome: 'unknown', cause: new StorageError('io', 'no') }
           : { outcome: 'applied', revision: await metaStore.revision() };
       },
     });
     const begin = (): void => {
-      doubting = true;
+      isFailing = true;
     };
     return { wrapMetaStore, begin };
   }
 
-  test.each([true, false])('a creation says so, and a restart shows it (stored: %s)', async (applied) => {
-    const directory = temporaryDirectory();
-    const { wrapMetaStore, begin } = doubtful(applied);
-    const first = await openTestHub(directory, { wrapMetaStore });
-    begin();
-    expect(await first.hub.topics.create(request('t'))).toMatchObject({ error: 'unknown-outcome' });
-    expect(first.hub.topics.get('t')).toBeUndefined();
-    await first.close();
-    const { hub } = await openTestHub(directory);
-    expect(hub.topics.get('t') !== undefined).toBe(applied);
-  });
+  test.each([true, false])(
+    'a creation reports it, and a restart resolves it (stored: %s)',
+    async (applied) => {
+      const directory = temporaryDirectory();
+      const { wrapMetaStore, begin } = unknownOutcomes(applied);
+      const first = await openTestHub(directory, { wrapMetaStore });
+      begin();
+      expect(await first.hub.topics.create(request('t'))).toMatchObject({ error: 'unknown-outcome' });
+      expect(first.hub.topics.get('t')).toBeUndefined();
+      await first.close();
+      const { hub } = await openTestHub(directory);
+      expect(hub.topics.get('t') !== undefined).toBe(applied);
+    },
+  );
 
-  test.each([true, false])('a deletion says so, and a restart shows it (stored: %s)', async (applied) => {
-    const directory = temporaryDirectory();
-    const { wrapMetaStore, begin } = doubtful(applied);
-    const first = await openTestHub(directory, { wrapMetaStore });
-    const partition = (await createTopic(first.hub, 't')).partitions[0]!;
-    await append(partition, 'a');
-    begin();
-    expect(await first.hub.topics.delete('t')).toMatchObject({ error: 'unknown-outcome' });
-    expect(await readTexts(first.hub, partition)).toEqual(['a']);
-    await first.close();
-    const { hub } = await openTestHub(directory);
-    expect(hub.topics.get('t') === undefined).toBe(applied);
-  });
+  test.each([true, false])(
+    'a deletion reports it, and a restart resolves it (stored: %s)',
+    async (applied) => {
+      const directory = temporaryDirectory();
+      const { wrapMetaStore, begin } = unknownOutcomes(applied);
+      const first = await openTestHub(directory, { wrapMetaStore });
+      const partition = (await createTopic(first.hub, 't')).partitions[0]!;
+      await append(partition, 'a');
+      begin();
+      expect(await first.hub.topics.delete('t')).toMatchObject({ error: 'unknown-outcome' });
+      expect(await readTexts(first.hub, partition)).toEqual(['a']);
+      await first.close();
+      const { hub } = await openTestHub(directory);
+      expect(hub.topics.get('t') === undefined).toBe(applied);
+    },
+  );
 });
 
 describe('changing', () => {
   const set = (name: string, value: string) => [{ name, operation: 'set', value }] as const;
 
-  test('a configuration takes effect on the open logs, is announced, and outlives a restart', async () => {
+  test('a config change applies to open logs, notifies listeners and survives a restart', async () => {
     const directory = temporaryDirectory();
     const first = await openTestHub(directory);
     const before = await createTopic(first.hub, 't', 2);
@@ -309,19 +313,19 @@ describe('changing', () => {
     expect(hub.topics.get('t')?.logConfig.segmentBytes).toBe(4096);
   });
 
-  test('what is not named is kept, or goes back to its default', async () => {
+  test('keeps or resets the configs that a change omits', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     await hub.topics.create(request('t', { config: { 'retention.ms': '5' } }));
-    const own = () => hub.topics.get('t')?.record.config;
+    const overrides = () => hub.topics.get('t')?.record.config;
     await hub.topics.alterConfig('t', set('segment.ms', '9'));
-    expect(own()).toEqual({ 'retention.ms': '5', 'segment.ms': '9' });
+    expect(overrides()).toEqual({ 'retention.ms': '5', 'segment.ms': '9' });
     await hub.topics.alterConfig('t', set('segment.ms', '8'), { others: 'reset' });
-    expect(own()).toEqual({ 'segment.ms': '8' });
+    expect(overrides()).toEqual({ 'segment.ms': '8' });
     await hub.topics.alterConfig('t', set('segment.ms', '7'), { validateOnly: true });
-    expect(own()).toEqual({ 'segment.ms': '8' });
+    expect(overrides()).toEqual({ 'segment.ms': '8' });
   });
 
-  test('changes at once take effect one after the other', async () => {
+  test('serializes concurrent changes', async () => {
     const { hub } = await openTestHub(temporaryDirectory());
     await createTopic(hub, 't');
     const names = ['segment.ms', 'retention.ms', 'flush.ms', 'delete.retention.ms'];
@@ -347,7 +351,7 @@ describe('changing', () => {
     expect(hub.topics.get('t')?.record.config).toEqual({});
   });
 
-  test('partitions are added: they take records, keep them, and the others are the same', async () => {
+  test('added partitions store records, and existing ones are unchanged', async () => {
     const directory = temporaryDirectory();
     const first = await openTestHub(directory);
     const before = await createTopic(first.hub, 't', 1);
@@ -384,14 +388,14 @@ describe('changing', () => {
 });
 
 describe('starting', () => {
-  test('raises the leader epoch of every partition, and above what is on disk', async () => {
+  test('increments every leader epoch past the epoch on disk', async () => {
     const directory = temporaryDirectory();
     const first = await openTestHub(directory);
     const topic = await createTopic(first.hub, 't', 2);
     await first.close();
     const second = await openTestHub(directory);
     const epochs = (hub: typeof second.hub) =>
-      hub.topics.get('t')!.partitions.map((each) => each.leaderEpoch);
+      hub.topics.get('t')!.partitions.map(({ leaderEpoch }) => leaderEpoch);
     expect(epochs(second.hub)).toEqual([1, 1]);
     await second.metaStore.transact({ delete: [`leaders/${topic.topicId}`] });
     await second.close();
@@ -399,7 +403,7 @@ describe('starting', () => {
     expect(epochs(third.hub)).toEqual([2, 2]);
   });
 
-  test('gives a topic its files when a crash came between the decision and them', async () => {
+  test('creates the files of a topic whose creation a crash interrupted', async () => {
     const directory = temporaryDirectory();
     const { hub, metaStore } = await openTestHub(directory);
     const { record } = await createTopic(hub, 't', 2);
@@ -412,7 +416,7 @@ describe('starting', () => {
     expect(restarted.hub.faults()).toEqual([]);
   });
 
-  test('fails with a sentence when a declared topic cannot be made', async () => {
+  test('fails when a declared topic cannot be created', async () => {
     const declaredTopics = [{ name: 'a', partitions: 1, config: { preallocate: 'maybe' } }];
     await expect(openTestHub(temporaryDirectory(), { declaredTopics })).rejects.toMatchObject({
       code: 'declared-topic',
@@ -420,7 +424,7 @@ describe('starting', () => {
     });
   });
 
-  test('a partition that does not open answers with why, and the others serve', async () => {
+  test('a partition that fails to open reports the error while the others work', async () => {
     const directory = temporaryDirectory();
     const first = await openTestHub(directory);
     const topic = await createTopic(first.hub, 't', 2);
@@ -430,17 +434,17 @@ describe('starting', () => {
     rmSync(bad, { recursive: true });
     writeFileSync(bad, 'a file');
     const { hub, log } = await openTestHub(directory);
-    const [broken, whole] = hub.topics.get('t')!.partitions;
+    const [broken, healthy] = hub.topics.get('t')!.partitions;
     expect(await append(broken!, 'b')).toMatchObject({ refused: 'storage' });
     expect(hub.cluster.leaderOf('t', 0)).toBe(-1);
     expect(hub.faults()).toEqual(['partition t-0 could not be opened']);
     expect(log.events('error')).toContain('partition-not-opened');
-    expect(await readTexts(hub, whole!)).toEqual(['a']);
-    expect(await append(whole!, 'b')).toMatchObject({ baseOffset: 1 });
+    expect(await readTexts(hub, healthy!)).toEqual(['a']);
+    expect(await append(healthy!, 'b')).toMatchObject({ baseOffset: 1 });
   });
 });
 
-test('a topic that only the files know of, its entry in the MetaStore being lost, is told at the start', async () => {
+test('startup logs a topic that has files but no metadata', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   await createTopic(first.hub, 'kept');
