@@ -278,8 +278,7 @@ describe('stopping', () => {
     await once(socket, 'connect');
     socket.write('GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n');
     await once(socket, 'data');
-    await server.close();
-    await once(socket.resume(), 'close');
+    await Promise.all([once(socket.resume(), 'close'), server.close()]);
     await expect(fetch(server.url)).rejects.toThrow();
   });
 
@@ -288,7 +287,6 @@ describe('stopping', () => {
     const socket = connect(server.port, '127.0.0.1');
     await once(socket, 'connect');
     socket.write('GET /health/live HTTP/1.1\r\nHost:');
-    await server.close();
-    await once(socket.resume(), 'close');
+    await Promise.all([once(socket.resume(), 'close'), server.close()]);
   });
 });
