@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { OpenAPIV3 } from 'openapi-types';
+import { APIS } from '../../protocols/kafka/apis.ts';
 import { ERROR_STATUS } from '../../src/admin/http/errors.ts';
 import { configSchema } from '../../src/config/schema.ts';
 import { type SchemaNode, schemaTree } from '../../src/config/schema-tree.ts';
@@ -10,11 +11,15 @@ import { DEFINITIONS } from '../../src/hub/topics/config-definitions.ts';
 import { EVENTS, LOGGERS } from '../../src/logging/events.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from '../../src/metrics/definitions.ts';
 import { startPolylog } from '../../src/polylog.ts';
+import { renderApiTable } from '../protocols/kafka/api-table.ts';
+import { differences, packetTable, propertyTable, reasonTable } from '../protocols/mqtt/coverage-tables.ts';
 
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
   'docs/admin-api.md': { routes: routeTable, errors: errorTable },
   'docs/configuration.md': { keys: keyTable, 'ignored topic configs': ignoredTopicConfigs },
+  'docs/kafka.md': { apis: () => renderApiTable(APIS) },
   'docs/logging.md': { events: eventTables },
+  'docs/mqtt.md': { packets: packetTable, properties: propertyTable, reasons: reasonTable, differences },
   'docs/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),
