@@ -1,5 +1,4 @@
-// The admin API's HTTP server without its socket: fastify, the JSON schemas, the error answers, what holds for every
-// route. Everything heavy is imported here, so whoever needs no admin API imports none of it.
+// Builds the admin API's fastify server, without binding it. This module holds the heavy imports and is loaded lazily.
 
 import fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 import type { ZodTypeProvider } from 'fastify-type-provider-zod';
@@ -41,7 +40,7 @@ export interface HttpServerOptions {
   readonly target: AdminTarget;
   readonly version: string;
   readonly listener: string;
-  /** Whether requests may ask for it by this Host. */
+  /** Checks a request's Host header. */
   readonly isOwnHost: (header: string | undefined) => boolean;
   readonly log: Log;
   readonly metrics: LazyMetrics;
@@ -51,9 +50,9 @@ export interface HttpServerOptions {
   readonly operations?: Operations;
 }
 
-/** Of routes that say nothing else; what a client sends with a GET is bounded all the same. */
+/** The default body limit, which also applies to GET. */
 const BODY_BYTES_MAX = 64 * 1024;
-/** Request line and headers together; the longest group id that Kafka allows fits, percent-encoded or not. */
+/** Limits the request line and headers. Fits the longest Kafka group ID, percent-encoded. */
 const HEADER_BYTES_MAX = 128 * 1024;
 const REQUEST_TIMEOUT_MS = 30_000;
 const IDLE_TIMEOUT_MS = 75_000;
@@ -68,33 +67,33 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
     http: { maxHeaderSize: HEADER_BYTES_MAX, headersTimeout: REQUEST_TIMEOUT_MS },
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
     forceCloseConnections: 'idle',
-    frameworkErrors: (error, request, reply) => answerError(options.log, error, request, reply),
+    frameworkErrors: (error, request, reply) => sendError(options.log, error, request, reply),
     clientErrorHandler: (error, socket) => {
       if (!socket.writable) return;
-      const refusal = parserError(error.code);
-      const body = JSON.stringify(errorBody(refusal));
-      const head = `HTTP/1.1 ${refusal.status} ${refusal.code}\r\nContent-Type: application/json; charset=utf-8\r\n`;
+      const rejection = parserError(error.code);
+      const body = JSON.stringify(errorBody(rejection));
+      const head = `HTTP/1.1 ${rejection.status} ${rejection.code}\r\nContent-Type: application/json; charset=utf-8\r\n`;
       socket.end(`${head}Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`);
     },
   }).withTypeProvider<ZodTypeProvider>();
 
-  server.setErrorHandler((error, request, reply) => answerError(options.log, error, request, reply));
+  server.setErrorHandler((error, request, reply) => sendError(options.log, error, request, reply));
   const routeMethods = new RouteMethods();
   guardEveryRequest(server, options, routeMethods);
-  takeBodies(server);
+  addBodyParsers(server);
   watchRequests(server, options.counters);
-  watchRoutes(server, routeMethods);
+  trackRoutes(server, routeMethods);
   addRoutes(server, options);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
-    const hint = 'the routes are in /api/v1/openapi.json';
-    throw new AdminError('not_found', `there is nothing at ${pathOf(request)}`, { hint });
+    const hint = 'see /api/v1/openapi.json for the available routes';
+    throw new AdminError('not_found', `no route matches ${pathOf(request)}`, { hint });
   });
   await server.ready();
   return server;
 }
 
 function addRoutes(server: HttpServer, options: HttpServerOptions): void {
-  const { target, version, slots, operations = {} } = options;
+  const { target, version, slots: limits, operations = {} } = options;
   healthRoutes(server, target);
   infoRoutes(server, target, version);
   metricsRoutes(server, target, options.metrics);
@@ -103,10 +102,10 @@ function addRoutes(server: HttpServer, options: HttpServerOptions): void {
   topicRoutes(server, target);
   topicOffsetRoutes(server, target);
   topicPartitionRoutes(server, target);
-  recordRoutes(server, target, slots);
-  produceRoutes(server, target, slots);
-  recordRoute(server, target, slots);
-  tailRoute(server, target, slots);
+  recordRoutes(server, target, limits);
+  produceRoutes(server, target, limits);
+  recordRoute(server, target, limits);
+  tailRoute(server, target, limits);
   groupRoutes(server, target);
   groupOffsetRoutes(server, target);
   transactionRoutes(server, target);
@@ -116,70 +115,71 @@ function addRoutes(server: HttpServer, options: HttpServerOptions): void {
   mqttRetainedRoutes(server, target);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);
-  openApiRoute(server, version, (second) => addRoutes(second, options));
+  openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options));
 }
 
 function guardEveryRequest(server: HttpServer, options: HttpServerOptions, routeMethods: RouteMethods): void {
-  const { listener, isOwnHost, authorize = letEveryoneIn } = options;
-  // Declared before use so that all requests have one shape; the hook below sets it first thing.
+  const { listener, isOwnHost: isHostAllowed, authorize = letEveryoneIn } = options;
+  // Declaring the property gives all requests the same hidden class.
   server.decorateRequest('principal');
   server.addHook('onRequest', async (request, reply) => {
     request.principal = anonymous(listener, request.ip);
     reply.header('cache-control', 'no-store').header('x-content-type-options', 'nosniff');
-    refuseLargeBody(request, reply);
-    refuseTwoHosts(request, reply);
-    if (!isOwnHost(request.headers.host)) throw misdirected(request, listener);
-    refuseWebPages(request);
+    checkBodySize(request, reply);
+    checkSingleHost(request, reply);
+    if (!isHostAllowed(request.headers.host)) throw hostNotAllowed(request, listener);
+    checkBrowserRequest(request);
     authorize(request.principal, request.routeOptions.config.role ?? 'viewer');
-    if (request.is404) refuseOtherMethod(request, reply, routeMethods);
+    if (request.is404) checkMethod(request, reply, routeMethods);
   });
 }
 
-/** Whoever passed the request on may have looked at the other one (RFC 9112 §3.2); Node takes the first. */
-function refuseTwoHosts({ raw: { rawHeaders } }: FastifyRequest, reply: FastifyReply): void {
-  const hosts = rawHeaders.filter((each, at) => at % 2 === 0 && each.toLowerCase() === 'host');
+/** Node uses the first Host header, but a proxy may have checked another (RFC 9112 §3.2). */
+function checkSingleHost({ raw: { rawHeaders } }: FastifyRequest, reply: FastifyReply): void {
+  const hosts = rawHeaders.filter((name, index) => index % 2 === 0 && name.toLowerCase() === 'host');
   if (hosts.length < 2) return;
   reply.header('connection', 'close');
-  throw new AdminError('invalid_request', 'there is more than one header Host', { field: 'host' });
+  throw new AdminError('invalid_request', 'duplicate Host header', { field: 'host' });
 }
 
-function misdirected({ headers }: FastifyRequest, listener: string): AdminError {
-  return new AdminError('misdirected_request', `this is not ${String(headers.host).slice(0, 200)}`, {
-    hint: `ask for 127.0.0.1 or localhost, or add the name to \`hosts\` of [[listener]] "${listener}"`,
-  });
+function hostNotAllowed({ headers }: FastifyRequest, listener: string): AdminError {
+  return new AdminError(
+    'misdirected_request',
+    `Host "${String(headers.host).slice(0, 200)}" is not allowed`,
+    {
+      hint: `use 127.0.0.1 or localhost, or add the name to \`hosts\` of [[listener]] "${listener}"`,
+    },
+  );
 }
 
-/**
- * A page from anywhere can send a request to this machine, and browsers say that it is one, and whether it is from
- * elsewhere (Fetch Metadata): it may change nothing, and one from elsewhere may not even keep the hub busy with reading.
- */
-function refuseWebPages({ method, headers }: FastifyRequest): void {
+/** Prevents CSRF using Origin and Fetch Metadata. Browsers may not write, and other sites may not trigger reads. */
+function checkBrowserRequest({ method, headers }: FastifyRequest): void {
   const { origin, 'sec-fetch-site': site, 'sec-fetch-mode': mode } = headers;
   const isRead = method === 'GET' || method === 'HEAD';
   if (!isRead && (origin !== undefined || site !== undefined)) {
-    throw new AdminError('forbidden', 'web pages may not change anything', {
-      hint: 'leave out the header Origin',
+    throw new AdminError('forbidden', 'write requests from browsers are not allowed', {
+      hint: 'omit the Origin and Sec-Fetch-Site headers',
     });
   }
-  const isFromElsewhere = site === 'cross-site' || site === 'same-site';
-  // Whoever follows a link is shown what is behind it, and the page that had the link is not.
-  if (isFromElsewhere && mode !== 'navigate') {
-    throw new AdminError('forbidden', 'web pages of other sites may not read anything');
+  const isCrossSite = site === 'cross-site' || site === 'same-site';
+  // Navigation is safe: the linking page cannot read the response.
+  if (isCrossSite && mode !== 'navigate') {
+    throw new AdminError('forbidden', 'cross-site requests are not allowed');
   }
 }
 
-/** Fastify reads no body of a GET, so its own limit does not see one. */
-function refuseLargeBody(request: FastifyRequest, reply: FastifyReply): void {
+/** fastify does not read the body of a GET, so its own limit does not apply. */
+function checkBodySize(request: FastifyRequest, reply: FastifyReply): void {
   const { 'content-length': length, 'transfer-encoding': encoding } = request.headers;
-  const isOpenEnded = encoding !== undefined;
+  const isChunked = encoding !== undefined;
   const isTooLarge = Number(length ?? 0) > (request.routeOptions.bodyLimit ?? BODY_BYTES_MAX);
-  // What is not read must not be drained either: the connection ends with the answer.
-  if (isOpenEnded || isTooLarge) reply.header('connection', 'close');
-  if (isTooLarge) throw new AdminError('payload_too_large', 'the body is larger than this route takes');
+  // Closes the connection instead of draining an unread body.
+  if (isChunked || isTooLarge) reply.header('connection', 'close');
+  if (isTooLarge) throw new AdminError('payload_too_large', 'the request body is too large');
 }
 
-/** JSON is parsed, but for routes that want its text; a line a record is for those alone. */
-function takeBodies(server: HttpServer): void {
+/** Parses JSON bodies. `rawBody` routes receive the bytes instead, and also accept NDJSON. */
+function addBodyParsers(server: HttpServer): void {
   const parseJson = server.getDefaultJsonParser('error', 'error');
   server.removeContentTypeParser(['application/json', 'text/plain']);
   server.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body: Buffer, done) => {
@@ -198,38 +198,38 @@ function takeBodies(server: HttpServer): void {
   });
 }
 
-/** @throws when a route is registered without a role: forgetting one must not open a door. */
-function watchRoutes(server: HttpServer, routeMethods: RouteMethods): void {
+/** Records each route's methods. A route without a role throws, so that none is left unprotected. */
+function trackRoutes(server: HttpServer, routeMethods: RouteMethods): void {
   server.addHook('onRoute', (route) => {
-    if (route.config?.role === undefined) throw new TypeError(`route ${route.url} names no role`);
+    if (route.config?.role === undefined) throw new TypeError(`route ${route.url} declares no role`);
     routeMethods.add(route.url, [route.method].flat());
   });
 }
 
-/** 405 with the methods that there are, before a body is read; where there is no such path, nothing. */
-function refuseOtherMethod(request: FastifyRequest, reply: FastifyReply, routeMethods: RouteMethods): void {
+/** Responds with 405, before reading the body, if the path exists for other methods. */
+function checkMethod(request: FastifyRequest, reply: FastifyReply, routeMethods: RouteMethods): void {
   const path = pathOf(request);
-  const methods = routeMethods.of(request.url.split('?', 1)[0]!); // before the first there is one
+  const methods = routeMethods.of(request.url.split('?', 1)[0]!);
   if (methods.length === 0) return;
   const allowed = methods.join(', ');
   reply.header('allow', allowed).header('connection', 'close');
-  throw new AdminError('method_not_allowed', `${request.method} is not for ${path}`, {
-    hint: `it takes ${allowed}`,
+  throw new AdminError('method_not_allowed', `${request.method} is not allowed for ${path}`, {
+    hint: `allowed methods: ${allowed}`,
   });
 }
 
-function answerError(log: Log, error: unknown, request: FastifyRequest, reply: FastifyReply): FastifyReply {
+function sendError(log: Log, error: unknown, request: FastifyRequest, reply: FastifyReply): FastifyReply {
   const known = knownError(error);
   if (!known || known.code === 'storage') {
     log.error('admin-request-failed', { method: request.method, route: request.routeOptions?.url, error });
   }
-  const answer = known ?? new AdminError('internal', 'the hub failed to answer; its log has the reason');
-  if (answer.code === 'too_many_requests') reply.header('retry-after', '1');
+  const adminError = known ?? new AdminError('internal', "internal error; see the hub's log");
+  if (adminError.code === 'too_many_requests') reply.header('retry-after', '1');
   return reply
-    .code(answer.status)
+    .code(adminError.status)
     .type('application/json; charset=utf-8')
     .serializer(JSON.stringify)
-    .send(errorBody(answer));
+    .send(errorBody(adminError));
 }
 
 function pathOf(request: { readonly url: string }): string {

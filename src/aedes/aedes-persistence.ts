@@ -1,5 +1,4 @@
-// An aedes persistence over the hub's store: what a client must find again is on disk before aedes goes on. Its methods are
-// those of aedes-persistence's own, the asynchronous one.
+// Implements the asynchronous aedes-persistence interface on the hub's store.
 import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import type { Hub, StateRecord } from '../../protocols/port/index.ts';
@@ -24,20 +23,20 @@ export interface AedesClient {
   readonly id: string;
 }
 
-/** What of a broker is needed here. */
+/** The members of an aedes broker that the store uses. */
 export interface AedesBroker {
   readonly id: string;
   publish(packet: AedesPacket, done: (error?: Error | null) => void): void;
 }
 
 export interface PersistenceOptions {
-  /** Of the emitter that the same broker has. */
+  /** Shared with the broker's emitter. */
   readonly deliveries?: Deliveries;
   readonly pipeline?: PublishPipeline;
   readonly onSetup?: (broker: AedesBroker) => void;
 }
 
-type Decided = AedesSubscription | null;
+type SubscriptionChange = AedesSubscription | null;
 
 export class LogPersistence {
   readonly #state: AedesState;
@@ -49,8 +48,8 @@ export class LogPersistence {
   /** Queue entries whose deletion has begun. */
   readonly #acknowledged = new WeakSet<QueueEntry>();
   #broker: AedesBroker | undefined;
-  /** Subscriptions that are being written, by client and filter; null = one that goes. */
-  readonly #decided = new Map<string, Map<string, Decided>>();
+  /** Subscription changes being written, by client and filter. Null is a removal. */
+  readonly #pendingChanges = new Map<string, Map<string, SubscriptionChange>>();
   #destroyed = false;
 
   private constructor(state: AedesState, { deliveries, pipeline, onSetup }: PersistenceOptions) {
@@ -60,7 +59,7 @@ export class LogPersistence {
     this.#onSetup = onSetup ?? (() => undefined);
   }
 
-  /** @param topic the internal topic that has its state. */
+  /** @param topic the internal topic that stores the state */
   static async open(hub: Hub, topic: string, options: PersistenceOptions = {}): Promise<LogPersistence> {
     return new LogPersistence(await AedesState.open(hub, topic), options);
   }
@@ -74,13 +73,11 @@ export class LogPersistence {
     this.#onSetup(broker);
   }
 
-  /** What is on disk stays: another process, or the next start, finds it. */
+  /** Leaves the stored state intact. */
   async destroy(): Promise<void> {
     if (this.#destroyed) throw new Error('destroyed called twice!');
     this.#destroyed = true;
   }
-
-  // ---------------------------------------------------------------------------------------------------- retained
 
   async storeRetained(packet: AedesPacket): Promise<void> {
     const { topic = '', payload } = packet;
@@ -93,18 +90,16 @@ export class LogPersistence {
     return this.createRetainedStreamCombi([pattern]);
   }
 
-  /** Each message once, however many patterns match it. */
+  /** Yields each message once, even if several patterns match it. */
   createRetainedStreamCombi(patterns: readonly string[]): Readable {
     const tree = new FilterTree<string>();
     for (const pattern of patterns) tree.add(pattern, pattern);
-    return Readable.from(this.#packetsOf(retainedMatching(this.#state.retained, tree)));
+    return Readable.from(this.#readPackets(retainedMatching(this.#state.retained, tree)));
   }
 
-  // ----------------------------------------------------------------------------------------------- subscriptions
-
-  /** What the client has already, just so, is not written again. */
+  /** Skips subscriptions that are already stored with the same options. */
   async addSubscriptions({ id }: AedesClient, added: readonly AedesSubscription[]): Promise<void> {
-    const changes = new Map<string, Decided>();
+    const changes = new Map<string, SubscriptionChange>();
     for (const { topic, qos, rh, rap, nl, subscriptionIdentifier } of added) {
       const subscription = { topic, qos, rh, rap, nl, subscriptionIdentifier };
       if (this.#isStored(id, subscription)) changes.delete(topic);
@@ -124,12 +119,14 @@ export class LogPersistence {
   }
 
   async subscriptionsByClient({ id }: AedesClient): Promise<AedesSubscription[]> {
-    return [...(this.#state.subscriptions.get(id)?.values() ?? [])].map((each) => ({ ...each }));
+    return [...(this.#state.subscriptions.get(id)?.values() ?? [])].map((subscription) => ({
+      ...subscription,
+    }));
   }
 
-  /** Those for which messages wait. */
+  /** Returns the matching QoS 1 and 2 subscriptions. */
   async subscriptionsByTopic(topic: string): Promise<QueuedSubscription[]> {
-    return this.#state.queued.match(topic).map((each) => ({ ...each }));
+    return this.#state.queued.match(topic).map((subscription) => ({ ...subscription }));
   }
 
   async countOffline(): Promise<{ readonly subsCount: number; readonly clientsCount: number }> {
@@ -138,30 +135,30 @@ export class LogPersistence {
 
   getClientList(topic: string): Readable {
     const { subscriptions } = this.#state;
-    return Readable.from([...subscriptions].flatMap(([id, own]) => (own.has(topic) ? [id] : [])));
+    return Readable.from([...subscriptions].flatMap(([id, filters]) => (filters.has(topic) ? [id] : [])));
   }
 
-  /** What the client has, and what it is about to have or to lose: two packets of it may be dealt with at once. */
+  /** Includes pending changes, because aedes can process two packets of one client concurrently. */
   #filtersOf(id: string): ReadonlySet<string> {
     return new Set([
       ...(this.#state.subscriptions.get(id)?.keys() ?? []),
-      ...(this.#decided.get(id)?.keys() ?? []),
+      ...(this.#pendingChanges.get(id)?.keys() ?? []),
     ]);
   }
 
   #isStored(id: string, subscription: AedesSubscription): boolean {
     const { topic } = subscription;
-    if (this.#decided.get(id)?.has(topic) === true) return false;
+    if (this.#pendingChanges.get(id)?.has(topic) === true) return false;
     const stored = this.#state.subscriptions.get(id)?.get(topic);
     return stored !== undefined && subscriptionText(stored) === subscriptionText(subscription);
   }
 
-  /** All of them or none. What is being written to one client keeps its order. */
-  async #writeSubscriptions(id: string, changes: ReadonlyMap<string, Decided>): Promise<void> {
+  /** Writes the changes atomically. Writes for one client keep their order. */
+  async #writeSubscriptions(id: string, changes: ReadonlyMap<string, SubscriptionChange>): Promise<void> {
     if (changes.size === 0) return;
-    const decided = this.#decided.get(id) ?? new Map<string, Decided>();
-    this.#decided.set(id, decided);
-    for (const [topic, change] of changes) decided.set(topic, change);
+    const pending = this.#pendingChanges.get(id) ?? new Map<string, SubscriptionChange>();
+    this.#pendingChanges.set(id, pending);
+    for (const [topic, change] of changes) pending.set(topic, change);
     const records = [...changes].map(([topic, change]) => ({
       key: subscriptionKey(id, topic),
       value: change && Buffer.from(subscriptionText(change)),
@@ -169,18 +166,16 @@ export class LogPersistence {
     try {
       await this.#state.write(id, records);
     } finally {
-      for (const [topic, change] of changes) if (decided.get(topic) === change) decided.delete(topic);
-      if (decided.size === 0 && this.#decided.get(id) === decided) this.#decided.delete(id);
+      for (const [topic, change] of changes) if (pending.get(topic) === change) pending.delete(topic);
+      if (pending.size === 0 && this.#pendingChanges.get(id) === pending) this.#pendingChanges.delete(id);
     }
   }
-
-  // ---------------------------------------------------------------------------------------------------- outgoing
 
   async outgoingEnqueue(subscription: { readonly clientId: string }, packet: AedesPacket): Promise<void> {
     await this.#enqueue([subscription.clientId], queuedPacket(packet));
   }
 
-  /** Once for each client, however many of its subscriptions match; what waits for one client keeps its order. */
+  /** Queues the message once per client, even if several of its subscriptions match. */
   async outgoingEnqueueCombi(
     subscriptions: readonly { readonly clientId: string }[],
     packet: AedesPacket,
@@ -208,7 +203,7 @@ export class LogPersistence {
     );
   }
 
-  /** A message has got its identifier, or PUBREL has taken its place. */
+  /** Stores a queued message's packet identifier, or replaces the message with its PUBREL. */
   async outgoingUpdate(client: AedesClient, packet: AedesPacket): Promise<void> {
     const { messageId } = packet;
     const connection = connectionOf(client);
@@ -260,8 +255,8 @@ export class LogPersistence {
   }
 
   /**
-   * The client has acknowledged it. A message without an identifier is one that aedes passes over, for the client has it by
-   * another of its subscriptions: there is no second entry for that. @returns undefined when there is none such.
+   * Removes and returns an acknowledged message. aedes also calls this without a packet identifier when it skips a
+   * duplicate from overlapping subscriptions; such a duplicate has no queue entry.
    */
   async outgoingClearMessageId(
     { id }: AedesClient,
@@ -281,12 +276,12 @@ export class LogPersistence {
     }
   }
 
-  /** The client's queue. When a session resumes, messages that reach it by live delivery are left out. */
+  /** Streams the client's queue. When a session resumes, messages that will be delivered live are omitted. */
   outgoingStream(client: AedesClient): Readable {
     const entries = this.#state.outgoing.get(client.id)?.entries() ?? [];
     const connection = connectionOf(client);
     if (!connection?.client.connecting || connection.client.clean)
-      return Readable.from(this.#packetsOf(entries));
+      return Readable.from(this.#readPackets(entries));
     const backlog = entries.filter((entry) => !this.#pipeline.isUndelivered(entry));
     return Readable.from(this.#replay(connection, backlog));
   }
@@ -299,11 +294,9 @@ export class LogPersistence {
       if (entry === undefined || claimed.has(entry.number) || this.#acknowledged.has(entry)) continue;
       // Numbers restart when a queue empties, so this may be a newer message.
       if (entry.messageId === undefined && entry !== queued) continue;
-      yield* this.#packetsOf([entry]);
+      yield* this.#readPackets([entry]);
     }
   }
-
-  // ---------------------------------------------------------------------------------------------------- incoming
 
   async incomingStorePacket(client: AedesClient, packet: AedesPacket): Promise<void> {
     const { id } = client;
@@ -350,7 +343,7 @@ export class LogPersistence {
     { id }: AedesClient,
     { messageId = -1 }: Pick<AedesPacket, 'messageId'>,
   ): Promise<void> {
-    // Forgotten before the write: aedes sends PUBCOMP even if that fails, and the client then reuses the identifier.
+    // Removed before the write: aedes sends PUBCOMP even if that fails, and the client then reuses the identifier.
     if (this.#state.incoming.get(id)?.delete(messageId) !== true) {
       throw new AedesStoreError('no-such-packet', 'no such packet');
     }
@@ -368,9 +361,7 @@ export class LogPersistence {
     if (records.length > 0) await this.#state.write(id, records);
   }
 
-  // ------------------------------------------------------------------------------------------------------- wills
-
-  /** As aedes' own does, it notes in the packet whose it is. */
+  /** Sets `brokerId` and `clientId` on the packet, as aedes-persistence does. */
   async putWill({ id }: AedesClient, packet: AedesPacket): Promise<void> {
     packet.brokerId = this.#broker?.id;
     packet.clientId = id;
@@ -387,17 +378,17 @@ export class LogPersistence {
     return will;
   }
 
-  /** Wills of brokers that are not among these. */
+  /** Streams the wills of brokers that are not listed in `brokers`. */
   streamWill(brokers: Readonly<Record<string, unknown>> = {}): Readable {
     const isAlive = ({ brokerId }: AedesPacket): boolean => Boolean(brokers[brokerId ?? '']);
     return Readable.from([...this.#state.wills.values()].filter((will) => !isAlive(will)));
   }
 
-  async *#packetsOf(places: Iterable<Stored & { readonly messageId?: number | undefined }>) {
-    for (const place of places) {
-      const packet = await this.#state.read(place);
+  async *#readPackets(positions: Iterable<Stored & { readonly messageId?: number | undefined }>) {
+    for (const position of positions) {
+      const packet = await this.#state.read(position);
       if (packet === undefined) continue;
-      yield 'messageId' in place ? withMessageId(packet, place.messageId) : packet;
+      yield 'messageId' in position ? withMessageId(packet, position.messageId) : packet;
     }
   }
 }
@@ -406,5 +397,5 @@ function* retainedMatching(
   retained: ReadonlyMap<string, Stored>,
   tree: FilterTree<string>,
 ): Generator<Stored> {
-  for (const [topic, place] of retained) if (tree.match(topic).length > 0) yield place;
+  for (const [topic, position] of retained) if (tree.match(topic).length > 0) yield position;
 }

@@ -1,5 +1,5 @@
-// The state of an aedes broker in a table of the hub, and what memory keeps of it: subscriptions and wills whole, of messages
-// where they lie. Whatever is written is on disk when the promise resolves, and memory shows it then.
+// An aedes broker's state table and its in-memory index. Subscriptions and wills are held in full, messages only by
+// position. Memory is updated when a write is durable.
 import type { Hub, StateRecord, StateTable } from '../../protocols/port/index.ts';
 import { EarlierSubscriptions } from './earlier-subscriptions.ts';
 import { FilterTree } from './filter-tree.ts';
@@ -14,18 +14,18 @@ import {
   readRetainedKey,
 } from './state-records.ts';
 
-/** A message in the table. */
+/** The position of a message in the state table. */
 export interface Stored {
   readonly partition: number;
   readonly offset: number;
 }
 
-/** A subscription at QoS 1 or 2: messages wait for its client. */
+/** A QoS 1 or 2 subscription, for which messages are queued. */
 export interface QueuedSubscription extends Omit<AedesSubscription, 'subscriptionIdentifier'> {
   readonly clientId: string;
 }
 
-/** Why the hub has not taken something. */
+/** A failure of the aedes persistence or emitter. */
 export class AedesStoreError extends Error {
   readonly code: string;
 
@@ -40,53 +40,52 @@ export class AedesState {
   readonly retained = new Map<string, Stored>();
   /** By client, then by filter. */
   readonly subscriptions = new Map<string, Map<string, AedesSubscription>>();
-  /** Those at QoS 1 and 2. */
   readonly queued = new FilterTree<QueuedSubscription>();
   queuedCount = 0;
   readonly outgoing = new Map<string, OutgoingQueue>();
   /** By client, then by message identifier. */
   readonly incoming = new Map<string, Map<number, Stored>>();
   readonly wills = new Map<string, AedesPacket>();
-  readonly #earlier = new EarlierSubscriptions();
+  readonly #legacy = new EarlierSubscriptions();
   #table: StateTable | undefined;
 
-  /** @param topic an internal topic of the hub. Resolves when what there is has been read. */
+  /** Loads the state from an internal topic. */
   static async open(hub: Hub, topic: string): Promise<AedesState> {
     const state = new AedesState();
     state.#table = await hub.stateTable({
       topic,
       apply: (partition, key, value, offset) => state.#apply(partition, key, value, offset),
     });
-    for (const { clientId, records } of state.#earlier.rewritten()) await state.write(clientId, records);
+    for (const { clientId, records } of state.#legacy.rewritten()) await state.write(clientId, records);
     return state;
   }
 
-  /** All of it at once, or nothing. @param id whose records they are: a client's, or a topic's */
+  /** Writes the records atomically. `id`, a client ID or topic, selects the partition. */
   async write(id: string, records: readonly StateRecord[]): Promise<void> {
-    const refused = await this.#opened.write(this.#opened.partitionOf(id), records);
-    if (refused !== undefined) throw new AedesStoreError(refused.refused, refused.message);
+    const rejection = await this.#openTable.write(this.#openTable.partitionOf(id), records);
+    if (rejection !== undefined) throw new AedesStoreError(rejection.refused, rejection.message);
   }
 
-  /** Undefined when it is gone. */
+  /** Returns undefined if the record no longer exists. */
   async read({ partition, offset }: Stored): Promise<AedesPacket | undefined> {
-    const record = await this.#opened.read(partition, offset);
+    const record = await this.#openTable.read(partition, offset);
     return record === undefined || record.value === null ? undefined : decodePacket(record.value);
   }
 
-  /** Forgets a queue that has nothing. */
+  /** Removes the client's queue if it is idle. */
   releaseQueue(clientId: string): void {
     if (this.outgoing.get(clientId)?.isIdle === true) this.outgoing.delete(clientId);
   }
 
   queueOf(clientId: string): OutgoingQueue {
-    const known = this.outgoing.get(clientId);
-    if (known !== undefined) return known;
+    const existing = this.outgoing.get(clientId);
+    if (existing !== undefined) return existing;
     const queue = new OutgoingQueue();
     this.outgoing.set(clientId, queue);
     return queue;
   }
 
-  get #opened(): StateTable {
+  get #openTable(): StateTable {
     if (this.#table === undefined) throw new Error('the table is not open yet');
     return this.#table;
   }
@@ -102,7 +101,7 @@ export class AedesState {
         this.#applySubscription(readClientKey(key), value);
         return;
       case KIND.EARLIER_SUBSCRIPTIONS:
-        this.#earlier.apply(key, value);
+        this.#legacy.apply(key, value);
         return;
       case KIND.WILL: {
         const { clientId } = readClientKey(key);
@@ -116,45 +115,44 @@ export class AedesState {
       case KIND.OUTGOING:
         this.#applyOutgoing(readClientKey(key), value, { partition, offset });
         return;
-      // Any other is of a later version, and stays as it is.
+      // Other kinds come from a newer version and are ignored.
     }
   }
 
   #applySubscription({ clientId, rest }: ClientKey, value: Buffer | null): void {
     const filter = rest.toString('utf8');
-    const own = this.subscriptions.get(clientId) ?? new Map<string, AedesSubscription>();
-    if ((own.get(filter)?.qos ?? 0) > 0) {
-      this.queued.remove(filter, (each) => each.clientId === clientId);
+    const entries = this.subscriptions.get(clientId) ?? new Map<string, AedesSubscription>();
+    if ((entries.get(filter)?.qos ?? 0) > 0) {
+      this.queued.remove(filter, (entry) => entry.clientId === clientId);
       this.queuedCount--;
     }
     if (value === null) {
-      own.delete(filter);
-      if (own.size === 0) this.subscriptions.delete(clientId);
+      entries.delete(filter);
+      if (entries.size === 0) this.subscriptions.delete(clientId);
       return;
     }
-    // Written here alone.
     const subscription = JSON.parse(value.toString('utf8')) as AedesSubscription;
-    own.set(filter, subscription);
-    this.subscriptions.set(clientId, own);
+    entries.set(filter, subscription);
+    this.subscriptions.set(clientId, entries);
     if (subscription.qos === 0) return;
     const { subscriptionIdentifier: _, ...queued } = subscription;
     this.queued.add(filter, { clientId, ...queued });
     this.queuedCount++;
   }
 
-  #applyIncoming(owner: ClientKey, stored: Stored | undefined): void {
-    const { clientId } = owner;
-    const number = numberOf(owner);
-    const own = this.incoming.get(clientId) ?? new Map<number, Stored>();
-    if (stored === undefined) own.delete(number);
-    else own.set(number, stored);
-    if (own.size === 0) this.incoming.delete(clientId);
-    else this.incoming.set(clientId, own);
+  #applyIncoming(key: ClientKey, stored: Stored | undefined): void {
+    const { clientId } = key;
+    const number = numberOf(key);
+    const entries = this.incoming.get(clientId) ?? new Map<number, Stored>();
+    if (stored === undefined) entries.delete(number);
+    else entries.set(number, stored);
+    if (entries.size === 0) this.incoming.delete(clientId);
+    else this.incoming.set(clientId, entries);
   }
 
-  #applyOutgoing(owner: ClientKey, value: Buffer | null, stored: Stored): void {
-    const { clientId } = owner;
-    const number = numberOf(owner);
+  #applyOutgoing(key: ClientKey, value: Buffer | null, stored: Stored): void {
+    const { clientId } = key;
+    const number = numberOf(key);
     const queue = this.queueOf(clientId);
     if (value === null) {
       queue.delete(number);

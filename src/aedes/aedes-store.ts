@@ -1,4 +1,4 @@
-// `polylog/aedes`: what an aedes application gives its broker instead of its own persistence and emitter. See README.md.
+// The `polylog/aedes` entry point: a persistence and an emitter for aedes. See docs/aedes.md.
 import type { Hub, MessagingDirectory } from '../../protocols/port/index.ts';
 import { type AedesBroker, LogPersistence } from './aedes-persistence.ts';
 import { AedesStoreError } from './aedes-state.ts';
@@ -8,14 +8,14 @@ import { LogMessages } from './log-messages.ts';
 import type { AedesPacket } from './packets.ts';
 import { type PublishingBroker, PublishPipeline } from './publish-pipeline.ts';
 
-/** A hub that runs in this process; `startPolylog` of `polylog` gives one. */
+/** An in-process hub, as returned by `startPolylog`. */
 export interface AedesHub {
   readonly hub: Hub;
   readonly messaging: MessagingDirectory;
 }
 
 export interface AedesStoreOptions extends EmitterOptions {
-  /** Internal topic with the state of the broker: another for each of several brokers on one hub. */
+  /** The internal topic for the broker's state. Brokers that share a hub need different topics. */
   readonly stateTopic?: string;
 }
 
@@ -26,12 +26,12 @@ export interface AedesStore {
 
 const STATE_TOPIC = '__aedes_state';
 
-/** Resolves when what is stored has been read. Rejects when the hub cannot. */
+/** Resolves when the stored state has been loaded. */
 export async function openAedesStore(
   polylog: AedesHub,
   options: AedesStoreOptions = {},
 ): Promise<AedesStore> {
-  const { stateTopic = STATE_TOPIC, ...emitter } = options;
+  const { stateTopic = STATE_TOPIC, ...emitterOptions } = options;
   let broker: AedesBroker | undefined;
   const deliveries = new Deliveries();
   const pipeline = new PublishPipeline();
@@ -39,30 +39,37 @@ export async function openAedesStore(
   const persistence = await LogPersistence.open(polylog.hub, stateTopic, {
     deliveries,
     pipeline,
-    onSetup: (own) => {
-      broker = own;
-      if (emitsThrough(own, mq)) pipeline.attach(own, (packet) => skipsLog(packet, logBrokerId));
+    onSetup: (aedes) => {
+      broker = aedes;
+      if (emitsThrough(aedes, mq)) pipeline.attach(aedes, (packet) => skipsLog(packet, logBrokerId));
     },
   });
-  const mq = openEmitter(polylog, emitter, { deliveries, pipeline, logBrokerId, brokerOf: () => broker });
+  const mq = openEmitter(polylog, emitterOptions, {
+    deliveries,
+    pipeline,
+    logBrokerId,
+    brokerOf: () => broker,
+  });
   return { persistence, mq };
 }
 
-/** What an emitter shares with the persistence of the same broker. */
-interface Shared {
+/** State shared by the emitter and the persistence of one broker. */
+interface SharedState {
   readonly deliveries: Deliveries;
   readonly pipeline?: PublishPipeline;
   /** The `brokerId` of messages that come from the log. */
   readonly logBrokerId?: string;
-  /** What messages from the log are given to, so that they wait for clients that are away; else they go to listeners. */
+  /**
+   * Messages from the log go through this broker, which queues them for offline clients, or else straight to listeners.
+   */
   brokerOf(): AedesBroker | undefined;
 }
 
-/** An emitter alone. */
+/** Creates an emitter, which can be used without the persistence. */
 export function openEmitter(
   { hub, messaging }: AedesHub,
   options: EmitterOptions = {},
-  { deliveries, pipeline, logBrokerId, brokerOf }: Shared = {
+  { deliveries, pipeline, logBrokerId, brokerOf }: SharedState = {
     deliveries: new Deliveries(),
     brokerOf: () => undefined,
   },
@@ -72,7 +79,7 @@ export function openEmitter(
     hub,
     messaging,
     brokerId,
-    onMessage: (packet) => hand(packet, brokerOf(), mq),
+    onMessage: (packet) => dispatch(packet, brokerOf(), mq),
   });
   const mq: LogEmitter = new LogEmitter(
     {
@@ -80,7 +87,7 @@ export function openEmitter(
       deliveries,
       pipeline,
       skipsLog: (message) => skipsLog(message, brokerId),
-      noteOwn: (topic, partition, offset) => messages.own.add(topic, partition, offset),
+      markOwnOffset: (topic, partition, offset) => messages.ownOffsets.add(topic, partition, offset),
       close: () => messages.close(),
     },
     options,
@@ -102,15 +109,14 @@ function emitsThrough(broker: AedesBroker, mq: LogEmitter): broker is AedesBroke
   return 'mq' in broker && broker.mq === mq && 'counter' in broker;
 }
 
-function hand(packet: AedesPacket, broker: AedesBroker | undefined, mq: LogEmitter): Promise<void> {
+function dispatch(packet: AedesPacket, broker: AedesBroker | undefined, mq: LogEmitter): Promise<void> {
   return new Promise((resolve, reject) => {
     const done = (error?: Error | null): void => {
       if (error === undefined || error === null) resolve();
       else reject(error);
     };
     if (broker !== undefined) broker.publish(packet, done);
-    else if (packet.topic !== undefined)
-      mq.emit(packet as AedesPacket & EmittedMessage, done); // it has a topic
-    else reject(new AedesStoreError('invalid', 'a message without a topic'));
+    else if (packet.topic !== undefined) mq.emit(packet as AedesPacket & EmittedMessage, done);
+    else reject(new AedesStoreError('invalid', 'the message has no topic'));
   });
 }

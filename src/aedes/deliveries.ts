@@ -1,11 +1,10 @@
-// Messages on their way to listeners, under numbers in the order in which they go. aedes passes over a message whose number is
-// not above that of the one before, of the same broker; and numbers of its own are given before it waits for the disk, after
-// which another may be the first. The number that a message had is remembered until its listeners are done: by it the
-// queues know the message.
+// Renumbers messages in delivery order. aedes drops a message whose `brokerCounter` is not above the previous one from
+// the same broker, and it assigns counters before disk writes, which can reorder messages. The original identity is
+// kept until the listeners finish, because session queues use it.
 import { randomUUID } from 'node:crypto';
 import type { AedesPacket } from './packets.ts';
 
-/** By what aedes knows a message. */
+/** The fields by which aedes identifies a message. */
 export interface Origin {
   readonly brokerId: string | undefined;
   readonly brokerCounter: number | undefined;
@@ -16,7 +15,7 @@ export class Deliveries {
   #last = 0;
   readonly #origins = new Map<number, Origin>();
 
-  /** The message as listeners get it; what has no number of aedes' stays as it is. */
+  /** Returns the renumbered message. A message without a `brokerCounter` is unchanged. */
   begin<Message extends { readonly [field: string]: unknown }>(message: Message): Message {
     const { brokerId, brokerCounter } = message;
     if (typeof brokerCounter !== 'number') return message;
@@ -28,7 +27,7 @@ export class Deliveries {
     return { ...message, brokerId: this.#id, brokerCounter: number };
   }
 
-  /** Its listeners are done. */
+  /** Called when all listeners have finished. */
   end({ brokerId, brokerCounter }: { readonly [field: string]: unknown }): void {
     if (brokerId === this.#id && typeof brokerCounter === 'number') this.#origins.delete(brokerCounter);
   }
@@ -38,7 +37,7 @@ export class Deliveries {
     return packet.brokerId === this.#id;
   }
 
-  /** What the message was before. */
+  /** Returns the packet's identity before renumbering. */
   originOf(packet: AedesPacket): Origin {
     const { brokerId, brokerCounter = -1 } = packet;
     return (

@@ -1,13 +1,12 @@
-// What is subscribed under topic filters, found by topic: a tree whose edges are the levels of filters. The characters
-// that separate and stand for levels may be others than MQTT's, as an emitter's options say.
+// A trie of topic filters. The separator and wildcards are configurable, as in mqemitter.
 
 export interface FilterSyntax {
   readonly separator: string;
-  /** Fills one level. */
+  /** Matches one level. */
   readonly wildcardOne: string;
-  /** Fills any number of levels, none too, and is the last. */
+  /** Matches zero or more trailing levels. */
   readonly wildcardSome: string;
-  /** Whether `wildcardOne` stands for a level of no characters. */
+  /** Whether `wildcardOne` matches an empty level. */
   readonly matchEmptyLevels: boolean;
 }
 
@@ -44,8 +43,8 @@ export class FilterTree<Value> {
     node.values.push(value);
   }
 
-  /** The first that is one of those; undefined = all of the filter. */
-  remove(filter: string, isOne: ((value: Value) => boolean) | undefined): void {
+  /** Removes the filter's first value that satisfies `predicate`, or all its values without one. */
+  remove(filter: string, predicate: ((value: Value) => boolean) | undefined): void {
     const path: (readonly [Node<Value>, string])[] = [];
     let node: Node<Value> | undefined = this.#root;
     for (const level of filter.split(this.#syntax.separator)) {
@@ -53,9 +52,9 @@ export class FilterTree<Value> {
       node = node.children.get(level);
       if (node === undefined) return;
     }
-    const index = isOne === undefined ? 0 : node.values.findIndex(isOne);
-    if (index >= 0) node.values.splice(index, isOne === undefined ? node.values.length : 1);
-    // Nodes that hold nothing any more go, from the leaf up.
+    const index = predicate === undefined ? 0 : node.values.findIndex(predicate);
+    if (index >= 0) node.values.splice(index, predicate === undefined ? node.values.length : 1);
+    // Prunes empty nodes from the leaf up.
     for (const [parent, level] of path.toReversed()) {
       const child = parent.children.get(level);
       if (child === undefined || child.values.length > 0 || child.children.size > 0) return;
@@ -63,33 +62,33 @@ export class FilterTree<Value> {
     }
   }
 
-  /** What stands behind a wildcard comes before what names its topic. */
+  /** Returns wildcard matches before exact matches. */
   match(topic: string): Value[] {
     const { separator, wildcardOne, wildcardSome, matchEmptyLevels } = this.#syntax;
-    const found: Value[] = [];
+    const matches: Value[] = [];
     let nodes = [this.#root];
     for (const level of topic.split(separator)) {
       const next: Node<Value>[] = [];
       for (const node of nodes) {
-        take(found, node.children.get(wildcardSome));
-        const any = level !== '' || matchEmptyLevels ? node.children.get(wildcardOne) : undefined;
-        if (any !== undefined) next.push(any);
+        collect(matches, node.children.get(wildcardSome));
+        const wildcard = level !== '' || matchEmptyLevels ? node.children.get(wildcardOne) : undefined;
+        if (wildcard !== undefined) next.push(wildcard);
         const exact = node.children.get(level);
-        // A topic may hold the wildcard's own character.
-        if (exact !== undefined && exact !== any && level !== wildcardSome) next.push(exact);
+        // Avoids a double match when a topic level is itself a wildcard character.
+        if (exact !== undefined && exact !== wildcard && level !== wildcardSome) next.push(exact);
       }
       nodes = next;
     }
     for (const node of nodes) {
-      take(found, node.children.get(wildcardSome));
-      for (const value of node.values) found.push(value);
+      collect(matches, node.children.get(wildcardSome));
+      for (const value of node.values) matches.push(value);
     }
-    return found;
+    return matches;
   }
 }
 
-function take<Value>(found: Value[], node: Node<Value> | undefined): void {
-  if (node !== undefined) for (const value of node.values) found.push(value);
+function collect<Value>(matches: Value[], node: Node<Value> | undefined): void {
+  if (node !== undefined) for (const value of node.values) matches.push(value);
 }
 
 function newNode<Value>(): Node<Value> {

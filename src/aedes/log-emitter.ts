@@ -1,5 +1,5 @@
-// An mqemitter over the hub's log: what is emitted is on disk, where Kafka reads it, before a listener hears of it; and what
-// others write to the log is heard as well. Its methods are those of mqemitter.
+// Implements mqemitter on the hub's log. Messages are stored before listeners receive them, and listeners also receive
+// records from other producers.
 import { setImmediate } from 'node:timers';
 import type { MessagingDirectory, Principal } from '../../protocols/port/index.ts';
 import { AedesStoreError } from './aedes-state.ts';
@@ -8,7 +8,6 @@ import { type FilterSyntax, FilterTree, MQTT_SYNTAX } from './filter-tree.ts';
 import { messageOf } from './message.ts';
 import type { Emission, PublishPipeline } from './publish-pipeline.ts';
 
-/** Whatever has a topic. */
 export interface EmittedMessage {
   readonly topic: string;
   readonly payload?: unknown;
@@ -18,7 +17,7 @@ export interface EmittedMessage {
 export type Listener = (this: LogEmitter, message: EmittedMessage, done: () => void) => void;
 
 export interface EmitterOptions extends Partial<FilterSyntax> {
-  /** Messages that are with listeners at once; 0 = any number. */
+  /** Maximum concurrent deliveries; 0 = unlimited. */
   readonly concurrency?: number;
 }
 
@@ -28,17 +27,17 @@ export interface EmitterTarget {
   readonly pipeline: PublishPipeline | undefined;
   /** Whether the message is local to this broker or already in the log. */
   skipsLog(message: EmittedMessage): boolean;
-  /** A place in the log that is about to be filled with a message of this emitter's. */
-  noteOwn(topic: string, partition: number, offset: number): void;
+  /** Marks an offset as written by this emitter, so that the record is not delivered twice. */
+  markOwnOffset(topic: string, partition: number, offset: number): void;
   close(): void;
 }
 
-const WHO: Principal = { name: 'ANONYMOUS', listener: 'aedes', remoteAddress: '' };
+const PRINCIPAL: Principal = { name: 'ANONYMOUS', listener: 'aedes', remoteAddress: '' };
 
 type Done = (error?: Error) => void;
 
 export class LogEmitter {
-  /** Messages that are with listeners. */
+  /** The number of deliveries in progress. */
   current = 0;
   closed = false;
   readonly concurrency: number;
@@ -54,7 +53,7 @@ export class LogEmitter {
     this.#listeners = new FilterTree({ ...MQTT_SYNTAX, ...syntax });
   }
 
-  /** Messages that wait for their turn. */
+  /** The number of messages delayed by the concurrency limit. */
   get length(): number {
     return this.#queue.length;
   }
@@ -66,7 +65,7 @@ export class LogEmitter {
   }
 
   removeListener(topic: string, listener: Listener, done?: () => void): this {
-    this.#listeners.remove(topic, (each) => each === listener);
+    this.#listeners.remove(topic, (candidate) => candidate === listener);
     if (done !== undefined) setImmediate(done);
     return this;
   }
@@ -78,28 +77,28 @@ export class LogEmitter {
   }
 
   /**
-   * `done` is called when the message is on disk and every listener has dealt with it; or with why it is not, or with what
-   * a listener has thrown, which keeps it from no other.
+   * Calls `done` when the message is stored and all listeners have finished, or with the storage error. If a listener
+   * throws, the others still run and `done` receives the first error.
    */
   emit(message: EmittedMessage, done: Done = () => undefined): this {
     if (this.#target.pipeline?.emit(message, this.#emission(message, done))) return this;
     if (this.closed) {
       done(new AedesStoreError('closed', 'mqemitter is closed'));
     } else if (this.#target.skipsLog(message)) {
-      this.#hand(message, done);
+      this.#schedule(message, done);
     } else {
       const appending = this.#append(message);
       this.#appending.add(appending);
       void appending.then((error) => {
         this.#appending.delete(appending);
-        if (error === undefined) this.#hand(message, done);
+        if (error === undefined) this.#schedule(message, done);
         else done(error);
       });
     }
     return this;
   }
 
-  /** `done` is called when what was emitted is on disk. */
+  /** Calls `done` when all emitted messages are stored. */
   close(done: () => void = () => undefined): this {
     this.closed = true;
     this.#target.close();
@@ -113,27 +112,27 @@ export class LogEmitter {
         const error = this.#target.skipsLog(message) ? undefined : await this.#append(message);
         if (error !== undefined) throw error;
       },
-      deliver: (origin, onStart) => this.#hand({ ...message, ...origin }, done, onStart),
+      deliver: (origin, onStart) => this.#schedule({ ...message, ...origin }, done, onStart),
       fail: (error) => done(asError(error)),
     };
   }
 
-  /** On disk when it resolves, or why not. Never rejects. */
+  /** Resolves when the message is stored, or with the error. Never rejects. */
   async #append(message: EmittedMessage): Promise<Error | undefined> {
     const { messaging } = this.#target;
     try {
-      const published = await messaging.publisher.publish(WHO, messageOf(message), (place) =>
-        this.#target.noteOwn(place.topic, place.partition, place.offset),
+      const published = await messaging.publisher.publish(PRINCIPAL, messageOf(message), (position) =>
+        this.#target.markOwnOffset(position.topic, position.partition, position.offset),
       );
       if (published.refused === undefined) return undefined;
       return new AedesStoreError(published.refused, published.message);
     } catch (error) {
-      // A payload of the application's own that cannot be made JSON.
+      // The payload could not be serialized as JSON.
       return asError(error);
     }
   }
 
-  #hand(message: EmittedMessage, done: Done, onStart?: () => void): void {
+  #schedule(message: EmittedMessage, done: Done, onStart?: () => void): void {
     const start = (): void => {
       onStart?.();
       this.#deliver(message, done);
@@ -146,7 +145,7 @@ export class LogEmitter {
     const { deliveries } = this.#target;
     const listeners = this.#listeners.match(emitted.topic);
     const message = deliveries.begin(emitted);
-    let left = listeners.length;
+    let remaining = listeners.length;
     let thrown: Error | undefined;
     let isFinished = false;
     this.current++;
@@ -160,18 +159,18 @@ export class LogEmitter {
         this.#queue.shift()?.();
       }
     };
-    if (left === 0) finish();
+    if (remaining === 0) finish();
     for (const listener of listeners) {
       let isDone = false;
       const end = (): void => {
         if (isDone) return;
         isDone = true;
-        if (--left === 0) finish();
+        if (--remaining === 0) finish();
       };
       try {
         listener.call(this, message, end);
       } catch (error) {
-        // Behind the end nobody is left to be told: it is what `done` has thrown, or the last listener behind its own end.
+        // `done` has already run, so an error from it or from the last listener can only be rethrown.
         if (isFinished) throw error;
         thrown ??= asError(error);
         end();

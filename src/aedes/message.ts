@@ -1,20 +1,19 @@
-// A packet of aedes as the hub's message.
+// Converts an emitted message to the hub's publish format.
 import type { MessageToPublish } from '../../protocols/port/index.ts';
 import type { PacketProperties } from './packets.ts';
 
-/** Emitters take whatever has a topic; of a packet it is these. */
+/** Only `topic` is required, because mqemitter accepts any object that has one. */
 export function messageOf(message: {
   readonly topic: string;
   readonly payload?: unknown;
   readonly [field: string]: unknown;
 }): MessageToPublish {
   const { topic, payload, qos, retain, clientId } = message;
-  // What is no object has none.
   const properties = (message['properties'] ?? {}) as PacketProperties;
   const { contentType, responseTopic, correlationData, messageExpiryInterval } = properties;
   return {
     topic,
-    payload: bytesOf(payload),
+    payload: encodePayload(payload),
     qos: qos === 1 || qos === 2 ? qos : 0,
     retain: retain === true,
     userProperties: Object.entries(properties.userProperties ?? {}).flatMap(([name, values]) =>
@@ -29,8 +28,8 @@ export function messageOf(message: {
   };
 }
 
-/** Bytes and text as they are; anything else, which only the application itself emits, as JSON. */
-function bytesOf(payload: unknown): Buffer {
+/** Payloads other than strings and bytes, which only the application can emit, are stored as JSON. */
+function encodePayload(payload: unknown): Buffer {
   if (payload === undefined || payload === null) return Buffer.alloc(0);
   if (typeof payload === 'string') return Buffer.from(payload);
   if (payload instanceof Uint8Array) return Buffer.from(payload.buffer, payload.byteOffset, payload.length);

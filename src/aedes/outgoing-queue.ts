@@ -1,8 +1,8 @@
-// What memory keeps of one client's outgoing messages: where each lies in the table, and what it is found by.
+// The in-memory index of one client's outgoing messages.
 import type { Origin } from './deliveries.ts';
 
 export interface QueueEntry {
-  /** In the order of the queue. */
+  /** The sequence number in the queue. */
   readonly number: number;
   readonly partition: number;
   readonly offset: number;
@@ -12,47 +12,46 @@ export interface QueueEntry {
 }
 
 export class OutgoingQueue {
-  /** By number. */
+  /** Sorted by number. */
   #entries: QueueEntry[] = [];
   #lastNumber = 0;
-  /** Numbers that were taken for messages which are still to be written. */
+  /** Reserved numbers whose writes have not finished. */
   #pending = 0;
 
-  /** Nothing is in it, and nothing is on its way. */
   get isIdle(): boolean {
     return this.#entries.length === 0 && this.#pending === 0;
   }
 
-  /** For the next message; none that is there has it. To be followed by {@link settled}. */
+  /** Reserves the next sequence number. The caller must then call {@link settled}. */
   takeNumber(): number {
     this.#pending++;
     return ++this.#lastNumber;
   }
 
-  /** The message is written, or never will be. */
+  /** Ends a reservation, whether its write succeeded or failed. */
   settled(): void {
     this.#pending--;
   }
 
   set(entry: QueueEntry): void {
     this.#lastNumber = Math.max(this.#lastNumber, entry.number);
-    const at = this.#placeOf(entry.number);
-    const isThere = this.#entries[at]?.number === entry.number;
-    this.#entries.splice(at, isThere ? 1 : 0, entry);
+    const index = this.#indexOf(entry.number);
+    const exists = this.#entries[index]?.number === entry.number;
+    this.#entries.splice(index, exists ? 1 : 0, entry);
   }
 
   delete(number: number): void {
-    const at = this.#placeOf(number);
-    if (this.#entries[at]?.number === number) this.#entries.splice(at, 1);
+    const index = this.#indexOf(number);
+    if (this.#entries[index]?.number === number) this.#entries.splice(index, 1);
   }
 
-  /** As they are now, in order. */
+  /** Returns a snapshot in queue order. */
   entries(): readonly QueueEntry[] {
     return [...this.#entries];
   }
 
   get(number: number): QueueEntry | undefined {
-    const entry = this.#entries[this.#placeOf(number)];
+    const entry = this.#entries[this.#indexOf(number)];
     return entry?.number === number ? entry : undefined;
   }
 
@@ -66,15 +65,15 @@ export class OutgoingQueue {
     return this.#entries.find((entry) => entry.messageId === messageId);
   }
 
-  /** Where the number stands, or would. Most are the last. */
-  #placeOf(number: number): number {
-    let at = this.#entries.length;
-    if (at === 0 || this.#entries[at - 1]!.number < number) return at;
+  /** A binary search for the index or insertion point, with a fast path for appends. */
+  #indexOf(number: number): number {
+    let high = this.#entries.length;
+    if (high === 0 || this.#entries[high - 1]!.number < number) return high;
     let low = 0;
-    while (low < at) {
-      const middle = (low + at) >> 1;
+    while (low < high) {
+      const middle = (low + high) >> 1;
       if (this.#entries[middle]!.number < number) low = middle + 1;
-      else at = middle;
+      else high = middle;
     }
     return low;
   }

@@ -1,35 +1,34 @@
-// Places in the log that this process has filled itself, by partition: what is read there is no news. Neighbours are one
-// entry, so very many take little.
+// Tracks the offset ranges that this emitter wrote, so that its tailers can skip them.
 
-interface Stretch {
+interface OffsetRange {
   readonly from: number;
   to: number;
 }
 
 export class OwnOffsets {
-  /** By partition; in the order of offsets. */
-  readonly #stretches = new Map<string, Stretch[]>();
+  /** Sorted ranges by topic-partition. */
+  readonly #ranges = new Map<string, OffsetRange[]>();
 
   add(topic: string, partition: number, offset: number): void {
     const key = `${topic}/${partition}`;
-    const own = this.#stretches.get(key) ?? [];
-    const last = own.at(-1);
+    const ranges = this.#ranges.get(key) ?? [];
+    const last = ranges.at(-1);
     if (last !== undefined && last.to === offset) last.to++;
-    else own.push({ from: offset, to: offset + 1 });
-    this.#stretches.set(key, own);
+    else ranges.push({ from: offset, to: offset + 1 });
+    this.#ranges.set(key, ranges);
   }
 
-  /** Whether an offset is one; asked in order, for those before it are forgotten. */
+  /** Returns whether this emitter wrote the offset. Earlier ranges are discarded, so offsets must ascend. */
   take(topic: string, partition: number, offset: number): boolean {
     const key = `${topic}/${partition}`;
-    const own = this.#stretches.get(key);
-    if (own === undefined) return false;
-    while (own.length > 0 && own[0]!.to <= offset) own.shift();
-    if (own.length === 0) this.#stretches.delete(key);
-    return own.length > 0 && own[0]!.from <= offset;
+    const ranges = this.#ranges.get(key);
+    if (ranges === undefined) return false;
+    while (ranges.length > 0 && ranges[0]!.to <= offset) ranges.shift();
+    if (ranges.length === 0) this.#ranges.delete(key);
+    return ranges.length > 0 && ranges[0]!.from <= offset;
   }
 
   forget(topic: string): void {
-    for (const key of this.#stretches.keys()) if (key.startsWith(`${topic}/`)) this.#stretches.delete(key);
+    for (const key of this.#ranges.keys()) if (key.startsWith(`${topic}/`)) this.#ranges.delete(key);
   }
 }

@@ -1,8 +1,8 @@
-// Packets as aedes has them, and as bytes in the hub's tables: all that is not payload as JSON, then the payload untouched.
+// Encodes aedes packets for the state table. All fields except the payload are stored as JSON:
 //
-//   version = 1 | kind of payload | length of the JSON, 4 bytes | JSON | payload
+//   version = 1 | payload kind | JSON length (4 bytes) | JSON | payload
 
-/** A packet of aedes, structurally: whatever else it has is kept too. */
+/** An aedes packet. Additional fields are preserved. */
 export interface AedesPacket {
   cmd?: string | undefined;
   brokerId?: string | undefined;
@@ -20,7 +20,7 @@ export interface AedesPacket {
   messageExpiry?: number | undefined;
 }
 
-/** Of MQTT 5, those that travel with a message. */
+/** The MQTT 5 properties that are forwarded with a message. */
 export interface PacketProperties {
   payloadFormatIndicator?: boolean;
   messageExpiryInterval?: number;
@@ -32,9 +32,9 @@ export interface PacketProperties {
 
 const VERSION = 1;
 const PAYLOAD = { NONE: 0, BYTES: 1, TEXT: 2 } as const;
-const HEAD_BYTES = 6;
+const HEADER_BYTES = 6;
 
-/** A packet to be queued, with the fields that aedes gives each and no others (aedes-packet). */
+/** Copies a packet for queueing, with exactly the fields that aedes-packet sets. */
 export function queuedPacket(original: AedesPacket): AedesPacket {
   const packet: AedesPacket = {};
   if (Object.hasOwn(original, 'clientId')) packet.clientId = original.clientId;
@@ -57,40 +57,40 @@ export function encodePacket(packet: AedesPacket): Buffer {
   const { payload, ...rest } = packet;
   const json = Buffer.from(JSON.stringify(rest));
   const bytes = payload === undefined ? Buffer.alloc(0) : Buffer.from(payload);
-  const head = Buffer.alloc(HEAD_BYTES);
-  head[0] = VERSION;
-  head[1] = payload === undefined ? PAYLOAD.NONE : typeof payload === 'string' ? PAYLOAD.TEXT : PAYLOAD.BYTES;
-  head.writeUInt32BE(json.length, 2);
-  return Buffer.concat([head, json, bytes]);
+  const header = Buffer.alloc(HEADER_BYTES);
+  header[0] = VERSION;
+  header[1] =
+    payload === undefined ? PAYLOAD.NONE : typeof payload === 'string' ? PAYLOAD.TEXT : PAYLOAD.BYTES;
+  header.writeUInt32BE(json.length, 2);
+  return Buffer.concat([header, json, bytes]);
 }
 
-/** @throws Error when the bytes are no packet that this version has written. */
+/** @throws Error if the value is truncated or has an unknown version */
 export function decodePacket(value: Buffer): AedesPacket {
-  const jsonEnd = value.length < HEAD_BYTES ? 0 : HEAD_BYTES + value.readUInt32BE(2);
-  if (value[0] !== VERSION || jsonEnd > value.length || jsonEnd < HEAD_BYTES) {
-    throw new Error(`a stored packet of ${value.length} bytes is not readable`);
+  const jsonEnd = value.length < HEADER_BYTES ? 0 : HEADER_BYTES + value.readUInt32BE(2);
+  if (value[0] !== VERSION || jsonEnd > value.length || jsonEnd < HEADER_BYTES) {
+    throw new Error(`a stored packet of ${value.length} bytes is corrupt or has an unknown version`);
   }
-  // What was written from such a packet.
-  const packet = JSON.parse(value.toString('utf8', HEAD_BYTES, jsonEnd), reviveBytes) as AedesPacket;
+  const packet = JSON.parse(value.toString('utf8', HEADER_BYTES, jsonEnd), reviveBytes) as AedesPacket;
   const payload = value.subarray(jsonEnd);
   if (value[1] === PAYLOAD.TEXT) packet.payload = payload.toString('utf8');
   else if (value[1] === PAYLOAD.BYTES) packet.payload = payload;
   return packet;
 }
 
-/** A message that is queued has this field, whether or not it has a value. */
+/** Sets `messageId` as aedes-packet does: except on a QoS 0 PUBLISH, the property exists even if undefined. */
 export function withMessageId(packet: AedesPacket, messageId: number | undefined): AedesPacket {
-  const isIdentified = (packet.qos ?? 0) > 0 || packet.cmd !== 'publish';
-  if (isIdentified || messageId !== undefined) packet.messageId = messageId;
+  const needsId = (packet.qos ?? 0) > 0 || packet.cmd !== 'publish';
+  if (needsId || messageId !== undefined) packet.messageId = messageId;
   return packet;
 }
 
 function reviveBytes(_key: string, value: unknown): unknown {
-  return isBytes(value) ? Buffer.from(value.data) : value;
+  return isBufferJson(value) ? Buffer.from(value.data) : value;
 }
 
-/** As Buffer.toJSON makes it. */
-function isBytes(value: unknown): value is { readonly type: 'Buffer'; readonly data: number[] } {
+/** Recognizes the output of Buffer.toJSON. */
+function isBufferJson(value: unknown): value is { readonly type: 'Buffer'; readonly data: number[] } {
   return (
     typeof value === 'object' &&
     value !== null &&

@@ -1,10 +1,10 @@
 // Orders the disk writes behind `aedes.publish`.
 //
 // aedes records a QoS 2 packet identifier, stores the retained message, fills the session queues and only then emits. It
-// undoes nothing if the emitter refuses the message, and a publish with fewer writes overtakes one with more. The pipeline
+// undoes nothing if the emitter rejects the message, and a publish with fewer writes overtakes one with more. The pipeline
 // therefore collects those writes and runs these stages, each in publish order:
 //
-//   1. Append to the log. A refused message leaves no state behind.
+//   1. Append to the log. A rejected message leaves no state behind.
 //   2. Write the retained message and the session queues, then the QoS 2 packet identifier.
 //   3. Deliver to listeners.
 //
@@ -125,7 +125,7 @@ export class PublishPipeline {
     return brokerId === this.#id && this.#undelivered.has(brokerCounter);
   }
 
-  /** Refuses new publishes. Resolves when those already begun, such as wills, have been stored or have failed. */
+  /** Rejects new publishes. Resolves when those already begun, such as wills, have been stored or have failed. */
   async close(): Promise<void> {
     this.#closed = true;
     await Promise.all(this.#undelivered.values());
@@ -134,8 +134,8 @@ export class PublishPipeline {
   #find(packet: Identified): Collecting | undefined {
     const candidates = this.#collecting.get(keyOf(packet)) ?? [];
     const found =
-      candidates.find((each) => each.packet === packet) ??
-      candidates.find((each) => each.packet === undefined) ??
+      candidates.find((candidate) => candidate.packet === packet) ??
+      candidates.find((candidate) => candidate.packet === undefined) ??
       candidates[0];
     if (found !== undefined) found.packet = packet;
     return found;
@@ -151,12 +151,12 @@ export class PublishPipeline {
     });
     const collecting: Collecting = {
       writes: [],
-      finish: (given) => {
+      finish: (result) => {
         const index = siblings.indexOf(collecting);
         if (index < 0) return;
         siblings.splice(index, 1);
         if (siblings.length === 0) this.#collecting.delete(key);
-        emission = given;
+        emission = result;
         onCollected();
       },
     };
@@ -170,7 +170,7 @@ export class PublishPipeline {
       // Last, so that a crash can duplicate an unacknowledged message but never lose it.
       await receipt?.write();
     });
-    const forget = (): void => void this.#undelivered.delete(origin.brokerCounter);
+    const untrack = (): void => void this.#undelivered.delete(origin.brokerCounter);
     const outcome = written.then(
       () => undefined,
       (error: unknown) => ({ error }),
@@ -179,8 +179,8 @@ export class PublishPipeline {
     // Rejects only if the application's own callback throws.
     void stages.deliver.run(outcome, (failure) => {
       receipt?.settle();
-      if (emission !== undefined && failure === undefined) return emission.deliver(origin, forget);
-      forget();
+      if (emission !== undefined && failure === undefined) return emission.deliver(origin, untrack);
+      untrack();
       emission?.fail(failure?.error);
     });
     return collecting;

@@ -1,15 +1,12 @@
-// What is written to the table of an aedes broker: keys by kind. All records of a client lie in the partition of its
-// identifier, a retained message in that of its topic.
+// Keys of the aedes state table. Records are partitioned by client ID, and retained messages by topic. A key is a kind
+// byte, the client ID with a 2-byte length prefix, and a suffix:
 //
-//   f  a subscription of a client, as JSON; then its filter
-//   w  its will
-//   i  a QoS 2 message of it that it has not released; then the message identifier, 2 bytes
-//   o  a message that waits for it, or is on its way; then its number in the queue, 6 bytes
-//   r  the retained message of a topic
-//   s  of earlier versions: subscriptions of a client, as JSON: a list of all, or one and then its filter. They are written
-//      anew as `f` when the table is opened (earlier-subscriptions.ts)
-//
-// Behind the kind: the length of the client identifier in 2 bytes, and it; of `r` the topic.
+//   f  subscription (JSON); suffix: the filter
+//   w  will; no suffix
+//   i  incoming QoS 2 message awaiting PUBREL; suffix: the packet identifier (2 bytes)
+//   o  queued or in-flight outgoing message; suffix: the sequence number (6 bytes)
+//   s  legacy subscription list, or one subscription with its filter as suffix; migrated to `f` on open
+//   r  retained message; the topic directly follows the kind byte
 export const KIND = {
   SUBSCRIPTION: 0x66,
   EARLIER_SUBSCRIPTIONS: 0x73,
@@ -21,7 +18,7 @@ export const KIND = {
 export type Kind = (typeof KIND)[keyof typeof KIND];
 
 const CLIENT_BYTES_MAX = 65_535;
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 const NUMBER_BYTES = { [KIND.INCOMING]: 2, [KIND.OUTGOING]: 6 } as const;
 
 export function retainedKey(topic: string): Buffer {
@@ -29,14 +26,14 @@ export function retainedKey(topic: string): Buffer {
 }
 
 export function willKey(clientId: string): Buffer {
-  return clientKey(KIND.WILL, clientId, NOTHING);
+  return clientKey(KIND.WILL, clientId, EMPTY);
 }
 
 export function subscriptionKey(clientId: string, filter: string): Buffer {
   return clientKey(KIND.SUBSCRIPTION, clientId, Buffer.from(filter));
 }
 
-/** Of an incoming message by its identifier, of an outgoing one by its place in the queue. */
+/** `number` is an incoming message's packet identifier or an outgoing message's sequence number. */
 export function messageKey(
   kind: typeof KIND.INCOMING | typeof KIND.OUTGOING,
   clientId: string,
@@ -47,18 +44,18 @@ export function messageKey(
   return clientKey(kind, clientId, bytes);
 }
 
-function clientKey(kind: Kind, clientId: string, rest: Buffer): Buffer {
+function clientKey(kind: Kind, clientId: string, suffix: Buffer): Buffer {
   const id = Buffer.from(clientId);
-  if (id.length > CLIENT_BYTES_MAX) throw new RangeError(`a client identifier of ${id.length} bytes`);
-  const head = Buffer.alloc(3);
-  head[0] = kind;
-  head.writeUInt16BE(id.length, 1);
-  return Buffer.concat([head, id, rest]);
+  if (id.length > CLIENT_BYTES_MAX) throw new RangeError(`client ID exceeds ${CLIENT_BYTES_MAX} bytes`);
+  const header = Buffer.alloc(3);
+  header[0] = kind;
+  header.writeUInt16BE(id.length, 1);
+  return Buffer.concat([header, id, suffix]);
 }
 
 export interface ClientKey {
   readonly clientId: string;
-  /** What stands behind it: a filter, a number, nothing. */
+  /** A filter, a number or empty. */
   readonly rest: Buffer;
 }
 
@@ -67,15 +64,14 @@ export function readClientKey(key: Buffer): ClientKey {
   return { clientId: key.toString('utf8', 3, idEnd), rest: key.subarray(idEnd) };
 }
 
-export function numberOf({ rest }: ClientKey): number {
-  return rest.readUIntBE(0, rest.length);
+export function numberOf({ rest: suffix }: ClientKey): number {
+  return suffix.readUIntBE(0, suffix.length);
 }
 
 export function readRetainedKey(key: Buffer): string {
   return key.toString('utf8', 1);
 }
 
-/** As aedes asks for it. */
 export interface AedesSubscription {
   readonly topic: string;
   readonly qos: 0 | 1 | 2;
@@ -85,7 +81,6 @@ export interface AedesSubscription {
   readonly subscriptionIdentifier?: number | undefined;
 }
 
-/** As it is stored. */
 export function subscriptionText(subscription: AedesSubscription): string {
   const { topic, qos, rh, rap, nl, subscriptionIdentifier } = subscription;
   return JSON.stringify({ topic, qos, rh, rap, nl, subscriptionIdentifier });

@@ -1,4 +1,4 @@
-// From what the coordinator says of groups to what an HTTP client is told.
+// Maps group coordinator errors to HTTP errors.
 import type { GroupDirectory, GroupError, GroupView } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 
@@ -17,16 +17,12 @@ const GROUP_HINTS: Readonly<Partial<Record<GroupError['error'], string>>> = {
 };
 
 export function groupError({ error, message }: GroupError): AdminError {
-  const hint = GROUP_HINTS[error];
-  return new AdminError(GROUP_CODES[error], message, {
-    field: 'group',
-    ...(hint === undefined ? {} : { hint }),
-  });
+  return new AdminError(GROUP_CODES[error], message, { field: 'group', hint: GROUP_HINTS[error] });
 }
 
 /** @throws AdminError not_found */
 export function knownGroup(groups: GroupDirectory, groupId: string): GroupView {
   const group = groups.get(groupId);
   if (group !== undefined) return group;
-  throw new AdminError('not_found', `there is no group ${groupId}`, { field: 'group' });
+  throw new AdminError('not_found', `group "${groupId}" does not exist`, { field: 'group' });
 }

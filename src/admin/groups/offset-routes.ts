@@ -1,5 +1,4 @@
-// GET /api/v1/groups/{group}/offsets, POST …/offsets:reset, DELETE …/offsets/{topic}: how far a group is and how far behind,
-// and where it is to go on. Groups without members are shown too: their offsets are what an operator looks for.
+// Routes that show, reset and delete a consumer group's committed offsets.
 import * as z from 'zod';
 import type {
   GroupMemberView,
@@ -10,7 +9,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
-import { type ConsumedPartition, consumedPartitionShape } from '../http/consumed-partition.ts';
+import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses, topicParam } from '../http/schemas.ts';
@@ -18,41 +17,42 @@ import type { AdminTarget } from '../http/target.ts';
 import { knownPartition, knownTopic } from '../topics/errors.ts';
 import { groupError, knownGroup } from './errors.ts';
 import { parseResetTarget, RESET_FORMS, type ResetTarget, targetOffset } from './reset-target.ts';
-import { groupStateShape } from './schemas.ts';
+import { groupStateSchema } from './routes.ts';
 
 const PARTITIONS_MAX = 10_000;
-const LOOKUPS_AT_ONCE = 32;
-/** Kafka's limit of a string. */
+const LOOKUP_CONCURRENCY = 32;
+/** The maximum length of a Kafka protocol string. */
 const GROUP_ID_BYTES_MAX = 32_767;
 
 const groupParams = z.strictObject({ group: z.string() });
 
-const groupOffsetsShape = z
+const groupOffsetsSchema = z
   .strictObject({
     groupId: z.string(),
-    state: groupStateShape,
-    partitions: z.array(consumedPartitionShape),
+    state: groupStateSchema,
+    partitions: z.array(consumedPartitionSchema),
   })
-  .meta({ id: 'GroupOffsets', description: 'How far a group is in each partition.' });
+  .meta({ id: 'GroupOffsets', description: "A group's committed offset and lag per partition." });
 
-const placeShape = z.strictObject({ topic: topicParam, partition: count });
+const topicPartitionSchema = z.strictObject({ topic: topicParam, partition: count });
 
 const resetBody = z
   .strictObject({
     to: z.string().max(256).meta({ description: RESET_FORMS }),
     topics: z.array(topicParam).min(1).max(PARTITIONS_MAX).optional().meta({
-      description: 'All partitions of these. Neither these nor partitions: all that the group has committed.',
+      description:
+        'Resets every partition of these topics. Without `topics` or `partitions`, all committed offsets are reset.',
     }),
-    partitions: z.array(placeShape).min(1).max(PARTITIONS_MAX).optional(),
-    dryRun: z.boolean().optional().meta({ description: 'Says what would come of it, and changes nothing.' }),
+    partitions: z.array(topicPartitionSchema).min(1).max(PARTITIONS_MAX).optional(),
+    dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
   })
   .meta({
     id: 'OffsetReset',
-    description: 'Where a group is to go on.',
+    description: 'A request to reset committed offsets.',
     examples: [{ to: 'time:-1h', topics: ['telemetry'], dryRun: true }],
   });
 
-const resetShape = z
+const resetSchema = z
   .strictObject({
     groupId: z.string(),
     dryRun: z.boolean(),
@@ -60,14 +60,14 @@ const resetShape = z
       z.strictObject({
         topic: z.string(),
         partition: count,
-        before: count.nullable().meta({ description: 'Null when none was committed.' }),
-        after: count.nullable().meta({ description: 'Null when there is nothing to shift.' }),
+        before: count.nullable().meta({ description: 'Null if no offset was committed.' }),
+        after: count.nullable().meta({ description: 'Null if a shift has no committed offset.' }),
       }),
     ),
   })
   .meta({
     id: 'OffsetResetResult',
-    description: 'Where a group goes on, or would.',
+    description: 'The offsets before and after the reset.',
     examples: [
       {
         groupId: 'billing',
@@ -77,19 +77,19 @@ const resetShape = z
     ],
   });
 
-type ResetItem = z.output<typeof resetShape>['partitions'][number];
+type ResetItem = z.output<typeof resetSchema>['partitions'][number];
 
 export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void {
   const { hub } = target;
 
   server.get('/api/v1/groups/:group/offsets', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getGroupOffsets',
-      summary: 'Committed offsets and lag of a group, with the member that owns each partition.',
+      summary: "Get a group's committed offsets, lag and partition owners.",
       tags: ['groups'],
       params: groupParams,
-      response: { 200: groupOffsetsShape, ...errorResponses },
+      response: { 200: groupOffsetsSchema, ...errorResponses },
     },
     handler: (request) => {
       const groupId = request.params.group;
@@ -106,16 +106,15 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
   server.post('/api/v1/groups/:group/offsets::reset', {
     config: {
       role: 'operator',
-      refuses: ['not_found', 'group_not_empty', 'limit_reached', 'storage', 'not_ready'],
+      errorCodes: ['not_found', 'group_not_empty', 'limit_reached', 'storage', 'not_ready'],
     },
     schema: {
       operationId: 'resetGroupOffsets',
-      summary:
-        'Sets where a group without members goes on. Offsets that are not there become the nearest ones.',
+      summary: 'Reset the offsets of an empty group. Out-of-range offsets are clamped.',
       tags: ['groups'],
       params: groupParams,
       body: resetBody,
-      response: { 200: resetShape, ...errorResponses },
+      response: { 200: resetSchema, ...errorResponses },
     },
     handler: async (request) => {
       const groupId = request.params.group;
@@ -123,24 +122,26 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       requireAccess(hub.access, request.principal, 'alter', 'group', groupId);
       const reset = readResetTarget(to, hub.clock.now());
       if (Buffer.byteLength(groupId) > GROUP_ID_BYTES_MAX)
-        throw new AdminError('invalid_request', 'the group id is too long', { field: 'group' });
-      // As with Kafka's own tool a group may be given a place before anybody joins it.
-      const isNew = target.groups.get(groupId) === undefined && isChosen(request.body);
+        throw new AdminError('invalid_request', `the group ID exceeds ${GROUP_ID_BYTES_MAX} bytes`, {
+          field: 'group',
+        });
+      // Like kafka-consumer-groups, this can set offsets for a group that does not exist yet.
+      const isNew = target.groups.get(groupId) === undefined && hasSelection(request.body);
       if (!isNew && knownGroup(target.groups, groupId).members.length > 0)
-        throw groupError({ error: 'not-empty', message: `group ${groupId} has members` });
-      const committed = committedBy(target.groups.offsets(groupId) ?? []);
-      const partitions = chosenOf(request.body, committed, hub.topics);
-      for (const topic of new Set(partitions.map((each) => each.topic)))
+        throw groupError({ error: 'not-empty', message: `group "${groupId}" has active members` });
+      const committed = committedByPartition(target.groups.offsets(groupId) ?? []);
+      const partitions = partitionsToReset(request.body, committed, hub.topics);
+      for (const topic of new Set(partitions.map((entry) => entry.topic)))
         requireAccess(hub.access, request.principal, 'read', 'topic', topic);
-      const items = await mapConcurrently(partitions, LOOKUPS_AT_ONCE, (partition) =>
-        resetItem(partition, reset, committed.get(placeKey(partition))),
+      const items = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
+        resetItem(partition, reset, committed.get(partitionKey(partition))),
       );
       const offsets = items.flatMap(({ topic, partition, after }) =>
         after === null ? [] : [{ topic, partition, offset: after }],
       );
-      const problem =
+      const error =
         dryRun || offsets.length === 0 ? undefined : await target.groups.commitOffsets(groupId, offsets);
-      if (problem !== undefined) throw groupError(problem);
+      if (error !== undefined) throw groupError(error);
       return { groupId, dryRun, partitions: items };
     },
   });
@@ -148,33 +149,33 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
   server.delete('/api/v1/groups/:group/offsets/:topic', {
     config: {
       role: 'operator',
-      refuses: ['not_found', 'group_not_empty', 'group_subscribed', 'storage', 'not_ready'],
+      errorCodes: ['not_found', 'group_not_empty', 'group_subscribed', 'storage', 'not_ready'],
     },
     schema: {
       operationId: 'deleteGroupOffsets',
-      summary: 'Deletes what a group has committed of a topic, unless a member is subscribed to it.',
+      summary: "Delete a group's offsets for a topic that no member subscribes to.",
       tags: ['groups'],
       params: z.strictObject({ group: z.string(), topic: topicParam }),
-      response: { 204: z.null().meta({ description: 'They are gone.' }), ...errorResponses },
+      response: { 204: z.null().meta({ description: 'The offsets were deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
       const { group: groupId, topic } = request.params;
       requireAccess(hub.access, request.principal, 'delete', 'group', groupId);
       knownGroup(target.groups, groupId);
-      const places = (target.groups.offsets(groupId) ?? []).filter((each) => each.topic === topic);
-      if (places.length === 0) {
-        const message = `group ${groupId} has committed nothing of ${topic}`;
+      const topicPartitions = (target.groups.offsets(groupId) ?? []).filter((entry) => entry.topic === topic);
+      if (topicPartitions.length === 0) {
+        const message = `group "${groupId}" has no committed offsets for topic "${topic}"`;
         throw new AdminError('not_found', message, { field: 'topic' });
       }
-      const problem = await target.groups.deleteOffsets(groupId, places);
-      if (problem !== undefined) throw groupError(problem);
+      const error = await target.groups.deleteOffsets(groupId, topicPartitions);
+      if (error !== undefined) throw groupError(error);
       reply.code(204);
       return null;
     },
   });
 }
 
-function isChosen({ topics, partitions }: z.output<typeof resetBody>): boolean {
+function hasSelection({ topics, partitions }: z.output<typeof resetBody>): boolean {
   return topics !== undefined || partitions !== undefined;
 }
 
@@ -185,28 +186,30 @@ function readResetTarget(to: string, nowMs: number): ResetTarget {
   return target;
 }
 
-function committedBy(offsets: readonly GroupOffset[]): Map<string, number> {
-  return new Map(offsets.map((each) => [placeKey(each), each.committed]));
+function committedByPartition(offsets: readonly GroupOffset[]): Map<string, number> {
+  return new Map(offsets.map((entry) => [partitionKey(entry), entry.committed]));
 }
 
 /** @throws AdminError not_found */
-function chosenOf(
+function partitionsToReset(
   body: z.output<typeof resetBody>,
   committed: ReadonlyMap<string, number>,
   topics: Topics,
 ): Partition[] {
-  const places: GroupPlace[] = [...(body.partitions ?? [])];
+  const topicPartitions: GroupPlace[] = [...(body.partitions ?? [])];
   for (const name of body.topics ?? [])
-    for (const partition of knownTopic(topics, name).partitions) places.push(partition);
+    for (const partition of knownTopic(topics, name).partitions) topicPartitions.push(partition);
   if (body.partitions === undefined && body.topics === undefined) {
-    for (const key of committed.keys()) places.push(placeOf(key));
+    for (const key of committed.keys()) topicPartitions.push(parsePartitionKey(key));
   }
-  const chosen = new Map(places.map((place) => [placeKey(place), place]));
-  if (chosen.size > PARTITIONS_MAX) {
-    const message = `${chosen.size} partitions are too many, at most ${PARTITIONS_MAX}`;
-    throw new AdminError('invalid_request', message, { field: 'topics', hint: 'name fewer at a time' });
+  const selected = new Map(
+    topicPartitions.map((topicPartition) => [partitionKey(topicPartition), topicPartition]),
+  );
+  if (selected.size > PARTITIONS_MAX) {
+    const message = `too many partitions: ${selected.size}, the limit is ${PARTITIONS_MAX}`;
+    throw new AdminError('invalid_request', message, { field: 'topics', hint: 'split the request' });
   }
-  return [...chosen.values()].map(({ topic, partition }) =>
+  return [...selected.values()].map(({ topic, partition }) =>
     knownPartition(knownTopic(topics, topic), partition),
   );
 }
@@ -226,13 +229,13 @@ async function resetItem(
   }
 }
 
-/** Partitions with a commit and partitions that a member has, by topic and number. */
+/** Lists the partitions that have a committed offset or an owner, sorted by topic and partition. */
 function partitionItems(
   offsets: readonly GroupOffset[],
   members: readonly GroupMemberView[],
   topics: Topics,
 ): ConsumedPartition[] {
-  const commits = new Map(offsets.map((offset) => [placeKey(offset), offset]));
+  const commits = new Map(offsets.map((offset) => [partitionKey(offset), offset]));
   const owners = ownersByPartition(members);
   const keys = new Set([...commits.keys(), ...owners.keys()]);
   return [...keys]
@@ -253,7 +256,7 @@ function ownersByPartition(members: readonly GroupMemberView[]): Map<string, Own
   for (const member of members) {
     for (const { topic, partitions } of member.assignment) {
       for (const partition of partitions)
-        owners.set(placeKey({ topic, partition }), { topic, partition, member });
+        owners.set(partitionKey({ topic, partition }), { topic, partition, member });
     }
   }
   return owners;
@@ -272,7 +275,7 @@ function partitionItem(
     partition,
     committed,
     logEnd,
-    // A topic that was made again may end before the old commit: that is no negative lag.
+    // A recreated topic can end before the committed offset.
     lag: committed === null || logEnd === null ? null : Math.max(0, logEnd - committed),
     metadata: commit?.metadata ?? null,
     leaderEpoch: commit !== undefined && commit.leaderEpoch >= 0 ? commit.leaderEpoch : null,
@@ -283,12 +286,11 @@ function partitionItem(
   };
 }
 
-/** A topic's name holds no slash. */
-function placeKey({ topic, partition }: GroupPlace): string {
+function partitionKey({ topic, partition }: GroupPlace): string {
   return `${topic}/${partition}`;
 }
 
-function placeOf(key: string): GroupPlace {
+function parsePartitionKey(key: string): GroupPlace {
   const slash = key.lastIndexOf('/');
   return { topic: key.slice(0, slash), partition: Number(key.slice(slash + 1)) };
 }

@@ -1,4 +1,4 @@
-// Where a group is to go on: `earliest`, `latest`, `offset:N`, `time:T`, `shift:N`.
+// Parses and resolves offset reset targets: `earliest`, `latest`, `offset:N`, `time:T` and `shift:N`.
 import type { Partition } from '../../../protocols/port/index.ts';
 import type { InvalidTime } from '../../../protocols/time-spec.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
@@ -9,29 +9,29 @@ export type ResetTarget =
   | { readonly kind: 'time'; readonly timestampMs: number };
 
 export const RESET_FORMS =
-  'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, now, -1h or milliseconds), shift:N (shift:-10 = ten back)';
+  'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, now, -1h or milliseconds), shift:N (negative to rewind)';
 
 const RESET_HINT = `one of ${RESET_FORMS}`;
 
 export function parseResetTarget(to: string, nowMs: number): ResetTarget | Required<InvalidTime> {
   const colon = to.indexOf(':');
   const [kind, value] = [to.slice(0, Math.max(0, colon)), to.slice(colon + 1)];
-  if (kind === 'offset' && isCount(value) && !value.startsWith('-')) return { kind, count: Number(value) };
-  if (kind === 'shift' && isCount(value)) return { kind, count: Number(value) };
+  if (kind === 'offset' && isInteger(value) && !value.startsWith('-')) return { kind, count: Number(value) };
+  if (kind === 'shift' && isInteger(value)) return { kind, count: Number(value) };
   const invalid = { message: `Invalid reset target "${to}"`, hint: RESET_HINT };
   // A bare integer could be an offset, a shift or a time.
-  if (kind === 'offset' || kind === 'shift' || isCount(to)) return invalid;
+  if (kind === 'offset' || kind === 'shift' || isInteger(to)) return invalid;
   const time = parseTimeQuery(kind === 'time' ? value : to, nowMs);
   if ('message' in time) return { hint: RESET_HINT, ...time };
   if (time.kind === 'time') return { kind: 'time', timestampMs: time.timestampMs };
   return time.kind === 'max-timestamp' ? invalid : { kind: time.kind };
 }
 
-function isCount(text: string): boolean {
+function isInteger(text: string): boolean {
   return /^[+-]?\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text));
 }
 
-/** Within what readers see. Undefined: nothing is committed that could be shifted. Rejects when the log cannot be read. */
+/** Resolves a target to a readable offset. Returns undefined for a shift without a committed offset. */
 export async function targetOffset(
   partition: Partition,
   target: ResetTarget,
@@ -43,9 +43,9 @@ export async function targetOffset(
     case 'latest':
       return partition.highWatermark;
     case 'offset':
-      return within(partition, target.count);
+      return clamp(partition, target.count);
     case 'shift':
-      return committed === undefined ? undefined : within(partition, committed + target.count);
+      return committed === undefined ? undefined : clamp(partition, committed + target.count);
     case 'time': {
       const found = await partition.offsetForTime(target.timestampMs, 'highWatermark');
       return found?.offset ?? partition.highWatermark;
@@ -55,6 +55,6 @@ export async function targetOffset(
   }
 }
 
-function within({ logStartOffset, highWatermark }: Partition, offset: number): number {
+function clamp({ logStartOffset, highWatermark }: Partition, offset: number): number {
   return Math.max(logStartOffset, Math.min(highWatermark, offset));
 }

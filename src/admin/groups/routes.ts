@@ -1,4 +1,4 @@
-// GET /api/v1/groups, GET·DELETE /api/v1/groups/{group}: who consumes.
+// Routes that list, describe and delete consumer groups.
 import * as z from 'zod';
 import type { GroupMemberView, GroupView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -7,23 +7,32 @@ import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { groupError, knownGroup } from './errors.ts';
-import { groupStateShape } from './schemas.ts';
 
-const headShape = z.strictObject({
+export const groupStateSchema = z.enum([
+  'empty',
+  'preparing-rebalance',
+  'completing-rebalance',
+  'assigning',
+  'reconciling',
+  'stable',
+  'dead',
+]);
+
+const commonSchema = z.strictObject({
   groupId: z.string(),
-  state: groupStateShape,
+  state: groupStateSchema,
   protocolType: z.string(),
   protocol: z.string().nullable(),
   generation: z.int(),
 });
 
-const groupItemShape = z
-  .strictObject({ ...headShape.shape, members: count })
+const groupItemSchema = z
+  .strictObject({ ...commonSchema.shape, members: count })
   .meta({ id: 'GroupSummary', description: 'A consumer group.' });
 
-const groupPage = pageOf(groupItemShape, 'GroupPage', 'A page of groups, by id.');
+const groupPage = pageOf(groupItemSchema, 'GroupPage', 'A page of groups, sorted by ID.');
 
-const memberShape = z
+const memberSchema = z
   .strictObject({
     memberId: z.string(),
     instanceId: z.string().nullable(),
@@ -31,15 +40,15 @@ const memberShape = z
     host: z.string(),
     partitions: z
       .array(z.strictObject({ topic: z.string(), partitions: z.array(count) }))
-      .meta({ description: 'That are assigned to it.' }),
+      .meta({ description: 'The assigned partitions.' }),
   })
-  .meta({ id: 'GroupMember', description: 'A consumer of a group.' });
+  .meta({ id: 'GroupMember', description: 'A consumer group member.' });
 
-const groupShape = z
+const groupSchema = z
   .strictObject({
-    ...headShape.shape,
-    coordinator: z.int().meta({ description: 'Id of the node that coordinates it.' }),
-    members: z.array(memberShape),
+    ...commonSchema.shape,
+    coordinator: z.int().meta({ description: 'Node ID of the group coordinator.' }),
+    members: z.array(memberSchema),
   })
   .meta({ id: 'Group', description: 'A group with its members.' });
 
@@ -52,7 +61,7 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
     config: { role: 'viewer' },
     schema: {
       operationId: 'listGroups',
-      summary: 'Consumer groups by id.',
+      summary: 'List consumer groups.',
       tags: ['groups'],
       querystring: pageQuery,
       response: { 200: groupPage, ...errorResponses },
@@ -63,54 +72,54 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
         .filter(({ groupId }) => hub.access.allows(request.principal, 'describe', 'group', groupId))
         .sort((left, right) => (left.groupId < right.groupId ? -1 : 1));
       const page = pageFrom(visible, ({ groupId }) => groupId, request.query);
-      const items = page.items.map((group) => ({ ...headOf(group), members: group.members.length }));
+      const items = page.items.map((group) => ({ ...commonFields(group), members: group.members.length }));
       return { items, next: page.next };
     },
   });
 
   server.get('/api/v1/groups/:group', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getGroup',
-      summary: 'One group with its members and what is assigned to them.',
+      summary: 'Get a group with its members and assignments.',
       tags: ['groups'],
       params,
-      response: { 200: groupShape, ...errorResponses },
+      response: { 200: groupSchema, ...errorResponses },
     },
     handler: (request) => {
       const groupId = request.params.group;
       requireAccess(hub.access, request.principal, 'describe', 'group', groupId);
       const group = knownGroup(target.groups, groupId);
       const coordinator = hub.cluster.coordinatorOf('group', groupId);
-      return { ...headOf(group), coordinator, members: group.members.map(memberItem) };
+      return { ...commonFields(group), coordinator, members: group.members.map(memberItem) };
     },
   });
 
   server.delete('/api/v1/groups/:group', {
-    config: { role: 'operator', refuses: ['not_found', 'group_not_empty', 'storage', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'group_not_empty', 'storage', 'not_ready'] },
     schema: {
       operationId: 'deleteGroup',
-      summary: 'Deletes a group without members, and its offsets.',
+      summary: 'Delete an empty group and its offsets.',
       tags: ['groups'],
       params,
-      response: { 204: z.null().meta({ description: 'It is gone.' }), ...errorResponses },
+      response: { 204: z.null().meta({ description: 'The group was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
       const groupId = request.params.group;
       requireAccess(hub.access, request.principal, 'delete', 'group', groupId);
-      const problem = await target.groups.delete(groupId);
-      if (problem !== undefined) throw groupError(problem);
+      const error = await target.groups.delete(groupId);
+      if (error !== undefined) throw groupError(error);
       reply.code(204);
       return null;
     },
   });
 }
 
-function headOf({ groupId, state, protocolType, protocol, generation }: GroupView) {
+function commonFields({ groupId, state, protocolType, protocol, generation }: GroupView) {
   return { groupId, state, protocolType, protocol, generation };
 }
 
-function memberItem(member: GroupMemberView): z.output<typeof memberShape> {
+function memberItem(member: GroupMemberView): z.output<typeof memberSchema> {
   const { memberId, groupInstanceId: instanceId, clientId, clientHost: host, assignment } = member;
   const partitions = assignment.map(({ topic, partitions }) => ({ topic, partitions: [...partitions] }));
   return { memberId, instanceId, clientId, host, partitions };

@@ -1,17 +1,17 @@
-// Who may call a route. Each route names the role it needs; a route without one stops the start. There is no
-// authentication yet, so the only policy lets everyone in, but every call passes here, from whatever address.
+// Route authorization. Every route declares a role and every request is checked, although the only policy so far allows
+// all.
 import type { Access, Operation, Principal, ResourceKind } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from './errors.ts';
 
-/** `anyone`: health checks, which come before anyone can have been told a password. `viewer`: reads state; `operator`: changes it. */
+/** `anyone` is for health checks, `viewer` for reads and `operator` for changes. */
 export type Role = 'anyone' | 'viewer' | 'operator';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
     role?: Role;
-    /** What it may refuse, besides what any route like it may: for the document. */
-    refuses?: readonly ErrorCode[];
-    /** The handler is given the bytes of the body, whatever type it has. */
+    /** Route-specific error codes, for the OpenAPI document. */
+    errorCodes?: readonly ErrorCode[];
+    /** Passes the body to the handler as a Buffer. */
     rawBody?: boolean;
   }
   interface FastifyRequest {
@@ -22,14 +22,14 @@ declare module 'fastify' {
 /** @throws AdminError `forbidden` when the principal does not have the role. */
 export type Authorize = (principal: Principal, role: Role) => void;
 
-/** A caller from loopback is as anonymous as any other: programs of other users and web pages call from there too. */
+/** Loopback callers get no extra trust: other local users and web pages also connect from loopback. */
 export function anonymous(listener: string, remoteAddress: string): Principal {
   return { name: 'ANONYMOUS', listener, remoteAddress };
 }
 
 export const letEveryoneIn: Authorize = () => {};
 
-/** The access rules that bind every door bind this one. */
+/** Applies the access rules shared by all protocols. @throws AdminError `forbidden` */
 export function requireAccess(
   access: Access,
   principal: Principal,
@@ -38,6 +38,6 @@ export function requireAccess(
   name: string,
 ): void {
   if (!access.allows(principal, operation, kind, name)) {
-    throw new AdminError('forbidden', `${principal.name} may not ${operation} ${kind} ${name}`);
+    throw new AdminError('forbidden', `${principal.name} is not authorized to ${operation} ${kind} ${name}`);
   }
 }

@@ -1,4 +1,5 @@
-// Bytes in JSON, exactly: as text where they are UTF-8, else in base64; the answer says which.
+// Lossless conversion between bytes and JSON strings, as UTF-8 or base64.
+import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import { AdminError } from './errors.ts';
 
@@ -10,27 +11,16 @@ export interface ByteText {
   readonly encoding: TextEncoding;
 }
 
-/** @param asked text that is no UTF-8 is base64 all the same. */
-export function textOf(bytes: Buffer, asked: TextEncoding = 'utf8'): ByteText {
-  const text = asked === 'utf8' ? utf8Of(bytes) : undefined;
-  return text === undefined
-    ? { text: bytes.toString('base64'), encoding: 'base64' }
-    : { text, encoding: 'utf8' };
+/** Falls back to base64 if the bytes are not valid UTF-8. */
+export function textOf(bytes: Buffer, preferred: TextEncoding = 'utf8'): ByteText {
+  const encoding = preferred === 'utf8' && isUtf8(bytes) ? 'utf8' : 'base64';
+  return { text: bytes.toString(encoding), encoding };
 }
 
-function utf8Of(bytes: Buffer): string | undefined {
-  try {
-    // A byte order mark is a character of the value like others.
-    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
-  } catch {
-    return undefined;
-  }
-}
-
-/** @throws AdminError */
+/** @throws AdminError if `text` is not valid in `encoding` */
 export function bytesOf(text: string, encoding: TextEncoding, field: string): Buffer {
   const bytes = Buffer.from(text, encoding);
   const isExact = bytes.toString(encoding) === text;
   if (isExact) return bytes;
-  throw new AdminError('invalid_request', `${field}: is not ${encoding}`, { field });
+  throw new AdminError('invalid_request', `${field}: is not valid ${encoding}`, { field });
 }

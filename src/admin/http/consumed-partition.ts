@@ -1,28 +1,24 @@
-// How far somebody has read a partition, and how far behind that is: consumer groups and sessions are shown alike.
+// The per-partition position and lag reported for both consumer groups and MQTT sessions.
 import * as z from 'zod';
 import { count, milliseconds } from './schemas.ts';
 
-export const consumedPartitionShape = z
+export const consumedPartitionSchema = z
   .strictObject({
     topic: z.string(),
     partition: count,
-    committed: count
-      .nullable()
-      .meta({ description: 'Next offset to be read; null when none was committed.' }),
-    logEnd: count
-      .nullable()
-      .meta({ description: 'Where readers see the end of the log; null when the topic is gone.' }),
-    lag: count.nullable().meta({ description: 'Records from `committed` to `logEnd`; null without either.' }),
+    committed: count.nullable().meta({ description: 'Next offset to read; null if none is committed.' }),
+    logEnd: count.nullable().meta({ description: 'High watermark; null if the topic was deleted.' }),
+    lag: count.nullable().meta({ description: '`logEnd` minus `committed`; null if either is null.' }),
     metadata: z.string().nullable(),
     leaderEpoch: z.int().nullable(),
     committedAtMs: milliseconds.nullable(),
-    memberId: z.string().nullable().meta({ description: 'Of the member that the partition is assigned to.' }),
+    memberId: z.string().nullable().meta({ description: 'The member that owns the partition.' }),
     clientId: z.string().nullable(),
     host: z.string().nullable(),
   })
   .meta({
     id: 'ConsumedPartition',
-    description: 'How far somebody is in a partition.',
+    description: "A consumer's position in a partition.",
     examples: [
       {
         topic: 'telemetry',
@@ -40,4 +36,4 @@ export const consumedPartitionShape = z
     ],
   });
 
-export type ConsumedPartition = z.output<typeof consumedPartitionShape>;
+export type ConsumedPartition = z.output<typeof consumedPartitionSchema>;

@@ -1,10 +1,10 @@
-// What the admin API counts beside its work, of all its listeners together.
+// Metrics shared by all admin listeners.
 import type { Histogram, Hub, MetricSink } from '../../../protocols/port/index.ts';
 import type { HttpServer } from './http-server.ts';
 
 declare module 'fastify' {
   interface FastifyInstance {
-    counted: HttpCounters;
+    counters: HttpCounters;
   }
 }
 
@@ -15,14 +15,14 @@ export class HttpCounters {
   bytesAppended = 0;
   recordsDelivered = 0;
   connectionsAccepted = 0;
-  /** Above what the listener takes at once. */
+  /** Connections refused at the listener's limit. */
   connectionsRefused = 0;
 
   constructor(hub: Hub) {
     this.#hub = hub;
   }
 
-  answered(api: string, seconds: number): void {
+  observeRequest(api: string, seconds: number): void {
     const timings = this.#timings.get(api) ?? this.#hub.histogram();
     this.#timings.set(api, timings);
     timings.observe(seconds);
@@ -39,12 +39,12 @@ export class HttpCounters {
   }
 }
 
-/** From then on every request of the server is counted, under its route. */
+/** Records the duration of each request by route. */
 export function watchRequests(server: HttpServer, counters: HttpCounters): void {
-  server.decorate('counted', counters);
+  server.decorate('counters', counters);
   server.addHook('onResponse', async ({ method, routeOptions: { url } }, { elapsedTime }) => {
-    // Whoever asks for what is not there makes such names.
+    // Unmatched paths would let clients create unbounded label values.
     if (url === undefined) return;
-    counters.answered(`${method} ${url}`, elapsedTime / 1000);
+    counters.observeRequest(`${method} ${url}`, elapsedTime / 1000);
   });
 }

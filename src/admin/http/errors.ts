@@ -1,5 +1,4 @@
-// The one table from what went wrong to what an HTTP client is told: status, code, message, field, hint. Codes are
-// part of the API; messages are for people.
+// The admin API's error codes and their HTTP statuses. Codes are stable; messages may change.
 import type { FastifyError } from 'fastify';
 import { hasZodFastifySchemaValidationErrors } from 'fastify-type-provider-zod';
 
@@ -32,16 +31,16 @@ export const ERROR_STATUS = {
 export type ErrorCode = keyof typeof ERROR_STATUS;
 
 export interface ErrorDetails {
-  /** The parameter that is wrong. */
-  readonly field?: string;
-  /** What to do about it. */
-  readonly hint?: string;
+  /** The invalid parameter. */
+  readonly field?: string | undefined;
+  /** A suggested fix. */
+  readonly hint?: string | undefined;
   readonly cause?: unknown;
-  /** What was done all the same, in the fields of the route's own answer. */
+  /** Partial results, merged into the error body. */
   readonly partial?: Readonly<Record<string, unknown>>;
 }
 
-/** Thrown by a route, answered as it is. */
+/** An error whose code and message are returned to the client. */
 export class AdminError extends Error {
   readonly code: ErrorCode;
   readonly field: string | undefined;
@@ -78,7 +77,7 @@ export function errorBody({ code, message, field, hint, partial }: AdminError): 
   };
 }
 
-/** Anything that reached the error handler. Undefined = a fault of ours: generic to the client, logged by the caller. */
+/** Converts an expected error to an AdminError. Returns undefined for an internal error, which must not be exposed. */
 export function knownError(error: unknown): AdminError | undefined {
   if (error instanceof AdminError) return error;
   if (hasZodFastifySchemaValidationErrors(error)) return fromValidation(error);
@@ -87,25 +86,25 @@ export function knownError(error: unknown): AdminError | undefined {
 
 function fromValidation(error: FastifyError): AdminError {
   const first = error.validation?.[0];
-  const whole = error.validationContext === 'body' ? 'body' : undefined;
-  const unknown: unknown = first?.params['keys'];
-  if (Array.isArray(unknown)) {
-    const hint = 'the parameters of each route are in /api/v1/openapi.json';
-    return new AdminError('invalid_request', `unknown parameter ${unknown.join(', ')}`, {
-      field: String(unknown[0]),
+  const defaultField = error.validationContext === 'body' ? 'body' : undefined;
+  const unknownKeys: unknown = first?.params['keys'];
+  if (Array.isArray(unknownKeys)) {
+    const hint = 'see /api/v1/openapi.json for the valid parameters';
+    return new AdminError('invalid_request', `unknown parameter ${unknownKeys.join(', ')}`, {
+      field: String(unknownKeys[0]),
       hint,
     });
   }
-  const field = first?.instancePath.replace(/^\//, '').replaceAll('/', '.') || whole;
+  const field = first?.instancePath.replace(/^\//, '').replaceAll('/', '.') || defaultField;
   const message = first?.message ?? 'the request is not valid';
   return new AdminError('invalid_request', field ? `${field}: ${message}` : message, field ? { field } : {});
 }
 
-/** Fastify's own refusals that a client can cause. */
+/** Converts the fastify errors that a client can cause. */
 function fromFastify(error: FastifyError): AdminError | undefined {
   switch (error.code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE':
-      return new AdminError('payload_too_large', 'the body is larger than this route takes');
+      return new AdminError('payload_too_large', 'the request body is too large');
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
       return new AdminError('unsupported_media_type', 'the body must be JSON', {
         hint: 'Content-Type: application/json',
@@ -117,17 +116,17 @@ function fromFastify(error: FastifyError): AdminError | undefined {
     case 'FST_ERR_BAD_URL':
       return new AdminError('invalid_request', 'the path is not valid percent-encoding', { field: 'path' });
     case 'FST_ERR_MAX_PARAM_LENGTH':
-      return new AdminError('uri_too_long', 'a part of the path is too long', { field: 'path' });
+      return new AdminError('uri_too_long', 'a path segment is too long', { field: 'path' });
     default:
       return undefined;
   }
 }
 
-/** What Node's HTTP parser refuses before there is a request. */
+/** Converts an error from Node's HTTP parser. */
 export function parserError(code: string | undefined): AdminError {
   if (code === 'HPE_HEADER_OVERFLOW')
     return new AdminError('headers_too_large', 'the request line and headers are too large');
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT')
-    return new AdminError('request_timeout', 'the request did not arrive in time');
-  return new AdminError('invalid_request', 'this is not an HTTP request');
+    return new AdminError('request_timeout', 'timed out waiting for the request');
+  return new AdminError('invalid_request', 'malformed HTTP request');
 }

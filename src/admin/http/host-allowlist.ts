@@ -1,25 +1,24 @@
-// By which names a listener may be asked. A page of a web site can make its own name point at this machine (DNS
-// rebinding): to the browser the answers are then the site's own, and it may read them. What gives it away is the header
-// Host, which has the site's name.
+// Guards against DNS rebinding: a web site that points its own name at this machine can read responses as same-origin.
+// Such requests carry the site's name in the Host header.
 import { isIP } from 'node:net';
 import { isLoopback, isWildcard } from '../../config/address.ts';
 import type { ListenerConfig } from '../../config/broker-config.ts';
 
-/** @param header Host of a request; a client that sends none is no browser. */
+/** Checks a Host header. A missing header is allowed, because browsers always send one. */
 export function isOwnHost(
   header: string | undefined,
   { host, hosts }: Pick<ListenerConfig, 'host' | 'hosts'>,
 ): boolean {
-  // Who listens where others reach him is asked by whatever name they have for him, unless it is said which.
+  // A non-loopback listener may be known by any name, unless `hosts` restricts it.
   if (header === undefined || (hosts === undefined && !isLoopback(host))) return true;
-  const name = nameOf(header);
+  const name = hostName(header);
   if (isLoopback(name) || name === host.toLowerCase()) return true;
   if (isWildcard(host) && isIP(name) !== 0) return true;
-  return hosts?.some((own) => own.toLowerCase() === name) === true;
+  return hosts?.some((allowed) => allowed.toLowerCase() === name) === true;
 }
 
-/** Without port and brackets; a dot at the end means nothing (RFC 1034 §3.1). */
-function nameOf(header: string): string {
+/** Strips the port, IPv6 brackets and a trailing dot (RFC 1034 §3.1). */
+function hostName(header: string): string {
   const name = /^\[([^\]]*)\]/.exec(header)?.[1] ?? header.replace(/:\d*$/, '').replace(/\.$/, '');
   return name.toLowerCase();
 }

@@ -1,5 +1,4 @@
-// The type of the admin API's server, which routes are added to: fastify with zod's schemas, and nothing else that
-// could check them.
+// Configures fastify to validate and serialize with zod.
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { FastifyBaseLogger, FastifyInstance, FastifyServerOptions, RawServerDefault } from 'fastify';
@@ -13,7 +12,7 @@ export type HttpServer = FastifyInstance<
   ZodTypeProvider
 >;
 
-/** The bytes of a body are for its handler to look at: its schema is for the document alone. */
+/** Skips raw bodies: their handler validates them, and their schema only documents them. */
 const compileValidator: typeof validatorCompiler = (route) => {
   const check = validatorCompiler(route);
   return (data) => (Buffer.isBuffer(data) ? { value: data } : check(data));
@@ -24,24 +23,24 @@ interface StreamReply {
   send(payload: never): unknown;
 }
 
-/** Answers with bytes or text piece by piece; the schema of such an answer is that of one line, or says nothing. */
+/** Sends a stream or buffer, bypassing the response schema. */
 export function sendStream<Reply extends StreamReply>(
   reply: Reply,
   type: string,
   body: Readable | Buffer,
 ): Reply {
   reply.type(type);
-  // A cast: the type that fastify has from the schema is that of what is parsed.
+  // fastify infers the payload type from the schema, which describes the parsed content.
   reply.send(body as never);
   return reply;
 }
 
 type SchemaController = NonNullable<FastifyServerOptions['schemaController']>;
 
-/** Given when the server is made, so that fastify does not import its own compilers: a fifth of the start-up. */
+/** Passing these options at creation stops fastify from importing its own compilers, a fifth of startup time. */
 export const compileWithZod = {
   schemaController: {
-    // A cast: fastify's type knows the compilers of its own choice only, which take JSON Schema.
+    // fastify's type allows only its JSON Schema compilers.
     compilersFactory: {
       buildValidator: () => compileValidator,
       buildSerializer: () => serializerCompiler,

@@ -1,7 +1,6 @@
-// JSON that must stay as somebody wrote it: numbers beyond 2^53, digits, the order and repetition of names. It is checked
-// by parsing, and what is kept is the text.
+// Handles JSON as source text, which preserves large numbers, member order and duplicate names.
 
-/** The text without line ends, which JSON has between its tokens alone; undefined when it is no JSON. */
+/** Replaces line breaks, which can occur only between tokens. Returns undefined for invalid JSON. */
 export function jsonLine(text: string): string | undefined {
   try {
     JSON.parse(text);
@@ -11,38 +10,34 @@ export function jsonLine(text: string): string | undefined {
   return /[\n\r]/.test(text) ? text.replace(/[\n\r]+/g, ' ') : text;
 }
 
-/**
- * The text of each member of an object, by its name; of one that is repeated the last, as JSON.parse has it.
- * @param text of a JSON object, which has been parsed: nothing is checked again
- */
+/** Returns the source text of each member of a valid JSON object. As in JSON.parse, the last duplicate wins. */
 export function memberTexts(text: string): Map<string, string> {
   const members = new Map<string, string>();
-  let at = text.indexOf('{') + 1;
+  let index = text.indexOf('{') + 1;
   for (;;) {
-    const nameStart = skipBlanks(text, at);
+    const nameStart = skipWhitespace(text, index);
     if (text[nameStart] !== '"') return members;
     const nameEnd = endOfString(text, nameStart);
-    const valueStart = skipBlanks(text, text.indexOf(':', nameEnd) + 1);
+    const valueStart = skipWhitespace(text, text.indexOf(':', nameEnd) + 1);
     const valueEnd = endOfValue(text, valueStart);
-    // A member's name is a string.
     members.set(JSON.parse(text.slice(nameStart, nameEnd)) as string, text.slice(valueStart, valueEnd));
-    const next = skipBlanks(text, valueEnd);
+    const next = skipWhitespace(text, valueEnd);
     if (text[next] !== ',') return members;
-    at = next + 1;
+    index = next + 1;
   }
 }
 
-function skipBlanks(text: string, from: number): number {
-  let at = from;
-  while (at < text.length && ' \t\n\r'.includes(text[at]!)) at++;
-  return at;
+function skipWhitespace(text: string, from: number): number {
+  let index = from;
+  while (index < text.length && ' \t\n\r'.includes(text[index]!)) index++;
+  return index;
 }
 
-/** @param start of its first quote */
+/** @param start the index of the opening quote */
 function endOfString(text: string, start: number): number {
-  let at = start + 1;
-  while (text[at] !== '"') at += text[at] === '\\' ? 2 : 1;
-  return at + 1;
+  let index = start + 1;
+  while (text[index] !== '"') index += text[index] === '\\' ? 2 : 1;
+  return index + 1;
 }
 
 function endOfValue(text: string, start: number): number {
@@ -51,17 +46,17 @@ function endOfValue(text: string, start: number): number {
   if (first !== '{' && first !== '[') {
     const scalar = /[^,}\]\s]*/y;
     scalar.lastIndex = start;
-    return start + scalar.exec(text)![0].length; // matches nothing, too
+    return start + scalar.exec(text)![0].length; // the pattern also matches an empty string
   }
   let depth = 0;
-  for (let at = start; ; ) {
-    const character = text[at];
+  for (let index = start; ; ) {
+    const character = text[index];
     if (character === '"') {
-      at = endOfString(text, at);
+      index = endOfString(text, index);
       continue;
     }
-    at++;
+    index++;
     if (character === '{' || character === '[') depth++;
-    else if ((character === '}' || character === ']') && --depth === 0) return at;
+    else if ((character === '}' || character === ']') && --depth === 0) return index;
   }
 }

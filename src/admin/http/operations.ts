@@ -1,5 +1,4 @@
-// What the admin API changes of the process it runs in: its configuration and its log. A hub that is part of another
-// program may have neither; then the routes say so.
+// Process-level controls exposed by the admin API. An embedded hub may lack them.
 import type { Configuration } from '../../config/configuration.ts';
 import type { LogLevels } from '../../logging/levels.ts';
 import { AdminError } from './errors.ts';
@@ -12,11 +11,11 @@ export interface Operations {
 /** @throws AdminError `not_found` */
 export function configurationOf({ configuration }: Operations): Configuration {
   if (configuration !== undefined) return configuration;
-  throw new AdminError('not_found', 'this hub was not configured by a file');
+  throw new AdminError('not_found', 'this hub has no configuration file');
 }
 
 /** @throws AdminError `not_found` */
 export function levelsOf({ levels }: Operations): LogLevels {
   if (levels !== undefined) return levels;
-  throw new AdminError('not_found', 'the log of this hub is not its own');
+  throw new AdminError('not_found', 'log levels are managed by the embedding application');
 }

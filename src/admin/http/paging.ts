@@ -1,5 +1,5 @@
-// Lists come page by page: sorted by name, cut after `limit`, with a cursor to go on. A cursor is the last name of
-// the page, so what comes and goes between two pages neither repeats nor hides another.
+// Keyset pagination by name. The cursor encodes the last name of a page, so concurrent changes neither repeat nor skip
+// other items.
 import * as z from 'zod';
 import type { NamePage, NameQuery } from '../../../protocols/port/index.ts';
 import { AdminError } from './errors.ts';
@@ -14,18 +14,18 @@ export const pageQuery = z.strictObject({
     .transform(Number)
     .pipe(z.int().min(1, `must be from 1 to ${PAGE_MAX}`).max(PAGE_MAX, `must be from 1 to ${PAGE_MAX}`))
     .optional()
-    .meta({ description: `Items of a page: ${PAGE_DEFAULT}, at most ${PAGE_MAX}.` }),
+    .meta({ description: `Page size. Default: ${PAGE_DEFAULT}; maximum: ${PAGE_MAX}.` }),
   search: z
     .string()
     .max(256)
     .optional()
-    .meta({ description: 'Only names that contain this, upper and lower case alike.' }),
-  cursor: z.string().max(65_536).optional().meta({ description: '`next` of the page before.' }),
+    .meta({ description: 'Case-insensitive substring filter on the name.' }),
+  cursor: z.string().max(65_536).optional().meta({ description: 'The `next` value of the previous page.' }),
 });
 
 export type PageQuery = z.output<typeof pageQuery>;
 
-/** @param id of the document's schema: one for each list, made once. */
+/** Builds a page schema. `id` is its unique name in the OpenAPI document. */
 export function pageOf<Item extends z.ZodType>(item: Item, id: string, description: string) {
   return z
     .strictObject({
@@ -40,7 +40,7 @@ export interface Page<T> {
   next: string | null;
 }
 
-/** @param sorted by `nameOf`, in code unit order. */
+/** Returns one page of `sorted`, which must be ordered by `nameOf` in code unit order. */
 export function pageFrom<T>(sorted: readonly T[], nameOf: (item: T) => string, query: PageQuery): Page<T> {
   const limit = query.limit ?? PAGE_DEFAULT;
   const after = query.cursor === undefined ? undefined : readCursor(query.cursor);
@@ -56,7 +56,7 @@ export function pageFrom<T>(sorted: readonly T[], nameOf: (item: T) => string, q
   return { items, next: null };
 }
 
-/** The same of a list whose owner looks for the page. */
+/** Converts the query for a source that paginates by itself. */
 export function nameQuery(query: PageQuery): NameQuery {
   const after = query.cursor === undefined ? undefined : readCursor(query.cursor);
   return { limit: query.limit ?? PAGE_DEFAULT, after, search: query.search };
@@ -81,8 +81,8 @@ export function readCursor(cursor: string): string {
 }
 
 export function unknownCursor(): AdminError {
-  return new AdminError('invalid_request', 'cursor: is not one that this list gave', {
+  return new AdminError('invalid_request', 'cursor: is not valid for this request', {
     field: 'cursor',
-    hint: 'leave it out for the first page',
+    hint: 'omit it to get the first page',
   });
 }

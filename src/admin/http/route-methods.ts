@@ -1,9 +1,9 @@
-// Which methods a path takes, for who asks by another (405, RFC 9110 §15.5.6). It is looked for where no route has matched:
-// routes that only refuse, some five beside each other one, took a quarter of what it takes to build the server.
+// Finds the allowed methods of a path for 405 responses (RFC 9110 §15.5.6). Registering a route for every disallowed
+// method instead took a quarter of the server's setup time.
 
 interface Pattern {
   readonly segments: readonly RegExp[];
-  /** Letters that a path must have: of two patterns that match, the one with more is meant. */
+  /** The number of literal characters. The matching pattern with the most wins. */
   readonly fixedLength: number;
   readonly methods: ReadonlySet<string>;
 }
@@ -12,31 +12,31 @@ export class RouteMethods {
   readonly #byUrl = new Map<string, Set<string>>();
   #patterns: readonly Pattern[] | undefined;
 
-  /** @param url as fastify has it: `:name` or `:name(expression)` is a parameter, `::` a colon */
+  /** @param url a fastify route, where `:name` or `:name(regex)` is a parameter and `::` is a literal colon */
   add(url: string, methods: readonly string[]): void {
     const known = this.#byUrl.get(url) ?? new Set<string>();
     for (const method of methods) known.add(method);
     this.#byUrl.set(url, known);
   }
 
-  /** @returns of the route that the path belongs to; none where there is no such route */
+  /** Returns the methods of the route that matches `path`, or an empty list. */
   of(path: string): readonly string[] {
-    this.#patterns ??= [...this.#byUrl].map(([url, methods]) => patternOf(url, methods));
-    const segments = path.split('/').map(decoded);
-    let found: Pattern | undefined;
+    this.#patterns ??= [...this.#byUrl].map(([url, methods]) => compilePattern(url, methods));
+    const segments = path.split('/').map(decodeSegment);
+    let best: Pattern | undefined;
     for (const pattern of this.#patterns) {
       const matches =
         pattern.segments.length === segments.length &&
-        pattern.segments.every((each, index) => each.test(segments[index]!)); // as many
-      if (matches && pattern.fixedLength > (found?.fixedLength ?? -1)) found = pattern;
+        pattern.segments.every((segmentPattern, index) => segmentPattern.test(segments[index]!));
+      if (matches && pattern.fixedLength > (best?.fixedLength ?? -1)) best = pattern;
     }
-    return [...(found?.methods ?? [])];
+    return [...(best?.methods ?? [])];
   }
 }
 
 const PARAMETER = /(::|:\w+(?:\([^)]*\))?)/;
 
-function patternOf(url: string, methods: ReadonlySet<string>): Pattern {
+function compilePattern(url: string, methods: ReadonlySet<string>): Pattern {
   let fixedLength = 0;
   const segments = url.split('/').map((segment) => {
     const parts = segment.split(PARAMETER).map((part) => {
@@ -50,8 +50,8 @@ function patternOf(url: string, methods: ReadonlySet<string>): Pattern {
   return { segments, fixedLength, methods };
 }
 
-/** What is no valid percent-encoding is no fixed part of a path. */
-function decoded(segment: string): string {
+/** Invalid percent-encoding is left as is, so it can match only a parameter. */
+function decodeSegment(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {

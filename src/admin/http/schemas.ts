@@ -1,5 +1,4 @@
-// JSON shapes that several routes share. The schemas check every answer before it is sent and make the OpenAPI
-// document, so neither can differ from the other.
+// Schemas shared by several routes. They validate requests and responses and generate the OpenAPI document.
 import * as z from 'zod';
 import { ERROR_STATUS, type ErrorCode } from './errors.ts';
 
@@ -8,7 +7,7 @@ export const count = z.int().min(0);
 
 export const milliseconds = z.int().meta({ description: 'Milliseconds since the epoch.' });
 
-export const batchShape = z
+export const batchSchema = z
   .strictObject({
     baseOffset: count,
     lastOffset: count,
@@ -16,49 +15,53 @@ export const batchShape = z
     bytes: count,
     leaderEpoch: z.int(),
   })
-  .meta({ id: 'Batch', description: 'The batch that a record lies in.' });
+  .meta({ id: 'Batch', description: 'A stored record batch.' });
 
-// Object.keys loses the type of the keys of a constant.
 const codes = Object.keys(ERROR_STATUS) as [ErrorCode, ...ErrorCode[]];
 
-const errorShape = z
+const errorSchema = z
   .strictObject({
     error: z.strictObject({
       code: z.enum(codes),
       message: z.string(),
-      field: z.string().optional().meta({ description: 'The parameter that is wrong.' }),
-      hint: z.string().optional().meta({ description: 'What to do about it.' }),
+      field: z.string().optional().meta({ description: 'The invalid parameter.' }),
+      hint: z.string().optional().meta({ description: 'A suggested fix.' }),
     }),
   })
   .meta({
     id: 'Error',
-    description: 'Why a request was refused. `code` is for programs, `message` for people.',
-    examples: [{ error: { code: 'not_found', message: 'there is no topic telemetry', field: 'topic' } }],
+    description: 'An error. `code` is stable; `message` may change.',
+    examples: [{ error: { code: 'not_found', message: 'topic "telemetry" does not exist', field: 'topic' } }],
   });
 
-/** A topic in a path: longer names are none, and are told so. */
+/** Longer than any legal topic name, so that the hub can report the naming rule. */
 export const topicParam = z.string().max(1024);
 
 export const partitionParam = z
   .string()
   .regex(/^\d{1,9}$/, 'must be a number')
   .transform(Number)
-  .meta({ description: 'Number of the partition.' });
+  .meta({ description: 'Partition number.' });
+
+export const offsetParam = z
+  .string()
+  .regex(/^\d{1,16}$/, 'must be an offset')
+  .transform(Number)
+  .pipe(count);
 
 export const partitionsQuery = z
   .string()
   .max(65_536)
-  .regex(/^\d{1,9}(?:,\d{1,9})*$/, 'must be a number, or numbers with commas')
+  .regex(/^\d{1,9}(?:,\d{1,9})*$/, 'must be a comma-separated list of numbers')
   .optional()
-  .meta({ description: 'Only these, with commas.' });
+  .meta({ description: 'Comma-separated partition numbers. Default: all.' });
 
-/** What a route may answer that did a part of what was asked. */
-export function partialErrors<Shape extends z.ZodRawShape>(shape: Shape, id: string, description: string) {
+/** The error responses of a route that can partly succeed. */
+export function partialErrors<Shape extends z.ZodRawSchema>(shape: Shape, id: string, description: string) {
   const body = z
-    .strictObject({ ...errorShape.shape, ...z.strictObject(shape).partial().shape })
+    .strictObject({ ...errorSchema.shape, ...z.strictObject(shape).partial().shape })
     .meta({ id, description });
   return { '4xx': body, '5xx': body };
 }
 
-/** What any route may answer besides its own. */
-export const errorResponses = { '4xx': errorShape, '5xx': errorShape };
+export const errorResponses = { '4xx': errorSchema, '5xx': errorSchema };

@@ -1,14 +1,14 @@
-// So much of something at once and no more: reads, tails, bytes of bodies. Whoever comes too late is told to come again.
+// Concurrency limits that reject excess requests with 429 instead of queueing them.
 import { AdminError } from './errors.ts';
 
 export class Slots {
-  readonly #what: string;
+  readonly #resource: string;
   readonly #max: number;
   #taken = 0;
 
-  /** @param what for the message: "reads of records" */
-  constructor(what: string, max: number) {
-    this.#what = what;
+  /** @param resource a plural noun for the error message */
+  constructor(resource: string, max: number) {
+    this.#resource = resource;
     this.#max = max;
   }
 
@@ -16,11 +16,11 @@ export class Slots {
     return this.#taken;
   }
 
-  /** Returns what gives it back, which may be called more than once. @throws AdminError too_many_requests */
+  /** Returns an idempotent release function. @throws AdminError too_many_requests */
   take(count = 1): () => void {
     if (this.#taken + count > this.#max) {
-      throw new AdminError('too_many_requests', `there are too many ${this.#what} at once`, {
-        hint: `at most ${this.#max}; try again when one has ended`,
+      throw new AdminError('too_many_requests', `too many concurrent ${this.#resource}`, {
+        hint: `the limit is ${this.#max}; retry later`,
       });
     }
     this.#taken += count;
@@ -32,11 +32,11 @@ export class Slots {
   }
 }
 
-/** Of a hub, whichever of its listeners is asked. */
+/** Limits shared by all admin listeners. */
 export interface HubSlots {
-  /** Reads of records at once: each holds up to 8 MiB, and a batch. */
+  /** Range reads. Each holds up to 8 MiB plus one batch. */
   readonly reads: Slots;
-  /** Each holds a batch until it is answered. */
+  /** Each holds one batch until its response is sent. */
   readonly singleReads: Slots;
   readonly tails: Slots;
   /** Bytes of all bodies that are being received or appended. */
@@ -45,9 +45,9 @@ export interface HubSlots {
 
 export function hubSlots(): HubSlots {
   return {
-    reads: new Slots('reads of records', 16),
-    singleReads: new Slots('reads of single records', 16),
+    reads: new Slots('range reads', 16),
+    singleReads: new Slots('single-record reads', 16),
     tails: new Slots('tails', 32),
-    bodies: new Slots('bytes of records', 64 * 1024 * 1024),
+    bodies: new Slots('upload bytes', 64 * 1024 * 1024),
   };
 }

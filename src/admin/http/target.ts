@@ -1,4 +1,4 @@
-// What the admin API shows: the running hub. A broker is one.
+// The admin API's view of a running broker.
 import type {
   GroupDirectory,
   Hub,
@@ -16,16 +16,15 @@ export interface AdminTarget {
   readonly config: Pick<BrokerConfig, 'detailedTopics'>;
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
-  /** Milliseconds since the epoch. */
   readonly startedAtMs: number;
   readonly groups: GroupDirectory;
   readonly transactions: TransactionDirectory;
-  /** Undefined while no listener has clients that publish and subscribe. */
+  /** Undefined if the MQTT front end is not running. */
   readonly messaging?: MessagingDirectory | undefined;
-  /** What front ends have counted. */
+  /** Adds the front ends' metrics. */
   collect(sink: MetricSink): void;
-  /** All of them, the admin API's too. */
+  /** Includes the admin listeners. */
   listeners(): readonly ListenerView[];
-  /** Why it does not serve everything, a phrase each; empty when it does. */
+  /** Returns the reasons why the hub is not ready, if any. */
   ready(): readonly string[];
 }

@@ -19,6 +19,6 @@ export function parseTimeQuery(query: string, nowMs: number): TimeQuery | Invali
       hint: `write ${query}Z or an offset such as +02:00`,
     };
   }
-  // "At or after" a time between two milliseconds begins with the second one.
+  // Lookups mean "at or after", so a fraction of a millisecond rounds up.
   return { kind: 'time', query, timestampMs: time.timestampMs + (time.isRoundedDown ? 1 : 0) };
 }

@@ -1,4 +1,4 @@
-// GET /api/v1/mqtt/clients, GET · DELETE /api/v1/mqtt/clients/{client}: MQTT clients that are connected.
+// Routes that list, describe and disconnect MQTT clients.
 import * as z from 'zod';
 import type { ClientView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
@@ -12,42 +12,40 @@ import {
   messagingFor,
   pageOfViews,
   subscriptionItem,
-  subscriptionShape,
+  subscriptionSchema,
 } from './mqtt-admin.ts';
 
-const itemShape = z
+const itemSchema = z
   .strictObject({
     clientId: z.string(),
     listener: z.string(),
     remoteAddress: z.string(),
     protocolVersion: z.enum(['3.1', '3.1.1', '5']),
     connectedAtMs: milliseconds,
-    keepaliveSeconds: count.meta({ description: '0: it may be silent for ever.' }),
+    keepaliveSeconds: count.meta({ description: '0 if keep alive is disabled.' }),
     cleanStart: z.boolean(),
-    expirySeconds: count
-      .nullable()
-      .meta({ description: 'What its session outlives the connection by; null = it does not expire.' }),
+    expirySeconds: count.nullable().meta({ description: 'Session expiry interval; null if unlimited.' }),
     subscriptions: count,
-    inflight: count.meta({ description: 'QoS 1 and 2 messages on their way to it.' }),
+    inflight: count.meta({ description: 'Unacknowledged outgoing QoS 1 and 2 messages.' }),
     partitionsBehind: count.meta({
-      description: 'Partitions of which it has still to get what it has missed.',
+      description: 'Partitions in which the client is catching up.',
     }),
-    pendingBytes: count.meta({ description: 'Waiting for its socket.' }),
+    pendingBytes: count.meta({ description: 'Bytes waiting to be written to the socket.' }),
   })
-  .meta({ id: 'MqttClientSummary', description: 'An MQTT client that is connected.' });
+  .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });
 
-const clientPage = pageOf(itemShape, 'MqttClientPage', 'A page of clients, by identifier.');
+const clientPage = pageOf(itemSchema, 'MqttClientPage', 'A page of clients, sorted by client ID.');
 
-const clientShape = z
-  .strictObject({ ...itemShape.shape, filters: z.array(subscriptionShape) })
+const clientSchema = z
+  .strictObject({ ...itemSchema.shape, filters: z.array(subscriptionSchema) })
   .meta({ id: 'MqttClient', description: 'An MQTT client with its subscriptions.' });
 
 export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/clients', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'listMqttClients',
-      summary: 'MQTT clients that are connected, by identifier.',
+      summary: 'List connected MQTT clients.',
       tags: ['mqtt'],
       querystring: pageQuery,
       response: { 200: clientPage, ...errorResponses },
@@ -59,13 +57,13 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
   });
 
   server.get('/api/v1/mqtt/clients/:client', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getMqttClient',
-      summary: 'One client that is connected, with its subscriptions.',
+      summary: 'Get a connected client and its subscriptions.',
       tags: ['mqtt'],
       params: clientParams,
-      response: { 200: clientShape, ...errorResponses },
+      response: { 200: clientSchema, ...errorResponses },
     },
     handler: (request) => {
       const { clients } = messagingFor(target, request.principal, 'describe');
@@ -77,13 +75,13 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
   });
 
   server.delete('/api/v1/mqtt/clients/:client', {
-    config: { role: 'operator', refuses: ['not_found'] },
+    config: { role: 'operator', errorCodes: ['not_found'] },
     schema: {
       operationId: 'disconnectMqttClient',
-      summary: 'Disconnects a client (DISCONNECT 0x98). Its session stays, and it may come back.',
+      summary: 'Disconnect a client with reason code 0x98. A persistent session is kept.',
       tags: ['mqtt'],
       params: clientParams,
-      response: { 204: z.null().meta({ description: 'It is disconnected.' }), ...errorResponses },
+      response: { 204: z.null().meta({ description: 'The client was disconnected.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
       const { clients } = messagingFor(target, request.principal, 'alter');
@@ -96,17 +94,16 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
 }
 
 function notConnected(clientId: string): AdminError {
-  return new AdminError('not_found', `no client ${clientId} is connected`, { field: 'client' });
+  return new AdminError('not_found', `client "${clientId}" is not connected`, { field: 'client' });
 }
 
-function itemOf(view: ClientView): z.output<typeof itemShape> {
+function itemOf(view: ClientView): z.output<typeof itemSchema> {
   const { clientId, listener, remoteAddress, protocolVersion, connectedAtMs, keepaliveSeconds } = view;
   const { cleanStart, expirySeconds, subscriptions, inflight, partitionsBehind, pendingBytes } = view;
   return {
     clientId,
     listener,
     remoteAddress,
-    // The three that there are.
     protocolVersion: protocolVersion as '3.1' | '3.1.1' | '5',
     connectedAtMs,
     keepaliveSeconds,

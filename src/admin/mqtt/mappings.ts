@@ -1,4 +1,4 @@
-// GET /api/v1/mappings, POST /api/v1/mappings:resolve: which Kafka topic has which MQTT topics, asked from either side.
+// Routes that list the MQTT-to-Kafka mapping rules and resolve topics through them.
 import * as z from 'zod';
 import type { MappingDirectory, MappingView } from '../../../protocols/port/index.ts';
 import { bytesOf, textEncoding } from '../http/byte-text.ts';
@@ -13,11 +13,9 @@ const TEXT_MAX = 65_535;
 const KEY_MAX = 1_000_000;
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
 
-const ruleIndex = count
-  .nullable()
-  .meta({ description: 'Position in the list of rules; null = no rule is for it.' });
+const ruleIndex = count.nullable().meta({ description: 'Rule index; null for the default mapping.' });
 
-const mappingShape = z
+const mappingSchema = z
   .strictObject({
     index: count,
     match: z.string(),
@@ -29,25 +27,34 @@ const mappingShape = z
     direction: z.enum(['both', 'in', 'out']),
     isolation: z.enum(['read_committed', 'read_uncommitted']),
     replay: z.boolean(),
-    from: z.string().nullable().meta({ description: 'Where the configuration says so, `file:line`.' }),
+    from: z.string().nullable().meta({ description: 'The source of the rule, as `file:line`.' }),
   })
-  .meta({ id: 'MappingRule', description: 'A rule between MQTT and Kafka topics.' });
+  .meta({ id: 'MappingRule', description: 'A rule that maps MQTT topics to Kafka topics.' });
 
-const mappingPage = pageOf(mappingShape, 'MappingRulePage', 'All rules, in the order in which they count.');
+const mappingPage = pageOf(mappingSchema, 'MappingRulePage', 'All rules, in priority order.');
 
-const question = z
+const querySchema = z
   .strictObject({
     topic: z.string().min(1).max(TEXT_MAX).optional().meta({ description: 'An MQTT topic.' }),
-    clientId: z.string().max(TEXT_MAX).optional().meta({ description: 'With topic: who publishes.' }),
+    clientId: z
+      .string()
+      .max(TEXT_MAX)
+      .optional()
+      .meta({ description: 'With `topic`: the publishing client.' }),
     filter: z.string().min(1).max(TEXT_MAX).optional().meta({ description: 'An MQTT topic filter.' }),
-    kafkaTopic: topicParam.min(1).optional().meta({ description: 'A Kafka topic, for a record of it.' }),
-    key: z.string().max(KEY_MAX).nullable().optional().meta({ description: 'With kafkaTopic: its key.' }),
+    kafkaTopic: topicParam.min(1).optional().meta({ description: 'The Kafka topic of a record.' }),
+    key: z
+      .string()
+      .max(KEY_MAX)
+      .nullable()
+      .optional()
+      .meta({ description: 'With `kafkaTopic`: the record key.' }),
     keyEncoding: textEncoding.optional(),
     mqttTopicHeader: z
       .string()
       .max(TEXT_MAX)
       .optional()
-      .meta({ description: 'With kafkaTopic: its header `mqtt.topic`.' }),
+      .meta({ description: 'With `kafkaTopic`: the `mqtt.topic` header.' }),
   })
   .meta({
     id: 'MappingQuestion',
@@ -59,20 +66,20 @@ const question = z
     ],
   });
 
-const topicAnswer = z
+const topicResultSchema = z
   .strictObject({
     asked: z.literal('topic'),
     mqttTopic: z.string(),
     rule: ruleIndex,
-    topic: z.string().nullable().meta({ description: 'Null: the rule makes no legal name of it.' }),
+    topic: z.string().nullable().meta({ description: 'Null if the rule yields an invalid topic name.' }),
     partition: count.nullable().meta({ description: 'Null while the topic does not exist.' }),
     key: z.string(),
     publishes: z.boolean().meta({ description: 'Whether clients may publish to it.' }),
-    delivers: z.boolean().meta({ description: 'Whether subscribers get it.' }),
+    delivers: z.boolean().meta({ description: 'Whether subscribers receive its messages.' }),
   })
-  .meta({ id: 'MappingOfTopic', description: 'Where an MQTT topic is stored.' });
+  .meta({ id: 'MappingOfTopic', description: 'The Kafka destination of an MQTT topic.' });
 
-const filterAnswer = z
+const filterResultSchema = z
   .strictObject({
     asked: z.literal('filter'),
     filter: z.string(),
@@ -80,36 +87,39 @@ const filterAnswer = z
       .array(z.strictObject({ topic: z.string(), rules: z.array(ruleIndex), partitions: z.array(count) }))
       .meta({
         description:
-          'Where publishes that match are stored. A record of any topic may say by its header `mqtt.topic` that it is for them.',
+          'Topics that store matching messages. Records of other topics can also match through an `mqtt.topic` header.',
       }),
   })
-  .meta({ id: 'MappingOfFilter', description: 'Which topics a filter reads.' });
+  .meta({ id: 'MappingOfFilter', description: 'The Kafka topics that a filter reads.' });
 
-const recordAnswer = z
+const recordResultSchema = z
   .strictObject({
     asked: z.literal('record'),
     topic: z.string(),
     mqttTopic: z.string(),
-    by: z.enum(['header', 'rule', 'key', 'name']).meta({ description: 'What tells the MQTT topic.' }),
+    by: z.enum(['header', 'rule', 'key', 'name']).meta({ description: 'The source of the MQTT topic.' }),
     rule: ruleIndex,
     delivers: z.boolean(),
-    qos: z.int().min(0).max(2).meta({ description: 'At which it is delivered at most.' }),
+    qos: z.int().min(0).max(2).meta({ description: 'Maximum delivery QoS.' }),
   })
-  .meta({ id: 'MappingOfRecord', description: 'Which MQTT topic a record has.' });
+  .meta({ id: 'MappingOfRecord', description: 'The MQTT topic of a Kafka record.' });
 
-const resolvedShape = z
-  .union([topicAnswer, filterAnswer, recordAnswer])
-  .meta({ id: 'ResolvedMapping', description: 'The answer to what was asked.' });
+const resolvedSchema = z
+  .union([topicResultSchema, filterResultSchema, recordResultSchema])
+  .meta({ id: 'ResolvedMapping', description: 'The resolved mapping; `asked` gives the query type.' });
 
-type Question = z.output<typeof question>;
-type Answer = z.output<typeof topicAnswer> | z.output<typeof filterAnswer> | z.output<typeof recordAnswer>;
+type MappingQuery = z.output<typeof querySchema>;
+type ResolvedMapping =
+  | z.output<typeof topicResultSchema>
+  | z.output<typeof filterResultSchema>
+  | z.output<typeof recordResultSchema>;
 
 export function mappingRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mappings', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'listMappings',
-      summary: 'Mapping rules between MQTT and Kafka topics, in the order in which they count.',
+      summary: 'List mapping rules in priority order.',
       tags: ['mappings'],
       response: { 200: mappingPage, ...errorResponses },
     },
@@ -120,37 +130,36 @@ export function mappingRoutes(server: HttpServer, target: AdminTarget): void {
   });
 
   server.post('/api/v1/mappings::resolve', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     bodyLimit: BODY_BYTES_MAX,
     schema: {
       operationId: 'resolveMapping',
-      summary:
-        'Where an MQTT topic is stored, which topics a filter reads, or which MQTT topic a record has.',
+      summary: 'Map an MQTT topic or filter to Kafka topics, or a Kafka record to an MQTT topic.',
       tags: ['mappings'],
-      body: question,
-      response: { 200: resolvedShape, ...errorResponses },
+      body: querySchema,
+      response: { 200: resolvedSchema, ...errorResponses },
     },
     handler: (request) => {
       const { mappings } = messagingFor(target, request.principal, 'describe');
-      return answerOf(request.body, mappings);
+      return resolveQuery(request.body, mappings);
     },
   });
 }
 
-function answerOf(asked: Question, mappings: MappingDirectory): Answer {
-  const { topic, filter, kafkaTopic } = asked;
-  if ([topic, filter, kafkaTopic].filter((each) => each !== undefined).length !== 1) {
-    throw new AdminError('invalid_request', 'one of topic, filter and kafkaTopic is asked for', {
+function resolveQuery(query: MappingQuery, mappings: MappingDirectory): ResolvedMapping {
+  const { topic, filter, kafkaTopic } = query;
+  if ([topic, filter, kafkaTopic].filter((value) => value !== undefined).length !== 1) {
+    throw new AdminError('invalid_request', 'specify exactly one of topic, filter and kafkaTopic', {
       field: 'body',
-      hint: 'topic: where it is stored; filter: what it reads; kafkaTopic: which MQTT topic a record has',
+      hint: 'topic and filter map from MQTT to Kafka; kafkaTopic maps from Kafka to MQTT',
     });
   }
-  if (topic !== undefined) return topicAnswerOf(topic, asked.clientId ?? '', mappings);
-  if (filter !== undefined) return filterAnswerOf(filter, mappings);
-  return recordAnswerOf(kafkaTopic!, asked, mappings); // one of the three
+  if (topic !== undefined) return resolveTopic(topic, query.clientId ?? '', mappings);
+  if (filter !== undefined) return resolveFilter(filter, mappings);
+  return resolveRecord(kafkaTopic!, query, mappings);
 }
 
-function topicAnswerOf(mqttTopic: string, clientId: string, mappings: MappingDirectory): Answer {
+function resolveTopic(mqttTopic: string, clientId: string, mappings: MappingDirectory): ResolvedMapping {
   const mapping = mappings.ofTopic(mqttTopic, clientId);
   if (typeof mapping === 'string') {
     throw new AdminError('invalid_request', `topic: ${mapping}`, { field: 'topic' });
@@ -168,7 +177,7 @@ function topicAnswerOf(mqttTopic: string, clientId: string, mappings: MappingDir
   };
 }
 
-function filterAnswerOf(filter: string, mappings: MappingDirectory): Answer {
+function resolveFilter(filter: string, mappings: MappingDirectory): ResolvedMapping {
   const mapping = mappings.ofFilter(filter);
   if (typeof mapping === 'string') {
     throw new AdminError('invalid_request', `filter: ${mapping}`, { field: 'filter' });
@@ -179,11 +188,11 @@ function filterAnswerOf(filter: string, mappings: MappingDirectory): Answer {
   return { asked: 'filter', filter, topics };
 }
 
-function recordAnswerOf(kafkaTopic: string, asked: Question, mappings: MappingDirectory): Answer {
-  const { key = null, keyEncoding = 'utf8', mqttTopicHeader } = asked;
+function resolveRecord(kafkaTopic: string, query: MappingQuery, mappings: MappingDirectory): ResolvedMapping {
+  const { key = null, keyEncoding = 'utf8', mqttTopicHeader } = query;
   const bytes = key === null ? null : bytesOf(key, keyEncoding, 'key');
-  const named = mqttTopicHeader === undefined ? undefined : Buffer.from(mqttTopicHeader);
-  const { messageTopic, by, rule, delivers, qos } = mappings.ofRecord(kafkaTopic, bytes, named);
+  const header = mqttTopicHeader === undefined ? undefined : Buffer.from(mqttTopicHeader);
+  const { messageTopic, by, rule, delivers, qos } = mappings.ofRecord(kafkaTopic, bytes, header);
   return {
     asked: 'record' as const,
     topic: kafkaTopic,
@@ -199,7 +208,7 @@ function indexOrNull(index: number): number | null {
   return index < 0 ? null : index;
 }
 
-function itemOf(view: MappingView, index: number): z.output<typeof mappingShape> {
+function itemOf(view: MappingView, index: number): z.output<typeof mappingSchema> {
   const { match, preset, topic, key, qos, retain, direction, isolation, replay, declaredAt } = view;
   return {
     index,

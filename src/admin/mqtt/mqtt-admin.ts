@@ -1,4 +1,4 @@
-// What routes of clients, sessions and messages have in common.
+// Schemas and helpers shared by the MQTT routes.
 import * as z from 'zod';
 import type {
   MessagingDirectory,
@@ -13,7 +13,7 @@ import { cursorBehind, nameQuery, type Page, type PageQuery } from '../http/pagi
 import { count } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-/** @throws AdminError when no listener has such clients, or the caller may not look at what they do. */
+/** @throws AdminError if the caller is not authorized or the MQTT front end is not running */
 export function messagingFor(
   { hub, messaging }: AdminTarget,
   principal: Principal,
@@ -21,17 +21,16 @@ export function messagingFor(
 ): MessagingDirectory {
   requireAccess(hub.access, principal, operation, 'cluster', hub.cluster.clusterId);
   if (messaging !== undefined) return messaging;
-  throw new AdminError('not_found', 'no listener of this hub speaks MQTT', {
-    hint: 'a [[listener]] with protocol = "mqtt"',
+  throw new AdminError('not_found', 'this hub has no MQTT listener', {
+    hint: 'add a [[listener]] with protocol = "mqtt"',
   });
 }
 
-/** The protocol's own limit, with room for what percent-encoding makes of it. */
 export const clientParams = z.strictObject({
   client: z.string().max(65_535).meta({ description: 'The client identifier, percent-encoded.' }),
 });
 
-export const subscriptionShape = z
+export const subscriptionSchema = z
   .strictObject({
     clientId: z.string(),
     connected: z.boolean(),
@@ -40,7 +39,7 @@ export const subscriptionShape = z
     noLocal: z.boolean(),
     retainAsPublished: z.boolean(),
     identifier: count.nullable().meta({ description: 'Subscription identifier; null = none.' }),
-    share: z.string().nullable().meta({ description: 'Name of the group, of a shared subscription.' }),
+    share: z.string().nullable().meta({ description: 'Group name of a shared subscription.' }),
   })
   .meta({
     id: 'MqttSubscription',
@@ -59,7 +58,7 @@ export const subscriptionShape = z
     ],
   });
 
-export function subscriptionItem(view: SubscriptionView): z.output<typeof subscriptionShape> {
+export function subscriptionItem(view: SubscriptionView): z.output<typeof subscriptionSchema> {
   const { clientId, connected, filter, qos, noLocal, retainAsPublished, identifier, share } = view;
   return {
     clientId,
@@ -78,18 +77,18 @@ export function finiteOrNull(value: number): number | null {
   return Number.isFinite(value) ? value : null;
 }
 
-interface Directory<View> {
+interface ViewSource<View> {
   ids(query: NameQuery): NamePage;
   get(clientId: string): View | undefined;
 }
 
-/** A page of clients or sessions: only those that are shown are made a view of. One that goes meanwhile is left out. */
+/** Returns a page of clients or sessions, building views only for that page. */
 export function pageOfViews<View, Item>(
-  directory: Directory<View>,
+  source: ViewSource<View>,
   query: PageQuery,
   itemOf: (view: View) => Item,
 ): Page<Item> {
-  const page = directory.ids(nameQuery(query));
-  const views = page.names.flatMap((clientId) => directory.get(clientId) ?? []);
+  const page = source.ids(nameQuery(query));
+  const views = page.names.flatMap((clientId) => source.get(clientId) ?? []);
   return { items: views.map(itemOf), next: cursorBehind(page) };
 }

@@ -1,4 +1,4 @@
-// POST /api/v1/mqtt/publish: a message as an MQTT client publishes it, on disk before the answer.
+// The route that publishes an MQTT message over HTTP.
 import * as z from 'zod';
 import type { MessageNotPublished } from '../../../protocols/port/index.ts';
 import { bytesOf, textEncoding } from '../http/byte-text.ts';
@@ -8,24 +8,21 @@ import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { messagingFor } from './mqtt-admin.ts';
 
-/** A message of the default `max.message.bytes` fits, in base64 too. */
+/** Fits a base64-encoded message of the default `max.message.bytes`. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
 const STRING_MAX = 65_535;
 const USER_PROPERTIES_MAX = 1000;
 
-const bodyShape = z
+const bodySchema = z
   .strictObject({
     topic: z.string().min(1).max(STRING_MAX),
-    payload: z
-      .string()
-      .meta({ description: 'Empty, with retain: the topic has no retained message any more.' }),
-    payloadEncoding: textEncoding.optional().meta({ description: 'Of `payload`: utf8 if absent.' }),
+    payload: z.string().meta({ description: 'An empty retained payload clears the retained message.' }),
+    payloadEncoding: textEncoding.optional().meta({ description: 'Default: utf8.' }),
     qos: z
       .union([z.literal(0), z.literal(1), z.literal(2)])
       .optional()
       .meta({
-        description:
-          'What subscribers get at most: 0 if absent. It is stored before the answer whatever this says.',
+        description: 'Maximum delivery QoS; default 0. The response waits for storage at any QoS.',
       }),
     retain: z.boolean().optional(),
     userProperties: z
@@ -40,7 +37,7 @@ const bodyShape = z
       .optional()
       .meta({ description: 'In base64.' }),
     expirySeconds: z.int().min(0).max(0xffff_ffff).optional(),
-    payloadFormat: z.enum(['bytes', 'utf8']).optional().meta({ description: 'What subscribers are told.' }),
+    payloadFormat: z.enum(['bytes', 'utf8']).optional().meta({ description: 'Payload format indicator.' }),
   })
   .meta({
     id: 'NewMqttMessage',
@@ -48,7 +45,7 @@ const bodyShape = z
     examples: [{ topic: 'plant/7/temp', payload: '21.5', qos: 1, retain: true }],
   });
 
-const publishedShape = z
+const publishedSchema = z
   .strictObject({
     topic: z.string().meta({ description: 'The Kafka topic.' }),
     partition: count,
@@ -56,7 +53,7 @@ const publishedShape = z
   })
   .meta({
     id: 'PublishedMessage',
-    description: 'Where the message is stored.',
+    description: 'The position of the stored message.',
     examples: [{ topic: 'plant', partition: 0, offset: 701 }],
   });
 
@@ -70,14 +67,14 @@ const CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode>> = {
 
 export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/publish', {
-    config: { role: 'operator', refuses: ['not_found', 'limit_reached', 'storage'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'limit_reached', 'storage'] },
     bodyLimit: BODY_BYTES_MAX,
     schema: {
       operationId: 'publishMqttMessage',
-      summary: 'Publishes a message to an MQTT topic. Answered when it is on disk.',
+      summary: 'Publish an MQTT message. Responds when it is stored.',
       tags: ['mqtt'],
-      body: bodyShape,
-      response: { 200: publishedShape, ...errorResponses },
+      body: bodySchema,
+      response: { 200: publishedSchema, ...errorResponses },
     },
     handler: async (request) => {
       const { publisher } = messagingFor(target, request.principal, 'describe');

@@ -1,4 +1,4 @@
-// GET · DELETE /api/v1/mqtt/retained: messages that MQTT keeps for those who subscribe later.
+// Routes that list and clear retained messages.
 import * as z from 'zod';
 import type { RetainedDirectory, RetainedMessageView } from '../../../protocols/port/index.ts';
 import { type TextEncoding, textEncoding, textOf } from '../http/byte-text.ts';
@@ -9,44 +9,43 @@ import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { finiteOrNull, messagingFor } from './mqtt-admin.ts';
 
-/** Payloads of a page: it ends with the message that reaches it. */
+/** A page ends with the message that brings its payloads to this size. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
-const filterShape = z.string().min(1).max(65_535).meta({ description: 'A topic filter, with + and #.' });
+const filterSchema = z.string().min(1).max(65_535).meta({ description: 'An MQTT topic filter.' });
 
-const itemShape = z
+const itemSchema = z
   .strictObject({
     topic: z.string(),
     qos: z.int().min(0).max(2),
-    bytes: count.meta({ description: 'Of the payload.' }),
+    bytes: count.meta({ description: 'Payload size.' }),
     timestampMs: milliseconds,
     expiresAtMs: milliseconds.nullable(),
-    clientId: z.string().nullable().meta({ description: 'Who published it; null when no MQTT client did.' }),
+    clientId: z.string().nullable().meta({ description: 'The publishing MQTT client, if any.' }),
     value: z.string(),
     valueEncoding: textEncoding,
   })
   .meta({ id: 'RetainedMessage', description: 'A retained message.' });
 
-const clearedShape = z
+const clearedSchema = z
   .strictObject({ cleared: count })
-  .meta({ id: 'ClearedMessages', description: 'How many were forgotten.' });
+  .meta({ id: 'ClearedMessages', description: 'The number of messages cleared.' });
 
-const retainedPage = pageOf(itemShape, 'RetainedMessagePage', 'A page of retained messages, by topic.');
+const retainedPage = pageOf(itemSchema, 'RetainedMessagePage', 'A page of retained messages, by topic.');
 
 export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/retained', {
-    config: { role: 'viewer', refuses: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'listRetainedMessages',
-      summary:
-        'Retained messages by topic. A page may hold fewer than `limit` and go on: their bytes are bounded too.',
+      summary: 'List retained messages by topic. A size limit can end a page before `limit`.',
       tags: ['mqtt'],
       querystring: z.strictObject({
         ...pageQuery.shape,
-        filter: filterShape.optional().meta({ description: 'A topic filter; all topics but $… if absent.' }),
+        filter: filterSchema.optional().meta({ description: 'An MQTT topic filter. Default: #.' }),
         valueEncoding: textEncoding
           .optional()
-          .meta({ description: 'Text (the default) is base64 all the same where it is no UTF-8.' }),
+          .meta({ description: 'Default: utf8, with base64 for invalid UTF-8.' }),
       }),
       response: { 200: retainedPage, ...errorResponses },
     },
@@ -67,14 +66,13 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
   });
 
   server.delete('/api/v1/mqtt/retained', {
-    config: { role: 'operator', refuses: ['not_found', 'storage'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'clearRetainedMessages',
-      summary:
-        'Forgets retained messages. The records stay in their topics, and subscribers are told nothing.',
+      summary: 'Clear retained messages. Their records stay in the log and subscribers are not notified.',
       tags: ['mqtt'],
-      querystring: z.strictObject({ filter: filterShape }),
-      response: { 200: clearedShape, ...errorResponses },
+      querystring: z.strictObject({ filter: filterSchema }),
+      response: { 200: clearedSchema, ...errorResponses },
     },
     handler: async (request) => {
       const { retained } = messagingFor(target, request.principal, 'alter');
@@ -82,7 +80,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       checkFilter(retained, filter);
       const cleared = await retained.clear(filter);
       if (typeof cleared === 'number') return { cleared };
-      throw new AdminError('storage', `not all of them could be cleared: ${cleared.message}`);
+      throw new AdminError('storage', `failed to clear some retained messages: ${cleared.message}`);
     },
   });
 }
@@ -93,9 +91,9 @@ function checkFilter(retained: RetainedDirectory, filter: string): void {
     throw new AdminError('invalid_request', `filter: ${problem}`, { field: 'filter' });
 }
 
-function itemOf(message: RetainedMessageView, asked?: TextEncoding): z.output<typeof itemShape> {
+function itemOf(message: RetainedMessageView, preferred?: TextEncoding): z.output<typeof itemSchema> {
   const { topic, qos, payload, timestampMs, expiresAtMs, clientId } = message;
-  const { text, encoding } = textOf(payload, asked);
+  const { text, encoding } = textOf(payload, preferred);
   return {
     topic,
     qos,

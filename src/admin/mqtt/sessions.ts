@@ -1,8 +1,7 @@
-// GET /api/v1/mqtt/sessions, GET · DELETE /api/v1/mqtt/sessions/{client}: MQTT sessions that outlive their connections, and
-// how far each is, in the shape of a consumer group's offsets.
+// Routes that list, describe and delete persistent MQTT sessions.
 import * as z from 'zod';
 import type { MappingDirectory, SessionDetail, SessionView, Topics } from '../../../protocols/port/index.ts';
-import { type ConsumedPartition, consumedPartitionShape } from '../http/consumed-partition.ts';
+import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageOf, pageQuery } from '../http/paging.ts';
@@ -14,41 +13,41 @@ import {
   messagingFor,
   pageOfViews,
   subscriptionItem,
-  subscriptionShape,
+  subscriptionSchema,
 } from './mqtt-admin.ts';
 
-const itemShape = z
+const itemSchema = z
   .strictObject({
     clientId: z.string(),
     connected: z.boolean(),
-    expirySeconds: count.nullable().meta({ description: 'Null = it does not expire.' }),
+    expirySeconds: count.nullable().meta({ description: 'Null if the session never expires.' }),
     expiresAtMs: milliseconds
       .nullable()
-      .meta({ description: 'Null = never, or not while its client is connected.' }),
+      .meta({ description: 'Null if connected or if the session never expires.' }),
     subscriptions: count,
-    inflight: count.meta({ description: 'QoS 1 and 2 messages on their way to its client.' }),
+    inflight: count.meta({ description: 'Unacknowledged outgoing QoS 1 and 2 messages.' }),
   })
-  .meta({ id: 'MqttSessionSummary', description: 'An MQTT session that outlives its connection.' });
+  .meta({ id: 'MqttSessionSummary', description: 'A persistent MQTT session.' });
 
-const sessionPage = pageOf(itemShape, 'MqttSessionPage', 'A page of sessions, by client identifier.');
+const sessionPage = pageOf(itemSchema, 'MqttSessionPage', 'A page of sessions, by client identifier.');
 
-const sessionShape = z
+const sessionSchema = z
   .strictObject({
-    ...itemShape.shape,
-    filters: z.array(subscriptionShape),
-    partitions: z.array(consumedPartitionShape).meta({
+    ...itemSchema.shape,
+    filters: z.array(subscriptionSchema),
+    partitions: z.array(consumedPartitionSchema).meta({
       description:
-        'Where it is in each partition that its subscriptions read; `lag` counts records, whether or not they are for it. Records of other topics reach it where their header `mqtt.topic` says so.',
+        'Positions in the partitions that the subscriptions map to. `lag` includes non-matching records. Other topics can also deliver records through an `mqtt.topic` header.',
     }),
   })
   .meta({ id: 'MqttSession', description: 'A session with its subscriptions and positions.' });
 
 export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/sessions', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'listMqttSessions',
-      summary: 'MQTT sessions that outlive their connections, by client identifier.',
+      summary: 'List persistent MQTT sessions.',
       tags: ['mqtt'],
       querystring: pageQuery,
       response: { 200: sessionPage, ...errorResponses },
@@ -60,13 +59,13 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.get('/api/v1/mqtt/sessions/:client', {
-    config: { role: 'viewer', refuses: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'getMqttSession',
-      summary: 'One session: its subscriptions, and how far behind it is.',
+      summary: 'Get a session with its subscriptions and lag.',
       tags: ['mqtt'],
       params: clientParams,
-      response: { 200: sessionShape, ...errorResponses },
+      response: { 200: sessionSchema, ...errorResponses },
     },
     handler: async (request) => {
       const { sessions, mappings } = messagingFor(target, request.principal, 'describe');
@@ -75,27 +74,26 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
         throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
       });
       if (detail === undefined) throw noSession(clientId);
-      const partitions = partitionItems(detail, target.hub.topics, readTopics(detail, mappings));
+      const partitions = partitionItems(detail, target.hub.topics, subscribedPartitions(detail, mappings));
       return { ...itemOf(detail), filters: detail.filters.map(subscriptionItem), partitions };
     },
   });
 
   server.delete('/api/v1/mqtt/sessions/:client', {
-    config: { role: 'operator', refuses: ['not_found', 'storage'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'endMqttSession',
-      summary:
-        'Ends a session. Its client is disconnected first (DISCONNECT 0x98) and may come back to nothing.',
+      summary: 'Delete a session, first disconnecting its client with reason code 0x98.',
       tags: ['mqtt'],
       params: clientParams,
-      response: { 204: z.null().meta({ description: 'It is gone.' }), ...errorResponses },
+      response: { 204: z.null().meta({ description: 'The session was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
       const { sessions } = messagingFor(target, request.principal, 'alter');
       const { client: clientId } = request.params;
       const ended = await sessions.end(clientId);
       if (ended === false) throw noSession(clientId);
-      if (ended !== true) throw new AdminError('storage', `the session cannot be ended: ${ended.message}`);
+      if (ended !== true) throw new AdminError('storage', `failed to delete the session: ${ended.message}`);
       reply.code(204);
       return null;
     },
@@ -103,12 +101,12 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
 }
 
 function noSession(clientId: string): AdminError {
-  return new AdminError('not_found', `client ${clientId} has no session that outlives its connection`, {
+  return new AdminError('not_found', `client "${clientId}" has no persistent session`, {
     field: 'client',
   });
 }
 
-function itemOf(view: SessionView): z.output<typeof itemShape> {
+function itemOf(view: SessionView): z.output<typeof itemSchema> {
   const { clientId, connected, expirySeconds, expiresAtMs, subscriptions, inflight } = view;
   return {
     clientId,
@@ -120,32 +118,32 @@ function itemOf(view: SessionView): z.output<typeof itemShape> {
   };
 }
 
-/** Of a session with very many subscriptions nobody asks each filter where it reads: undefined = of all topics. */
+/** With more filters than this, all partitions are reported instead of resolving each filter. */
 const FILTERS_MAX = 64;
 
-function readTopics(
+function subscribedPartitions(
   { filters }: SessionDetail,
   mappings: MappingDirectory,
 ): ReadonlyMap<string, ReadonlySet<number>> | undefined {
   if (filters.length > FILTERS_MAX) return undefined;
-  const read = new Map<string, Set<number>>();
+  const subscribed = new Map<string, Set<number>>();
   for (const { filter } of filters) {
     const mapping = mappings.ofFilter(filter);
     if (typeof mapping === 'string') return undefined;
     for (const { topic, partitions } of mapping.topics)
-      read.set(topic, new Set([...(read.get(topic) ?? []), ...partitions]));
+      subscribed.set(topic, new Set([...(subscribed.get(topic) ?? []), ...partitions]));
   }
-  return read;
+  return subscribed;
 }
 
 function partitionItems(
   { clientId, cursors }: SessionDetail,
   topics: Topics,
-  read: ReadonlyMap<string, ReadonlySet<number>> | undefined,
+  subscribed: ReadonlyMap<string, ReadonlySet<number>> | undefined,
 ): ConsumedPartition[] {
-  const isRead = ({ topic, partition }: SessionDetail['cursors'][number]): boolean =>
-    read === undefined || read.get(topic)?.has(partition) === true;
-  return cursors.filter(isRead).map(({ topic, partition, offset }) => {
+  const isSubscribed = ({ topic, partition }: SessionDetail['cursors'][number]): boolean =>
+    subscribed === undefined || subscribed.get(topic)?.has(partition) === true;
+  return cursors.filter(isSubscribed).map(({ topic, partition, offset }) => {
     const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
     return {
       topic,

@@ -1,5 +1,4 @@
-// GET /api/v1/config, POST /api/v1/config:check, POST /api/v1/config:reload: what is in effect and who said so, what would
-// be wrong with another file, and reading the file again.
+// Routes that show, check and reload the configuration.
 import * as z from 'zod';
 import type { ReloadResult, ValueInEffect } from '../../config/configuration.ts';
 import { type ConfigIssue, formatSource } from '../../config/sources.ts';
@@ -11,24 +10,24 @@ import { count, errorResponses } from '../http/schemas.ts';
 const TEXT_BYTES_MAX = 4 * 1024 * 1024;
 const TOML = 'application/toml';
 
-const valueShape = z
+const valueSchema = z
   .union([z.string(), z.number(), z.boolean(), z.array(z.string())])
-  .meta({ description: 'As it is written in the file.' });
+  .meta({ description: 'The value as written, including any unit.' });
 
-const keyShape = z
+const keySchema = z
   .strictObject({
-    key: z.string().meta({ description: 'Elements of arrays by their name: `listener.kafka.bind`.' }),
-    value: valueShape.nullable().meta({ description: 'null: a secret.' }),
+    key: z.string().meta({ description: 'Dotted key, such as `listener.kafka.bind`.' }),
+    value: valueSchema.nullable().meta({ description: 'Null for a secret.' }),
     source: z.string().meta({ description: '`file:line`, the name of a variable or flag, or `default`.' }),
-    restart: z.boolean().meta({ description: 'Another value takes a restart.' }),
-    pending: valueShape
+    restart: z.boolean().meta({ description: 'Whether a change requires a restart.' }),
+    pending: valueSchema
       .nullable()
       .optional()
-      .meta({ description: 'What the file says by now, after a restart.' }),
+      .meta({ description: 'The value that applies after a restart.' }),
   })
   .meta({
     id: 'ConfigurationValue',
-    description: 'A key of the configuration, and who said so.',
+    description: 'A configuration value and its source.',
     examples: [
       {
         key: 'listener.kafka.bind',
@@ -39,11 +38,11 @@ const keyShape = z
     ],
   });
 
-const configShape = z
-  .strictObject({ file: z.string(), values: z.array(keyShape) })
-  .meta({ id: 'Configuration', description: 'What is in effect.' });
+const configSchema = z
+  .strictObject({ file: z.string(), values: z.array(keySchema) })
+  .meta({ id: 'Configuration', description: 'The effective configuration.' });
 
-const problemShape = z
+const problemSchema = z
   .strictObject({
     source: z.string(),
     line: count.nullable(),
@@ -51,95 +50,91 @@ const problemShape = z
     message: z.string(),
     hint: z.string().optional(),
   })
-  .meta({ id: 'ConfigurationProblem', description: 'Something that is wrong with the file.' });
+  .meta({ id: 'ConfigurationProblem', description: 'A configuration error.' });
 
 const keys = z.array(z.string());
 
-const outcomeShape = z
+const outcomeSchema = z
   .strictObject({
-    ok: z.boolean().meta({ description: 'false: nothing changes but what is `applied` all the same.' }),
-    problems: z.array(problemShape),
-    applied: keys.meta({ description: 'Keys that take effect at once.' }),
-    needsRestart: keys.meta({ description: 'Keys that stay as they are until a restart.' }),
+    ok: z.boolean().meta({ description: 'If false, only the keys in `applied` changed.' }),
+    problems: z.array(problemSchema),
+    applied: keys.meta({ description: 'Keys that take effect immediately.' }),
+    needsRestart: keys.meta({ description: 'Keys that take effect after a restart.' }),
     unchanged: keys,
   })
-  .meta({ id: 'ReloadOutcome', description: 'What changes, or why nothing does.' });
+  .meta({ id: 'ReloadOutcome', description: 'The result of a reload or check.' });
 
 declare module 'fastify' {
   interface FastifyContextConfig {
     /** The body is the text of a configuration file. */
-    takesToml?: boolean;
+    acceptsToml?: boolean;
   }
 }
 
 export function configRoutes(server: HttpServer, operations: Operations): void {
   server.addContentTypeParser(TOML, { parseAs: 'string' }, (request, body, done) => {
-    if (request.routeOptions.config.takesToml === true) done(null, body);
+    if (request.routeOptions.config.acceptsToml === true) done(null, body);
     else done(new AdminError('unsupported_media_type', 'the body must be JSON'));
   });
 
   server.get('/api/v1/config', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getConfig',
-      summary: 'What is in effect, each value with where it comes from. Secrets are not shown.',
+      summary: 'Get the effective configuration with sources. Secrets are redacted.',
       tags: ['config'],
-      response: { 200: configShape, ...errorResponses },
+      response: { 200: configSchema, ...errorResponses },
     },
     handler: () => {
       const configuration = configurationOf(operations);
-      return { file: configuration.file, values: configuration.values().map(keyOf) };
+      return { file: configuration.file, values: configuration.values().map(valueItem) };
     },
   });
 
   server.post('/api/v1/config::check', {
-    config: { role: 'operator', takesToml: true, refuses: ['not_found'] },
+    config: { role: 'operator', acceptsToml: true, errorCodes: ['not_found'] },
     bodyLimit: TEXT_BYTES_MAX,
     schema: {
       operationId: 'checkConfig',
-      summary: 'What would be wrong with this text as the file, or what a reload of it would change.',
+      summary: 'Validate a configuration file and report what a reload would change.',
       description:
-        'Environment and flags count as for the hub; variables that its file does not name are not set.',
+        "The hub's overrides apply. Variables that its current file does not reference count as unset.",
       tags: ['config'],
       consumes: [TOML],
       body: z.string(),
-      response: { 200: outcomeShape, ...errorResponses },
+      response: { 200: outcomeSchema, ...errorResponses },
     },
     handler: (request) => outcomeOf(configurationOf(operations).check(request.body)),
   });
 
   server.post('/api/v1/config::reload', {
-    config: { role: 'operator', refuses: ['not_found', 'conflict'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'conflict'] },
     schema: {
       operationId: 'reloadConfig',
-      summary:
-        'Reads the file again. Answered when what can change has changed; with a problem nothing has, but what is `applied`: the disk may fail half way.',
+      summary: 'Reload the configuration file. On failure, `applied` lists any changes already made.',
       tags: ['config'],
-      response: { 200: outcomeShape, ...errorResponses },
+      response: { 200: outcomeSchema, ...errorResponses },
     },
     handler: async () => {
       const configuration = configurationOf(operations);
       if (configuration.isFile) return outcomeOf(await configuration.reload());
-      throw new AdminError(
-        'conflict',
-        'the configuration is the options of a program: there is no file to read',
-      );
+      throw new AdminError('conflict', 'an embedded hub has no configuration file to reload');
     },
   });
 }
 
-function keyOf({ key, value, source, restart, ...rest }: ValueInEffect): z.output<typeof keyShape> {
-  const pending = 'pending' in rest ? { pending: shown(rest.pending) } : {};
-  return { key, value: shown(value), source: formatSource(source), restart, ...pending };
+function valueItem({ key, value, source, restart, ...rest }: ValueInEffect): z.output<typeof keySchema> {
+  const pending = 'pending' in rest ? { pending: toJsonValue(rest.pending) } : {};
+  return { key, value: toJsonValue(value), source: formatSource(source), restart, ...pending };
 }
 
-/** Values of the file are texts, numbers, booleans and lists of texts; a secret has none. */
-function shown(value: unknown): z.output<typeof valueShape> | null {
+/** Returns null for a redacted secret. */
+function toJsonValue(value: unknown): z.output<typeof valueSchema> | null {
   if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') return value;
   return Array.isArray(value) ? value.map(String) : null;
 }
 
-function outcomeOf(result: ReloadResult): z.output<typeof outcomeShape> {
+function outcomeOf(result: ReloadResult): z.output<typeof outcomeSchema> {
   if (result.issues !== undefined) {
     const applied = [...result.applied];
     return { ok: false, problems: result.issues.map(problemOf), applied, needsRestart: [], unchanged: [] };
@@ -154,7 +149,7 @@ function outcomeOf(result: ReloadResult): z.output<typeof outcomeShape> {
   };
 }
 
-function problemOf({ source, key, message, hint }: ConfigIssue): z.output<typeof problemShape> {
+function problemOf({ source, key, message, hint }: ConfigIssue): z.output<typeof problemSchema> {
   const line = source.kind === 'file' ? (source.line ?? null) : null;
   return { source: formatSource(source), line, key, message, ...(hint === undefined ? {} : { hint }) };
 }

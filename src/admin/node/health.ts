@@ -1,28 +1,26 @@
-// GET /health/live is for probes: the admin listener opens last, so any answer means that the hub accepts clients.
-// GET /health/ready is for monitoring: it also fails while the hub is degraded by low disk space or a damaged partition.
+// /health/live is for probes: the admin listener opens last, so any response means that the hub accepts clients.
+// /health/ready is for monitoring: it also fails on low disk space or a corrupt partition.
 import * as z from 'zod';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-const liveShape = z
+const liveSchema = z
   .strictObject({ live: z.literal(true) })
-  .meta({ id: 'Liveness', description: 'The process answers.' });
-const readyShape = z
+  .meta({ id: 'Liveness', description: 'The hub is running.' });
+const readySchema = z
   .strictObject({ ready: z.literal(true) })
-  .meta({ id: 'Readiness', description: 'The hub serves everything.' });
-const notReadyShape = z
+  .meta({ id: 'Readiness', description: 'The hub is fully available.' });
+const notReadySchema = z
   .strictObject({
     ready: z.literal(false),
-    failing: z.array(z.string()).min(1).meta({ description: 'What keeps the hub from serving.' }),
+    failing: z.array(z.string()).min(1).meta({ description: 'Reasons why the hub is not ready.' }),
     error: z.strictObject({ code: z.literal('not_ready'), message: z.string() }),
   })
   .meta({
     id: 'Unreadiness',
-    description: 'The hub does not serve everything.',
-    examples: [
-      { ready: false, failing: ['the hub starts'], error: { code: 'not_ready', message: 'the hub starts' } },
-    ],
+    description: 'The hub is starting, stopping or degraded.',
+    examples: [{ ready: false, failing: ['starting'], error: { code: 'not_ready', message: 'starting' } }],
   });
 
 export function healthRoutes(server: HttpServer, target: AdminTarget): void {
@@ -30,9 +28,9 @@ export function healthRoutes(server: HttpServer, target: AdminTarget): void {
     config: { role: 'anyone' },
     schema: {
       operationId: 'getLiveness',
-      summary: 'The process answers.',
+      summary: 'Check that the hub is running.',
       tags: ['health'],
-      response: { 200: liveShape, ...errorResponses },
+      response: { 200: liveSchema, ...errorResponses },
     },
     handler: () => ({ live: true as const }),
   });
@@ -41,9 +39,9 @@ export function healthRoutes(server: HttpServer, target: AdminTarget): void {
     config: { role: 'anyone' },
     schema: {
       operationId: 'getReadiness',
-      summary: 'Listeners are bound and logs are recovered; else what fails.',
+      summary: 'Check that all listeners and partitions are available.',
       tags: ['health'],
-      response: { 200: readyShape, 503: notReadyShape, ...errorResponses },
+      response: { 200: readySchema, 503: notReadySchema, ...errorResponses },
     },
     handler: (_, reply) => {
       const failing = [...target.ready()];

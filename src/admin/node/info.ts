@@ -1,11 +1,11 @@
-// GET /api/v1/info, GET /api/v1/listeners: what runs here and where it listens.
+// Routes that describe the node and its listeners.
 import * as z from 'zod';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageOf } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-const infoShape = z
+const infoSchema = z
   .strictObject({
     version: z.string(),
     clusterId: z.string(),
@@ -15,7 +15,7 @@ const infoShape = z
   })
   .meta({
     id: 'HubInfo',
-    description: 'What runs here, and since when.',
+    description: "The hub's version, identity and uptime.",
     examples: [
       {
         version: '0.1.0',
@@ -27,21 +27,21 @@ const infoShape = z
     ],
   });
 
-const listenerShape = z
+const listenerSchema = z
   .strictObject({
     name: z.string(),
     protocol: z.string(),
     host: z.string(),
-    port: z.int().min(0).max(65_535).meta({ description: 'The one in use, where the configuration said 0.' }),
+    port: z.int().min(0).max(65_535).meta({ description: 'The bound port.' }),
     connections: count,
   })
   .meta({
     id: 'Listener',
-    description: 'Where clients of one protocol connect.',
+    description: 'A network listener.',
     examples: [{ name: 'kafka', protocol: 'kafka', host: '127.0.0.1', port: 9092, connections: 3 }],
   });
 
-const listenerPage = pageOf(listenerShape, 'ListenerPage', 'All listeners.');
+const listenerPage = pageOf(listenerSchema, 'ListenerPage', 'All listeners.');
 
 export function infoRoutes(server: HttpServer, target: AdminTarget, version: string): void {
   const { hub } = target;
@@ -50,16 +50,16 @@ export function infoRoutes(server: HttpServer, target: AdminTarget, version: str
     config: { role: 'viewer' },
     schema: {
       operationId: 'getInfo',
-      summary: 'Version, cluster and uptime.',
+      summary: 'Get the version, cluster ID and uptime.',
       tags: ['hub'],
-      response: { 200: infoShape, ...errorResponses },
+      response: { 200: infoSchema, ...errorResponses },
     },
     handler: () => ({
       version,
       clusterId: hub.cluster.clusterId,
       nodeId: hub.cluster.nodeId,
       startedAtMs: target.startedAtMs,
-      // The wall clock may have been set back since.
+      // The wall clock can move backwards.
       uptimeMs: Math.max(0, hub.clock.now() - target.startedAtMs),
     }),
   });
@@ -68,7 +68,7 @@ export function infoRoutes(server: HttpServer, target: AdminTarget, version: str
     config: { role: 'viewer' },
     schema: {
       operationId: 'listListeners',
-      summary: 'Listeners with their addresses and connections.',
+      summary: 'List listeners with their addresses and connection counts.',
       tags: ['hub'],
       response: { 200: listenerPage, ...errorResponses },
     },

@@ -1,5 +1,4 @@
-// The metrics of the hub, for all listeners together. What makes their text is imported when somebody first asks: a start does
-// not pay for it. How late the event loop is is watched from the start on.
+// Loads the metrics renderer on the first scrape to keep startup fast. Event loop delay is sampled from startup.
 import type { MetricSink } from '../../../protocols/port/index.ts';
 import { EventLoopDelay } from '../../metrics/event-loop-delay.ts';
 import type { Metrics } from '../../metrics/metrics.ts';
@@ -25,7 +24,7 @@ export class LazyMetrics {
     this.#eventLoopDelay = new EventLoopDelay(hub.clock, hub.histogram());
   }
 
-  /** Topics that are told of when nobody names any. */
+  /** The default topics of `/metrics/detailed`. */
   get detailedTopics(): readonly string[] {
     return this.#options.target.config.detailedTopics;
   }

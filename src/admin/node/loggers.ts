@@ -1,55 +1,55 @@
-// GET /api/v1/loggers, GET and PUT /api/v1/loggers/{name}: how much each part of the hub logs, changed while it runs.
+// Routes that read and change log levels at run time.
 import * as z from 'zod';
 import { LEVEL_NAMES, LEVELS, type LevelView } from '../../logging/levels.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { levelsOf, type Operations } from '../http/operations.ts';
 import { errorResponses, milliseconds } from '../http/schemas.ts';
 
-const FOR_SECONDS_MAX = 7 * 86_400;
+const OVERRIDE_SECONDS_MAX = 7 * 86_400;
 
-const loggerShape = z
+const loggerSchema = z
   .strictObject({
     name: z.enum(LEVEL_NAMES),
     level: z.enum(LEVELS),
     source: z.enum(['config', 'runtime', 'root']).meta({
-      description: '`root`: nothing is said of this logger, so what is said of root counts.',
+      description: '`root` means that the level is inherited.',
     }),
-    untilMs: milliseconds.nullable().meta({ description: 'When it goes back by itself; null: it does not.' }),
+    untilMs: milliseconds.nullable().meta({ description: 'Expiry time of a temporary level.' }),
   })
   .meta({
     id: 'Logger',
-    description: 'How much a part of the hub logs.',
+    description: 'A logger and its level.',
     examples: [{ name: 'mqtt', level: 'debug', source: 'runtime', untilMs: 1764000000000 }],
   });
 
 const loggerPage = z
-  .strictObject({ items: z.array(loggerShape), next: z.null() })
+  .strictObject({ items: z.array(loggerSchema), next: z.null() })
   .meta({ id: 'LoggerPage', description: 'All loggers.' });
 
 const params = z.strictObject({ name: z.enum(LEVEL_NAMES) });
 
-const changeShape = z
+const changeSchema = z
   .strictObject({
-    level: z.enum(LEVELS).nullable().meta({ description: 'null: as if nothing had been said at run time.' }),
+    level: z.enum(LEVELS).nullable().meta({ description: 'Null removes the override.' }),
     forSeconds: z
       .int()
       .min(1)
-      .max(FOR_SECONDS_MAX)
+      .max(OVERRIDE_SECONDS_MAX)
       .optional()
-      .meta({ description: 'It goes back by itself after so long. Absent: it stays until a restart.' }),
+      .meta({ description: 'Duration of the override. Default: until restart.' }),
   })
   .meta({
     id: 'LoggerChange',
-    description: 'How much it is to log, and for how long.',
+    description: 'A log level override.',
     examples: [{ level: 'debug', forSeconds: 600 }],
   });
 
 export function loggerRoutes(server: HttpServer, operations: Operations): void {
   server.get('/api/v1/loggers', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'listLoggers',
-      summary: 'The loggers: root, which stands for all, and one for each part of the hub.',
+      summary: 'List the root logger and the component loggers.',
       tags: ['config'],
       response: {
         200: loggerPage,
@@ -63,35 +63,35 @@ export function loggerRoutes(server: HttpServer, operations: Operations): void {
   });
 
   server.get('/api/v1/loggers/:name', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getLogger',
-      summary: 'How much a logger writes.',
+      summary: "Get a logger's level.",
       tags: ['config'],
       params,
-      response: { 200: loggerShape, ...errorResponses },
+      response: { 200: loggerSchema, ...errorResponses },
     },
     handler: (request) => loggerOf(levelsOf(operations).view(request.params.name)),
   });
 
   server.put('/api/v1/loggers/:name', {
-    config: { role: 'operator', refuses: ['not_found'] },
+    config: { role: 'operator', errorCodes: ['not_found'] },
     schema: {
       operationId: 'setLogger',
-      summary: 'Sets how much a logger writes, for good or for so many seconds.',
+      summary: "Override a logger's level, optionally for a limited time.",
       tags: ['config'],
       params,
-      body: changeShape,
-      response: { 200: loggerShape, ...errorResponses },
+      body: changeSchema,
+      response: { 200: loggerSchema, ...errorResponses },
     },
     handler: (request) => {
       const { level, forSeconds } = request.body;
-      const forMs = forSeconds === undefined ? undefined : forSeconds * 1_000;
-      return loggerOf(levelsOf(operations).set(request.params.name, level ?? undefined, forMs));
+      const durationMs = forSeconds === undefined ? undefined : forSeconds * 1_000;
+      return loggerOf(levelsOf(operations).set(request.params.name, level ?? undefined, durationMs));
     },
   });
 }
 
-function loggerOf({ name, level, source, untilMs }: LevelView): z.output<typeof loggerShape> {
+function loggerOf({ name, level, source, untilMs }: LevelView): z.output<typeof loggerSchema> {
   return { name, level, source, untilMs: untilMs ?? null };
 }

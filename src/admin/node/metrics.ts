@@ -1,4 +1,4 @@
-// GET /metrics, GET /metrics/detailed: for Prometheus. What writes the text is imported when somebody first asks.
+// The Prometheus endpoints.
 import * as z from 'zod';
 import type { TopicView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -11,9 +11,9 @@ import type { LazyMetrics } from './lazy-metrics.ts';
 const TOPICS_MAX = 100;
 const PROMETHEUS_TEXT = 'text/plain; version=0.0.4; charset=utf-8';
 
-const answer = {
+const responses = {
   200: {
-    description: 'Text form of Prometheus, version 0.0.4.',
+    description: 'Prometheus text exposition format 0.0.4.',
     content: { 'text/plain': { schema: z.string() } },
   },
   ...errorResponses,
@@ -26,7 +26,7 @@ const topicsQuery = z.strictObject({
     .transform((names) => [...new Set(names.split(','))])
     .refine((names) => names.length <= TOPICS_MAX, `at most ${TOPICS_MAX} topics`)
     .optional()
-    .meta({ description: 'Names with commas. Absent: those of `metrics.detailed_topics`.' }),
+    .meta({ description: 'Comma-separated topics. Default: `metrics.detailed_topics`.' }),
 });
 
 export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics: LazyMetrics): void {
@@ -34,9 +34,9 @@ export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics:
     config: { role: 'viewer' },
     schema: {
       operationId: 'getMetrics',
-      summary: 'Numbers about the hub.',
+      summary: 'Get hub and process metrics.',
       tags: ['metrics'],
-      response: answer,
+      response: responses,
     },
     handler: async (_, reply) => {
       reply.type(PROMETHEUS_TEXT);
@@ -45,21 +45,21 @@ export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics:
   });
 
   server.get('/metrics/detailed', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getDetailedMetrics',
-      summary: 'Numbers about each partition of some topics.',
+      summary: 'Get per-partition metrics for selected topics.',
       tags: ['metrics'],
       querystring: topicsQuery,
-      response: answer,
+      response: responses,
     },
     handler: async (request, reply) => {
       const { query, principal } = request;
-      const named = query.topic?.map((name) => {
+      const requested = query.topic?.map((name) => {
         requireAccess(hub.access, principal, 'describe', 'topic', name);
         return knownTopic(hub.topics, name);
       });
-      const topics = named ?? metrics.detailedTopics.flatMap((name) => hub.topics.get(name) ?? []);
+      const topics = requested ?? metrics.detailedTopics.flatMap((name) => hub.topics.get(name) ?? []);
       const visible = topics.filter(({ name }: TopicView) =>
         hub.access.allows(principal, 'describe', 'topic', name),
       );

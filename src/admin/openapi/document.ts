@@ -1,5 +1,5 @@
-// The OpenAPI document, made from the routes' schemas by a second server that never listens. It is imported and made
-// when first asked for: the plugin costs a fifth of the whole start-up, and few ask.
+// Generates the OpenAPI document from the route schemas, using a second server that never listens. It is loaded on
+// demand because the swagger plugin would take a fifth of startup time.
 import swagger from '@fastify/swagger';
 import fastify from 'fastify';
 import {
@@ -17,29 +17,27 @@ export interface OpenApiDocument {
   readonly components: { readonly schemas: Readonly<Record<string, JsonSchema>> };
 }
 
-const DESCRIPTION = `What operators, supervisors and scripts ask of a running hub.
+const DESCRIPTION = `Administers and monitors a running hub.
 
-Answers are JSON unless they say otherwise. Offsets and byte counts are exact numbers up to 2^53 − 1; times are milliseconds
-since the epoch, in members named \`…Ms\`. Lists come page by page: \`next\` of a page is the \`cursor\` of the one behind it, and
-null on the last.
+Responses are JSON unless stated otherwise. Offsets and byte counts are exact up to 2^53 − 1. Timestamps are milliseconds
+since the epoch. To paginate, pass a page's \`next\` value as \`cursor\` until it is null.
 
-What is refused is answered by \`Error\`. Besides what each operation says, any may answer 405 (\`method_not_allowed\`, with the header
-Allow), 408 (\`request_timeout\`), 413 (\`payload_too_large\`), 414 (\`uri_too_long\`) and 431 (\`headers_too_large\`). An unknown parameter is an error.`;
+Errors use the \`Error\` schema. Unknown parameters are rejected. Any operation may also return 405 (\`method_not_allowed\`),
+408 (\`request_timeout\`), 413 (\`payload_too_large\`), 414 (\`uri_too_long\`) or 431 (\`headers_too_large\`).`;
 
 const TAGS = [
-  { name: 'health', description: 'Whether the hub lives and serves.' },
-  { name: 'metrics', description: 'Numbers for Prometheus.' },
-  { name: 'hub', description: 'What runs here.' },
-  { name: 'config', description: 'The configuration in effect, reading it again, and how much is logged.' },
-  { name: 'topics', description: 'Topics, their partitions, and where the logs stand.' },
-  { name: 'records', description: 'Records read, followed and appended.' },
-  { name: 'groups', description: 'Consumer groups, and how far they are.' },
-  { name: 'transactions', description: 'Transactional ids, and what is open.' },
+  { name: 'health', description: 'Liveness and readiness checks.' },
+  { name: 'metrics', description: 'Prometheus metrics.' },
+  { name: 'hub', description: 'Node and listener information.' },
+  { name: 'config', description: 'Configuration and log levels.' },
+  { name: 'topics', description: 'Topics, partitions and offsets.' },
+  { name: 'records', description: 'Reading, tailing and producing records.' },
+  { name: 'groups', description: 'Consumer groups and their offsets.' },
+  { name: 'transactions', description: 'Transactional IDs and open transactions.' },
   { name: 'mqtt', description: 'MQTT clients, sessions, subscriptions, retained messages; publishing.' },
-  { name: 'mappings', description: 'Rules between MQTT and Kafka topics.' },
+  { name: 'mappings', description: 'Mapping between MQTT and Kafka topics.' },
 ];
 
-/** @param addRoutes the same that the listening server has. */
 export async function openApiDocument(
   version: string,
   addRoutes: (server: HttpServer) => void,
@@ -58,28 +56,25 @@ export async function openApiDocument(
     },
     transform: (input) => {
       const { schema, url } = jsonSchemaTransform(input);
-      const { response } = schema as { readonly response?: Readonly<Record<string, JsonSchema>> }; // of a shown route
+      const { response } = schema as { readonly response?: Readonly<Record<string, JsonSchema>> };
       if (response === undefined) return { schema, url };
-      // A cast: fastify's description of a route says less of its schema than is looked at here.
+      // fastify's route type is less specific than DocumentedRoute.
       return { schema: { ...schema, response: answersOf(response, input.route as DocumentedRoute) }, url };
     },
     transformObject: jsonSchemaTransformObject,
   });
   await server.register(async (routes: HttpServer) => addRoutes(routes));
   await server.ready();
-  // A cast: the plugin's type is a union over all versions of OpenAPI, and 3.1.0 was asked for above.
+  // The plugin's return type covers all OpenAPI versions.
   const document = server.swagger() as unknown as OpenApiDocument;
   await server.close();
-  const servers = [{ url: '/', description: 'The hub that this document comes from.' }];
+  const servers = [{ url: '/', description: 'The hub that serves this document.' }];
   return { ...withUsedSchemas(document), servers };
 }
 
 const REFERENCE = /"#\/components\/schemas\/(\w+)"/g;
 
-/**
- * Only schemas that something refers to, by name. Each shape is there as what is sent and as what is answered
- * (`…Input`); the name of one that is sent alone is the shape's own.
- */
+/** Removes unreferenced schemas, and drops the `Input` suffix of schemas used only in requests. */
 function withUsedSchemas(document: OpenApiDocument): OpenApiDocument {
   const { schemas } = document.components;
   const used = new Set<string>();
@@ -92,13 +87,13 @@ function withUsedSchemas(document: OpenApiDocument): OpenApiDocument {
   };
   visit(JSON.stringify(document.paths));
   const nameOf = (name: string): string => {
-    const own = name.replace(/Input$/, '');
-    return used.has(own) ? name : own;
+    const baseName = name.replace(/Input$/, '');
+    return used.has(baseName) ? name : baseName;
   };
   const kept = [...used].sort().map((name) => [nameOf(name), schemas[name]]);
   const renamed = JSON.stringify({ ...document, components: { schemas: Object.fromEntries(kept) } }).replace(
     REFERENCE,
     (_all, name: string) => `"#/components/schemas/${nameOf(name)}"`,
   );
-  return JSON.parse(renamed) as OpenApiDocument; // the same with other names
+  return JSON.parse(renamed) as OpenApiDocument;
 }

@@ -1,31 +1,31 @@
-// GET /api/v1/openapi.json: the routes, their parameters and their answers, for programs.
+// The route that serves the OpenAPI document.
 import * as z from 'zod';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { OpenApiDocument } from './document.ts';
 
-const documentShape = z
+const documentSchema = z
   .looseObject({ openapi: z.string() })
-  .meta({ id: 'OpenApiDocument', description: 'A document of OpenAPI 3.1.' });
+  .meta({ id: 'OpenApiDocument', description: 'An OpenAPI 3.1 document.' });
 
 export function openApiRoute(
   server: HttpServer,
   version: string,
   addRoutes: (server: HttpServer) => void,
 ): void {
-  let made: Promise<OpenApiDocument> | undefined;
+  let document: Promise<OpenApiDocument> | undefined;
 
   server.get('/api/v1/openapi.json', {
     config: { role: 'viewer' },
     schema: {
       operationId: 'getOpenApi',
-      summary: 'This document.',
+      summary: 'Get this OpenAPI document.',
       tags: ['hub'],
-      response: { 200: documentShape, ...errorResponses },
+      response: { 200: documentSchema, ...errorResponses },
     },
     handler: async () => {
-      made ??= import('./document.ts').then(({ openApiDocument }) => openApiDocument(version, addRoutes));
-      return { ...(await made) };
+      document ??= import('./document.ts').then(({ openApiDocument }) => openApiDocument(version, addRoutes));
+      return { ...(await document) };
     },
   });
 }

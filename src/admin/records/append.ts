@@ -1,5 +1,5 @@
-// Appends what came over HTTP: records of one partition in the order in which they were sent, in one batch unless they
-// are more than the topic's batches may hold. Of a batch all is appended or nothing, and it is on disk when this resolves.
+// Appends records for the HTTP and embedded APIs. Each partition's records keep their order and form one atomic batch,
+// or several if they exceed `max.message.bytes`.
 import type {
   Appended,
   Hub,
@@ -12,25 +12,24 @@ import { AdminError, type ErrorCode } from '../http/errors.ts';
 import { knownPartition, refusalError } from '../topics/errors.ts';
 import type { RecordInput } from './input.ts';
 
-/** Where a record went, or why it did not. */
 export type RecordOutcome =
   | { readonly partition: number; readonly offset: number }
   | { readonly partition: number; readonly error: { readonly code: ErrorCode; readonly message: string } };
 
-/** More than the store, or Kafka's format, adds to a record and to a batch: lengths, a header's name. */
-const RECORD_BYTES = 48;
-const HEADER_BYTES = 12;
-const BATCH_BYTES = 128;
+/** Upper bounds on the encoding overhead, in both the storage format and Kafka's. */
+const RECORD_OVERHEAD_BYTES = 48;
+const HEADER_OVERHEAD_BYTES = 12;
+const BATCH_OVERHEAD_BYTES = 128;
 
-interface Placed {
+interface SizedRecord {
   readonly input: RecordInput;
   readonly index: number;
   readonly byteLength: number;
 }
 
 /**
- * One outcome per record, in order.
- * @throws AdminError before anything is appended, when a record could not be
+ * Resolves with one outcome per record, in order, once all batches are acknowledged.
+ * @throws AdminError if any record is invalid; nothing is appended in that case
  */
 export async function appendRecords(
   hub: Hub,
@@ -39,7 +38,7 @@ export async function appendRecords(
 ): Promise<RecordOutcome[]> {
   const nowMs = hub.clock.now();
   checkRecords(topic, inputs, nowMs);
-  const byPartition = placed(hub, topic, inputs);
+  const byPartition = groupByPartition(hub, topic, inputs);
   const outcomes = new Array<RecordOutcome>(inputs.length);
   const pending: Promise<void>[] = [];
   for (const [partition, records] of byPartition) {
@@ -57,30 +56,40 @@ function checkRecords({ config }: TopicView, inputs: readonly RecordInput[], now
   const latestMs = nowMs + config.messageTimestampAfterMaxMs;
   for (const [index, input] of inputs.entries()) {
     const field = (name: string): string => (inputs.length === 1 ? name : `records.${index}.${name}`);
-    if (isCompacted && input.key === null) throw wrong(field('key'), 'a compacted topic needs a key');
+    if (isCompacted && input.key === null) throw invalidField(field('key'), 'a compacted topic needs a key');
     const { timestampMs = nowMs } = input;
     if (config.messageTimestampType === 'LogAppendTime') continue;
     if (timestampMs < earliestMs || timestampMs > latestMs)
-      throw wrong(field('timestampMs'), `${timestampMs} is too far from the hub's time, ${nowMs}`);
+      throw invalidField(
+        field('timestampMs'),
+        `${timestampMs} is outside the topic's allowed range around the current time, ${nowMs}`,
+      );
   }
 }
 
 /** @throws AdminError when there is no such partition, or a record is too large for its topic */
-function placed(hub: Hub, topic: TopicView, inputs: readonly RecordInput[]): Map<Partition, Placed[]> {
+function groupByPartition(
+  hub: Hub,
+  topic: TopicView,
+  inputs: readonly RecordInput[],
+): Map<Partition, SizedRecord[]> {
   const { length } = topic.partitions;
-  // Those without a key go together, so that they keep their order too.
-  const anyPartition = hub.random.below(length);
-  const byPartition = new Map<Partition, Placed[]>();
+  // Keyless records share one partition, which preserves their order.
+  const keylessPartition = hub.random.below(length);
+  const byPartition = new Map<Partition, SizedRecord[]>();
   for (const [index, input] of inputs.entries()) {
-    const byKey = input.key === null ? anyPartition : hub.partitionFor(input.key, length);
-    const wanted = input.partition ?? byKey;
+    const byKey = input.key === null ? keylessPartition : hub.partitionFor(input.key, length);
+    const requested = input.partition ?? byKey;
     // Wrapping keeps the records of each source partition together and in order.
-    const partition = knownPartition(topic, input.isCopy ? wanted % length : wanted);
+    const partition = knownPartition(topic, input.isCopy ? requested % length : requested);
     const byteLength = byteLengthOf(input);
-    if (byteLength + BATCH_BYTES > topic.config.maxMessageBytes) {
+    if (byteLength + BATCH_OVERHEAD_BYTES > topic.config.maxMessageBytes) {
       const field = inputs.length === 1 ? 'value' : `records.${index}.value`;
-      const message = `${field}: a record of ${byteLength} bytes is more than max.message.bytes allows`;
-      throw new AdminError('payload_too_large', message, { field, hint: `${topic.config.maxMessageBytes}` });
+      const message = `${field}: a record of ${byteLength} bytes exceeds max.message.bytes`;
+      throw new AdminError('payload_too_large', message, {
+        field,
+        hint: `limit: ${topic.config.maxMessageBytes}`,
+      });
     }
     const records = byPartition.get(partition) ?? [];
     byPartition.set(partition, records);
@@ -102,19 +111,19 @@ class PartitionAppender {
     this.#outcomes = outcomes;
   }
 
-  /** What is refused ends it: what follows must not overtake what is missing. */
-  append(records: readonly Placed[]): Promise<void>[] {
+  /** Stops at the first rejected batch, so that later records cannot overtake it. */
+  append(records: readonly SizedRecord[]): Promise<void>[] {
     const pending: Promise<void>[] = [];
     const bytesMax = this.#topic.config.maxMessageBytes;
     for (let start = 0; start < records.length; ) {
-      let byteLength = BATCH_BYTES;
+      let byteLength = BATCH_OVERHEAD_BYTES;
       let end = start;
       while (end < records.length && (end === start || byteLength + records[end]!.byteLength <= bytesMax))
-        byteLength += records[end++]!.byteLength; // end is below the length
+        byteLength += records[end++]!.byteLength;
       const batch = records.slice(start, end);
       const appended = this.#appendBatch(batch, byteLength);
       if (appended.refused !== undefined) {
-        this.#refuse(records.slice(start), appended);
+        this.#reject(records.slice(start), appended);
         break;
       }
       pending.push(appended.acknowledged.then((outcome) => this.#settle(batch, appended, outcome)));
@@ -123,7 +132,7 @@ class PartitionAppender {
     return pending;
   }
 
-  #appendBatch(batch: readonly Placed[], byteLengthHint: number): Appended | Refused {
+  #appendBatch(batch: readonly SizedRecord[], byteLengthHint: number): Appended | Refused {
     const logAppendTime = this.#topic.config.messageTimestampType === 'LogAppendTime';
     return this.#partition.append({ acks: 'flushed', logAppendTime, byteLengthHint }, (writer) => {
       for (const { input } of batch)
@@ -132,20 +141,20 @@ class PartitionAppender {
   }
 
   #settle(
-    batch: readonly Placed[],
+    batch: readonly SizedRecord[],
     { baseOffset }: Appended,
     outcome: Refused | { refused?: undefined },
   ): void {
     if (outcome.refused !== undefined) {
-      this.#refuse(batch, outcome);
+      this.#reject(batch, outcome);
       return;
     }
     const { partition } = this.#partition;
-    for (const [at, { index }] of batch.entries())
-      this.#outcomes[index] = { partition, offset: baseOffset + at };
+    for (const [offsetDelta, { index }] of batch.entries())
+      this.#outcomes[index] = { partition, offset: baseOffset + offsetDelta };
   }
 
-  #refuse(records: readonly Placed[], refused: Refused): void {
+  #reject(records: readonly SizedRecord[], refused: Refused): void {
     const { code, message } = refusalError(refused);
     const { partition } = this.#partition;
     for (const { index } of records) this.#outcomes[index] = { partition, error: { code, message } };
@@ -167,13 +176,13 @@ function rangeOf(bytes: Buffer | null): [start: number, end: number] {
 }
 
 function byteLengthOf({ key, value, headers }: RecordInput): number {
-  let byteLength = RECORD_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
-  for (const { bytes } of headers) byteLength += HEADER_BYTES + bytes.length;
+  let byteLength = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
+  for (const { bytes } of headers) byteLength += HEADER_OVERHEAD_BYTES + bytes.length;
   return byteLength;
 }
 
-function wrong(field: string, what: string): AdminError {
-  return new AdminError('invalid_request', `${field}: ${what}`, { field });
+function invalidField(field: string, reason: string): AdminError {
+  return new AdminError('invalid_request', `${field}: ${reason}`, { field });
 }
 
 const EMPTY = Buffer.alloc(0);

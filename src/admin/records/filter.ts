@@ -1,5 +1,4 @@
-// Which records are asked for: those with a key, those that contain some bytes in key or value. Bytes are compared, no
-// pattern is run: what a search costs depends on how much is read alone.
+// Filters records by exact key or by substring. There are no patterns, so the cost depends only on the bytes scanned.
 import type { RecordCursor } from '../../../protocols/port/index.ts';
 
 export class RecordFilter {
@@ -11,7 +10,7 @@ export class RecordFilter {
     this.#contains = contains?.length === 0 ? undefined : contains;
   }
 
-  /** False when no record in these bytes can match: then nobody needs to step through them. */
+  /** A pre-check on the encoded bytes. If it returns false, the range need not be decoded. */
   mayMatch(bytes: Buffer, start: number, end: number): boolean {
     if (this.#key === undefined && this.#contains === undefined) return true;
     const stored = bytes.subarray(start, end);
@@ -19,7 +18,7 @@ export class RecordFilter {
     return this.#contains === undefined || stored.includes(this.#contains);
   }
 
-  /** Of the record that the cursor stands on. */
+  /** Tests the cursor's current record. */
   matches(cursor: RecordCursor): boolean {
     const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
     const key = this.#key;

@@ -1,49 +1,43 @@
-// GET /api/v1/topics/{topic}/records/{partition}/{offset}: one record to the byte: as JSON, with the batch that it is
-// in, or its key or value as they are. What is in a transaction is shown whatever became of that.
+// The route that returns a single record, even from an open or aborted transaction.
 import * as z from 'zod';
 import type { Partition, RecordCursor, RecordRange } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
-import { batchShape, count, errorResponses, partitionParam, topicParam } from '../http/schemas.ts';
+import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
 import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownPartition, knownTopic, refusalError } from '../topics/errors.ts';
-import { encodingQueries, recordJson, recordShape } from './json.ts';
+import { knownPartition, knownTopic, offsetRangeHint, refusalError } from '../topics/errors.ts';
+import { encodingQueries, recordJson, recordSchema } from './json.ts';
 
-const wholeShape = z
+const recordWithBatchSchema = z
   .strictObject({
-    ...recordShape.shape,
-    batch: batchShape,
+    ...recordSchema.shape,
+    batch: batchSchema,
   })
-  .meta({ id: 'RecordInBatch', description: 'A record, and the batch that it lies in.' });
+  .meta({ id: 'RecordInBatch', description: 'A record and its batch.' });
 
 export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: HubSlots): void {
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
-    config: { role: 'viewer', refuses: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getRecord',
-      summary:
-        'One record: as JSON, in base64 unless asked otherwise, or the bytes of its key or value alone.',
+      summary: 'Get one record as JSON (base64 by default), or its raw key or value.',
       tags: ['records'],
       params: z.strictObject({
         topic: topicParam,
         partition: partitionParam,
-        offset: z
-          .string()
-          .regex(/^\d{1,16}$/, 'must be an offset')
-          .transform(Number)
-          .pipe(count),
+        offset: offsetParam,
       }),
       querystring: z.strictObject({
-        as: z.enum(['value', 'key']).optional().meta({ description: 'Its bytes; 204 when it is null.' }),
+        as: z.enum(['value', 'key']).optional().meta({ description: 'Returns raw bytes; 204 if null.' }),
         ...encodingQueries,
       }),
       response: {
         200: {
           description: 'The record.',
           content: {
-            'application/json': { schema: wholeShape },
+            'application/json': { schema: recordWithBatchSchema },
             'application/octet-stream': { schema: z.string().meta({ format: 'binary' }) },
           },
         },
@@ -61,14 +55,14 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);
         if (query.as !== undefined) {
-          const bytes = bytesOf(cursor, query.as);
+          const bytes = copyField(cursor, query.as);
           if (bytes === undefined) return reply.code(204).send(null);
           return sendStream(reply, 'application/octet-stream', bytes);
         }
         return sendStream(
           reply,
           'application/json; charset=utf-8',
-          Buffer.from(wholeJson(cursor, partition, query)),
+          Buffer.from(recordWithBatchJson(cursor, partition, query)),
         );
       } finally {
         range.release?.();
@@ -79,17 +73,18 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
 
 async function rangeAt(partition: Partition, offset: number): Promise<RecordRange> {
   const range = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });
-  if (range.refused !== undefined) throw refusalError(range, { field: 'offset', hint: extentOf(partition) });
+  if (range.refused !== undefined)
+    throw refusalError(range, { field: 'offset', hint: offsetRangeHint(partition) });
   return range;
 }
 
-/** The cursor stands on the record. @throws AdminError not_found */
+/** Moves the cursor to `offset`. @throws AdminError not_found */
 function findRecord(cursor: RecordCursor, range: RecordRange, partition: Partition, offset: number): void {
   cursor.reset(range);
   while (cursor.nextBatch()) {
     if (cursor.batchLastOffset < offset) continue;
     if (cursor.batchIsControl && cursor.batchBaseOffset <= offset) {
-      throw new AdminError('not_found', `at offset ${offset} a transaction ended: that is no record`, {
+      throw new AdminError('not_found', `offset ${offset} is a transaction marker`, {
         field: 'offset',
       });
     }
@@ -99,13 +94,13 @@ function findRecord(cursor: RecordCursor, range: RecordRange, partition: Partiti
     }
     break;
   }
-  throw new AdminError('not_found', `there is no record at offset ${offset}`, {
+  throw new AdminError('not_found', `no record at offset ${offset}`, {
     field: 'offset',
-    hint: extentOf(partition),
+    hint: offsetRangeHint(partition),
   });
 }
 
-function wholeJson(
+function recordWithBatchJson(
   cursor: RecordCursor,
   { topic, partition }: Partition,
   { keyEncoding = 'base64', valueEncoding = 'base64' }: Parameters<typeof recordJson>[3],
@@ -121,13 +116,9 @@ function wholeJson(
   return `${record.slice(0, -1)},"batch":${JSON.stringify(batch)}}`;
 }
 
-/** A copy: the range is let go of before the answer is out. Undefined = null. */
-function bytesOf(cursor: RecordCursor, of: 'key' | 'value'): Buffer | undefined {
-  const start = of === 'key' ? cursor.keyStart : cursor.valueStart;
-  const end = of === 'key' ? cursor.keyEnd : cursor.valueEnd;
+/** Copies, because the range is released before the response is sent. Returns undefined for null. */
+function copyField(cursor: RecordCursor, field: 'key' | 'value'): Buffer | undefined {
+  const start = field === 'key' ? cursor.keyStart : cursor.valueStart;
+  const end = field === 'key' ? cursor.keyEnd : cursor.valueEnd;
   return start < 0 ? undefined : Buffer.from(cursor.bytes.subarray(start, end));
-}
-
-function extentOf({ logStartOffset, highWatermark }: Partition): string {
-  return `there is ${logStartOffset} to ${highWatermark}`;
 }

@@ -1,5 +1,4 @@
-// Records as somebody sends them in JSON, one or a line each. All of a body is read and checked before anything of it is
-// appended. A key or value that is JSON is stored as the text it was sent in.
+// Parses JSON and NDJSON produce bodies. A JSON key or value is stored as its original text.
 
 import * as z from 'zod';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
@@ -9,16 +8,16 @@ import { AdminError } from '../http/errors.ts';
 import { jsonLine, memberTexts } from '../http/json-text.ts';
 import { type ByteEncoding, byteEncoding } from './json.ts';
 
-/** Beyond it the records of a body would take many times the memory of the body. */
+/** Bounds memory: tiny records take far more space parsed than in the body. */
 const RECORDS_MAX = 20_000;
-/** Read before others get their turn: some milliseconds. */
-const RECORDS_PER_TURN = 500;
+/** Records parsed between yields to the event loop, a few milliseconds of work. */
+const RECORDS_PER_YIELD = 500;
 const HEADERS_MAX = 1000;
 
-const ignored = z.unknown().optional().meta({ description: 'Ignored: as a record is shown.' });
+const ignored = z.unknown().optional().meta({ description: 'Accepted so that records can be copied.' });
 
-/** What a record that was read has more: it can be sent again as it is. */
-const AS_SHOWN = {
+/** Output-only fields, accepted so that a record that was read can be produced unchanged. */
+const OUTPUT_FIELDS = {
   topic: ignored,
   offset: ignored,
   timestampType: ignored,
@@ -29,13 +28,12 @@ const AS_SHOWN = {
   mqtt: ignored,
 };
 
-export const recordInputShape = z
+export const recordInputSchema = z
   .strictObject({
-    key: z.unknown().optional().meta({ description: 'Absent or null = none. Text, or any JSON.' }),
-    keyEncoding: byteEncoding
-      .nullable()
-      .optional()
-      .meta({ description: 'Of a string utf8 if absent, of anything else json: its text as it is sent.' }),
+    key: z.unknown().optional().meta({ description: 'A string or any JSON value. Default: null.' }),
+    keyEncoding: byteEncoding.nullable().optional().meta({
+      description: 'Default: utf8 for a string, otherwise json, which stores the original JSON text.',
+    }),
     value: z.unknown().optional(),
     valueEncoding: byteEncoding.nullable().optional(),
     headers: z
@@ -50,10 +48,10 @@ export const recordInputShape = z
       .optional(),
     partition: z.int().min(0).optional().meta({
       description:
-        "Absent: that of the key, as Kafka's clients choose it; without a key any. For a copied record (one with `topic` and `offset`) it is taken modulo the partition count.",
+        'Default: chosen by key hash as in Kafka clients, or at random without a key. For a copied record (one with `topic` and `offset`) it is taken modulo the partition count.',
     }),
-    timestampMs: z.int().min(-1).optional().meta({ description: "The hub's time if absent, or -1." }),
-    ...AS_SHOWN,
+    timestampMs: z.int().min(-1).optional().meta({ description: 'If absent or -1, the current time.' }),
+    ...OUTPUT_FIELDS,
   })
   .meta({
     id: 'NewRecord',
@@ -65,7 +63,7 @@ export const recordInputShape = z
   });
 
 export interface HeaderInput {
-  /** Name and value in one. */
+  /** The name followed by the value. */
   readonly bytes: Buffer;
   readonly nameEnd: number;
   readonly isNull: boolean;
@@ -81,10 +79,10 @@ export interface RecordInput {
   readonly timestampMs: number | undefined;
 }
 
-/** @param isLines one record a line, else one in all. Rejects with an AdminError that names the record and its field */
-export async function readRecords(body: Buffer, isLines: boolean): Promise<RecordInput[]> {
+/** Parses one record, or one per line. @throws AdminError naming the invalid record and field */
+export async function readRecords(body: Buffer, isNdjson: boolean): Promise<RecordInput[]> {
   const text = decodeBody(body);
-  if (!isLines) return [readRecord(text, '')];
+  if (!isNdjson) return [parseRecord(text, '')];
   const records: RecordInput[] = [];
   for (let start = 0; start < text.length; ) {
     const lineEnd = text.indexOf('\n', start);
@@ -93,58 +91,60 @@ export async function readRecords(body: Buffer, isLines: boolean): Promise<Recor
     start = end + 1;
     if (line.trim() === '') continue;
     if (records.length === RECORDS_MAX) {
-      throw new AdminError('payload_too_large', `a body has at most ${RECORDS_MAX} records`, {
+      throw new AdminError('payload_too_large', `the body exceeds ${RECORDS_MAX} records`, {
         field: 'body',
-        hint: 'send several',
+        hint: 'split the request',
       });
     }
-    records.push(readRecord(line, `records.${records.length}`));
-    if (records.length % RECORDS_PER_TURN === 0) await nextTurn();
+    records.push(parseRecord(line, `records.${records.length}`));
+    if (records.length % RECORDS_PER_YIELD === 0) await nextTurn();
   }
-  if (records.length === 0) throw new AdminError('invalid_request', 'there is no record', { field: 'body' });
+  if (records.length === 0) throw new AdminError('invalid_request', 'the body is empty', { field: 'body' });
   return records;
 }
 
-/** @param at for messages: which record it is; '' = the only one */
-function readRecord(text: string, at: string): RecordInput {
-  const input = checkedInput(text, at);
-  const isRaw = [input.key, input.value].some((each) => each !== undefined && each !== null);
-  const texts = isRaw ? memberTexts(text) : new Map<string, string>();
+/** @param prefix the record's path in error messages; empty for a single-record body */
+function parseRecord(text: string, prefix: string): RecordInput {
+  const input = validateInput(text, prefix);
+  const hasContent = [input.key, input.value].some((value) => value !== undefined && value !== null);
+  const texts = hasContent ? memberTexts(text) : new Map<string, string>();
   const isCopy = input.topic !== undefined && input.offset !== undefined;
   const bytesOfMember = (name: 'key' | 'value'): Buffer | null => {
     const encoding = input[`${name}Encoding`];
     // A read shows a tombstone with a null encoding, so this is the JSON text `null`.
     if (isCopy && input[name] === null && encoding === 'json') return Buffer.from('null');
-    return bytesOfInput(input[name], encoding, texts.get(name), fieldOf(at, name));
+    return bytesOfInput(input[name], encoding, texts.get(name), fieldPath(prefix, name));
   };
   return {
     key: bytesOfMember('key'),
     value: bytesOfMember('value'),
-    headers: (input.headers ?? []).map((header, index) => headerOf(header, fieldOf(at, `headers.${index}`))),
+    headers: (input.headers ?? []).map((header, index) =>
+      headerOf(header, fieldPath(prefix, `headers.${index}`)),
+    ),
     partition: input.partition,
     isCopy,
     timestampMs: input.timestampMs === -1 ? undefined : input.timestampMs,
   };
 }
 
-function checkedInput(text: string, at: string): z.output<typeof recordInputShape> {
-  const checked = recordInputShape.safeParse(parsed(text, at));
-  if (checked.success) return checked.data;
-  const [issue] = checked.error.issues;
+function validateInput(text: string, prefix: string): z.output<typeof recordInputSchema> {
+  const result = recordInputSchema.safeParse(parseJson(text, prefix));
+  if (result.success) return result.data;
+  const [issue] = result.error.issues;
   const path = issue?.code === 'unrecognized_keys' ? issue.keys[0] : issue?.path.join('.');
-  const field = fieldOf(at, path ?? '');
+  const field = fieldPath(prefix, path ?? '');
   throw new AdminError('invalid_request', `${field}: ${issue?.message ?? 'is not valid'}`, { field });
 }
 
-function parsed(text: string, at: string): unknown {
+function parseJson(text: string, prefix: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    const field = fieldOf(at, '');
+    const field = fieldPath(prefix, '');
     const reason = error instanceof Error ? error.message : String(error);
     throw new AdminError('invalid_request', `${field}: is not JSON: ${reason}`, {
       field,
-      ...(at === ''
+      ...(prefix === ''
         ? {}
         : { hint: 'write one JSON object per line, ending in LF; jq -c ".[]" converts an array' }),
     });
@@ -159,20 +159,20 @@ function bytesOfInput(
 ): Buffer | null {
   if (value === undefined || value === null) return null;
   if (encoding === 'json' || ((encoding ?? undefined) === undefined && typeof value !== 'string')) {
-    // It was parsed with the record: what is left to do is to keep it on one line.
+    // Already validated with the record; this only removes line breaks.
     return Buffer.from(jsonLine(text ?? 'null') ?? 'null');
   }
   if (typeof value !== 'string') {
-    throw new AdminError('invalid_request', `${field}: ${encoding} is of a string`, {
+    throw new AdminError('invalid_request', `${field}: encoding ${encoding} requires a string`, {
       field,
-      hint: 'leave the encoding out, or say json, to store the JSON itself',
+      hint: 'omit the encoding or use json to store a JSON value',
     });
   }
   return bytesOf(value, encoding ?? 'utf8', field);
 }
 
 function headerOf(
-  { name, value = null, valueEncoding }: NonNullable<z.output<typeof recordInputShape>['headers']>[number],
+  { name, value = null, valueEncoding }: NonNullable<z.output<typeof recordInputSchema>['headers']>[number],
   field: string,
 ): HeaderInput {
   const nameBytes = bytesOf(name, 'utf8', `${field}.name`);
@@ -181,9 +181,9 @@ function headerOf(
   return { bytes, nameEnd: nameBytes.length, isNull: value === null };
 }
 
-function fieldOf(at: string, name: string): string {
-  if (at === '') return name === '' ? 'body' : name;
-  return name === '' ? at : `${at}.${name}`;
+function fieldPath(prefix: string, name: string): string {
+  if (prefix === '') return name === '' ? 'body' : name;
+  return name === '' ? prefix : `${prefix}.${name}`;
 }
 
 const EMPTY = Buffer.alloc(0);

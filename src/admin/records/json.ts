@@ -1,5 +1,5 @@
-// A record as a line of JSON. Bytes are shown as they are asked for where they can be, and the answer says as what:
-// `utf8` (text), `base64`, or `json` (the value itself, its text untouched); null is null.
+// Serializes a record as one line of JSON. Keys and values use the requested encoding where possible: `utf8`, `base64`,
+// or `json`, which embeds the stored text.
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
@@ -11,15 +11,15 @@ export type ByteEncoding = z.output<typeof byteEncoding>;
 
 export const encodingQueries = {
   keyEncoding: byteEncoding.optional().meta({
-    description: 'How keys are shown. Without it as text when they are UTF-8, else in base64.',
+    description: 'Preferred key encoding. Default: utf8, with base64 for invalid UTF-8.',
   }),
-  valueEncoding: byteEncoding.optional().meta({ description: 'The same of values.' }),
+  valueEncoding: byteEncoding.optional().meta({ description: 'Preferred value encoding; see keyEncoding.' }),
 };
 
-const shownEncoding = byteEncoding.nullable().meta({ description: 'Null of null.' });
+const outputEncoding = byteEncoding.nullable().meta({ description: 'Null if the field is null.' });
 const headerEncoding = z.enum(['utf8', 'base64']).nullable();
 
-export const recordShape = z
+export const recordSchema = z
   .strictObject({
     topic: z.string(),
     partition: count,
@@ -27,9 +27,9 @@ export const recordShape = z
     timestampMs: milliseconds.meta({ description: '-1 = none.' }),
     timestampType: z.enum(['CreateTime', 'LogAppendTime']),
     key: z.unknown().meta({ description: 'Text, or any JSON when keyEncoding is json.' }),
-    keyEncoding: shownEncoding,
+    keyEncoding: outputEncoding,
     value: z.unknown().meta({ description: 'Text, or any JSON when valueEncoding is json.' }),
-    valueEncoding: shownEncoding,
+    valueEncoding: outputEncoding,
     headers: z.array(
       z.strictObject({ name: z.string(), value: z.string().nullable(), valueEncoding: headerEncoding }),
     ),
@@ -50,12 +50,11 @@ export const recordShape = z
         expirySeconds: z.int().optional(),
       })
       .optional()
-      .meta({ description: 'Of a record that was published by MQTT.' }),
+      .meta({ description: 'Present if the record was published over MQTT.' }),
   })
   .meta({
     id: 'Record',
-    description:
-      'A record. Bytes are shown as text, as base64 or as JSON, and `keyEncoding` and `valueEncoding` say which.',
+    description: 'A record. `keyEncoding` and `valueEncoding` give the encodings used.',
     examples: [
       {
         topic: 'plant',
@@ -73,20 +72,20 @@ export const recordShape = z
     ],
   });
 
-/** Source attributes that are shown: how each is written. */
+/** Serializers for the MQTT attributes. */
 const MQTT_ATTRIBUTES: Readonly<Record<string, (bytes: Buffer) => string>> = {
   'mqtt.topic': (bytes) => `"topic":${JSON.stringify(bytes.toString())}`,
   'mqtt.client-id': (bytes) => `"clientId":${JSON.stringify(bytes.toString())}`,
-  'mqtt.qos': (bytes) => `"qos":${numberText(bytes)}`,
+  'mqtt.qos': (bytes) => `"qos":${parseInteger(bytes)}`,
   'mqtt.retain': (bytes) => `"retain":${bytes.toString() === '1'}`,
   'mqtt.content-type': (bytes) => `"contentType":${JSON.stringify(bytes.toString())}`,
   'mqtt.response-topic': (bytes) => `"responseTopic":${JSON.stringify(bytes.toString())}`,
   'mqtt.correlation-data': (bytes) => `"correlationData":"${bytes.toString('base64')}"`,
-  'mqtt.payload-format': (bytes) => `"payloadFormat":${numberText(bytes)}`,
-  'mqtt.expiry': (bytes) => `"expirySeconds":${numberText(bytes)}`,
+  'mqtt.payload-format': (bytes) => `"payloadFormat":${parseInteger(bytes)}`,
+  'mqtt.expiry': (bytes) => `"expirySeconds":${parseInteger(bytes)}`,
 };
 
-/** What is longer is always base64: as text it could become six times as long, beyond what a string can hold. */
+/** Larger values always use base64: JSON escapes can grow text sixfold, past the maximum string length. */
 const TEXT_BYTES_MAX = 16 * 1024 * 1024;
 
 const PLAIN_BYTES_MAX = 512;
@@ -98,17 +97,17 @@ export interface ShownAs {
   readonly valueEncoding?: ByteEncoding | undefined;
 }
 
-/** One JSON object without line ends, of the record that the cursor stands on. Headers and attributes are stepped through. */
+/** Serializes the cursor's current record. `topicJson` is the topic name as a JSON string. */
 export function recordJson(
   cursor: RecordCursor,
-  topicText: string,
+  topicJson: string,
   partition: number,
   { keyEncoding, valueEncoding }: ShownAs,
 ): string {
   const { bytes } = cursor;
   const timestampType = cursor.batchIsLogAppendTime ? 'LogAppendTime' : 'CreateTime';
   return (
-    `{"topic":${topicText},"partition":${partition},"offset":${cursor.offset},` +
+    `{"topic":${topicJson},"partition":${partition},"offset":${cursor.offset},` +
     `"timestampMs":${cursor.timestampMs},"timestampType":"${timestampType}",` +
     `${bytesJson('key', bytes, cursor.keyStart, cursor.keyEnd, keyEncoding)},` +
     `${bytesJson('value', bytes, cursor.valueStart, cursor.valueEnd, valueEncoding)},` +
@@ -121,26 +120,26 @@ function bytesJson(
   bytes: Buffer,
   start: number,
   end: number,
-  asked: ByteEncoding | undefined,
+  preferred: ByteEncoding | undefined,
 ): string {
   if (start < 0) return `"${name}":null,"${name}Encoding":null`;
-  if ((asked === undefined || asked === 'utf8') && isPlainText(bytes, start, end))
+  if ((preferred === undefined || preferred === 'utf8') && isPlainText(bytes, start, end))
     return `"${name}":"${bytes.toString('latin1', start, end)}","${name}Encoding":"utf8"`;
-  const part = bytes.subarray(start, end);
-  if (asked !== 'base64' && part.length <= TEXT_BYTES_MAX && isUtf8(part)) {
-    const text = part.toString('utf8');
-    const json = asked === 'json' ? jsonLine(text) : undefined;
+  const slice = bytes.subarray(start, end);
+  if (preferred !== 'base64' && slice.length <= TEXT_BYTES_MAX && isUtf8(slice)) {
+    const text = slice.toString('utf8');
+    const json = preferred === 'json' ? jsonLine(text) : undefined;
     if (json !== undefined) return `"${name}":${json},"${name}Encoding":"json"`;
     return `"${name}":${JSON.stringify(text)},"${name}Encoding":"utf8"`;
   }
-  return `"${name}":"${part.toString('base64')}","${name}Encoding":"base64"`;
+  return `"${name}":"${slice.toString('base64')}","${name}Encoding":"base64"`;
 }
 
-/** Short ASCII that JSON writes as it is: most keys and many values, at half the cost of the general way. */
+/** A fast path for short ASCII that needs no escaping. It halves the cost for most keys and many values. */
 function isPlainText(bytes: Buffer, start: number, end: number): boolean {
   if (end - start > PLAIN_BYTES_MAX) return false;
-  for (let at = start; at < end; at++) {
-    const byte = bytes[at]!; // at is within
+  for (let index = start; index < end; index++) {
+    const byte = bytes[index]!;
     if (byte < 0x20 || byte > 0x7e || byte === QUOTE || byte === BACKSLASH) return false;
   }
   return true;
@@ -165,25 +164,25 @@ function producerJson(cursor: RecordCursor): string {
   const identity = `,"producerId":${batchProducerId},"producerEpoch":${batchProducerEpoch}`;
   const transactional = cursor.batchIsTransactional ? ',"transactional":true' : '';
   if (batchBaseSequence < 0) return identity + transactional;
-  // Sequences begin anew behind the largest int32.
+  // Sequence numbers wrap after the int32 maximum.
   const sequence = (batchBaseSequence + cursor.offset - cursor.batchBaseOffset) % 2 ** 31;
   return `${identity},"sequence":${sequence}${transactional}`;
 }
 
 function attributesJson(cursor: RecordCursor): string {
   if (cursor.attributeCount === 0) return '';
-  const shown: string[] = [];
+  const members: string[] = [];
   cursor.rewindAttributes();
   while (cursor.nextAttribute()) {
     const name = cursor.bytes.toString('latin1', cursor.nameStart, cursor.nameEnd);
     const write = Object.hasOwn(MQTT_ATTRIBUTES, name) ? MQTT_ATTRIBUTES[name] : undefined;
     if (write === undefined || cursor.itemStart < 0) continue;
-    shown.push(write(cursor.bytes.subarray(cursor.itemStart, cursor.itemEnd)));
+    members.push(write(cursor.bytes.subarray(cursor.itemStart, cursor.itemEnd)));
   }
-  return shown.length === 0 ? '' : `,"mqtt":{${shown.join(',')}}`;
+  return members.length === 0 ? '' : `,"mqtt":{${members.join(',')}}`;
 }
 
-function numberText(bytes: Buffer): number {
+function parseInteger(bytes: Buffer): number {
   const number = Number(bytes.toString('latin1'));
   return Number.isSafeInteger(number) ? number : 0;
 }

@@ -1,6 +1,5 @@
-// GET /api/v1/topics/{topic}/records: a stretch of a topic as NDJSON. Its end is settled when it begins, over all
-// partitions, so it ends as soon as nothing is left. How much of the log one answer may look through is bounded; the last
-// line says where to go on.
+// The route that streams a range of records as NDJSON. End offsets are fixed when the read starts. One response scans a
+// bounded number of bytes and ends with a cursor for the rest.
 import { Readable } from 'node:stream';
 import * as z from 'zod';
 import type { Hub, Partition, TopicView, Visibility } from '../../../protocols/port/index.ts';
@@ -17,40 +16,31 @@ import { type PartitionSpan, readRecordCursor } from './cursor.ts';
 import { RecordFilter } from './filter.ts';
 import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
-import { recordLineShape, recordLines } from './ndjson.ts';
+import { recordLineSchema, recordLines } from './ndjson.ts';
 import { offsetOfPlace, PLACE_FORMS, parseRecordPlace, type RecordPlace } from './position.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 
-export interface RecordReading {
-  /** Of the log, that one answer may look through. */
-  readonly scannedBytesMax: number;
-  readonly heldBytesMax: number;
-}
-
-export const RECORD_READING: RecordReading = {
-  scannedBytesMax: 256 * 1024 * 1024,
-  heldBytesMax: 8 * 1024 * 1024,
-};
-
-/** What is read of a partition at a time: less when there are very many of them, so that few are let go of. */
+/** Limits on the log bytes that one response scans and buffers. */
+const SCANNED_BYTES_MAX = 256 * 1024 * 1024;
+const HELD_BYTES_MAX = 8 * 1024 * 1024;
+/** Bounds on the size of one partition read. It shrinks with the partition count to avoid evicting buffers. */
 const READ_BYTES_MAX = 256 * 1024;
 const READ_BYTES_MIN = 16 * 1024;
-const LOOKUPS_AT_ONCE = 32;
+const LOOKUP_CONCURRENCY = 32;
 const LIMIT_MAX = 1_000_000_000;
 const TEXT_MAX = 4096;
 
 export const filterQueries = {
   key: z.string().max(TEXT_MAX).optional().meta({
-    description: 'Only records with exactly this key: text, or base64 when keyEncoding is base64.',
+    description: 'Filters by exact key, given as text, or as base64 if keyEncoding is base64.',
   }),
   contains: z.string().max(TEXT_MAX).optional().meta({
-    description:
-      'Only records with this text in their key or value. Upper and lower case differ; no pattern.',
+    description: 'Filters by a case-sensitive substring of the key or value.',
   }),
   isolation: z
     .enum(['read_committed', 'read_uncommitted'])
     .optional()
-    .meta({ description: 'Default read_committed: nothing of transactions that are open or aborted.' }),
+    .meta({ description: 'Default: read_committed, which excludes open and aborted transactions.' }),
 };
 
 const recordsQuery = z.strictObject({
@@ -58,12 +48,12 @@ const recordsQuery = z.strictObject({
     .string()
     .max(64)
     .optional()
-    .meta({ description: `Where to begin: ${PLACE_FORMS}. Default: start.` }),
+    .meta({ description: `Start position: ${PLACE_FORMS}. Default: start.` }),
   to: z
     .string()
     .max(64)
     .optional()
-    .meta({ description: 'Where to stop before. Default: end, as it is now.' }),
+    .meta({ description: 'Exclusive end position. Default: the current end.' }),
   partition: partitionsQuery,
   limit: z
     .string()
@@ -71,33 +61,31 @@ const recordsQuery = z.strictObject({
     .transform(Number)
     .pipe(z.int().min(1).max(LIMIT_MAX))
     .optional()
-    .meta({ description: 'Records at most.' }),
+    .meta({ description: 'Maximum records to return.' }),
   ...filterQueries,
   ...encodingQueries,
   cursor: z.string().max(100_000).optional().meta({
-    description: '`next` of the answer before: from, to and partition are those of the first.',
+    description: 'The `next` value of the previous response. Overrides from, to and partition.',
   }),
 });
 
 type RecordsQuery = z.output<typeof recordsQuery>;
 
-export function recordRoutes(server: HttpServer, { hub }: AdminTarget, slots: HubSlots): void {
-  const reading = RECORD_READING;
-
+export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: HubSlots): void {
   server.get('/api/v1/topics/:topic/records', {
-    config: { role: 'viewer', refuses: ['not_found', 'too_many_requests', 'storage'] },
-    // It would read everything, to send nothing.
+    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
+    // HEAD would scan the log and discard the result.
     exposeHeadRoute: false,
     schema: {
       operationId: 'readRecords',
-      summary: 'Records as NDJSON, by timestamp over all partitions. The last line says where to go on.',
+      summary: 'Read records as NDJSON, merged across partitions by timestamp.',
       tags: ['records'],
       params: z.strictObject({ topic: topicParam }),
       querystring: recordsQuery,
       response: {
         200: {
-          description: 'A line for each record, and one at the end.',
-          content: { 'application/x-ndjson': { schema: recordLineShape } },
+          description: 'One line per record, then a summary line with the next cursor.',
+          content: { 'application/x-ndjson': { schema: recordLineSchema } },
         },
         ...errorResponses,
       },
@@ -107,27 +95,31 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, slots: Hu
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
       const topic = knownTopic(hub.topics, request.params.topic);
       const filter = filterOf(query);
-      const places = placesOf(query, hub.clock.now());
-      const giveBack = slots.reads.take();
-      const budget: ReadBudget = { bytesLeft: reading.scannedBytesMax, heldBytes: 0, isGone: false };
+      const bounds = parseBounds(query, hub.clock.now());
+      const release = limits.reads.take();
+      const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
       reply.raw.once('close', () => {
-        budget.isGone = true;
-        giveBack();
+        budget.isCancelled = true;
+        release();
       });
-      const spans = await spansOf(topic, query, places);
-      const sources = sourcesOf(hub, topic, spans, { upTo: visibilityOf(query), filter, budget, reading });
-      const merge = new RecordMerge(sources, budget, reading.heldBytesMax);
+      const spans = await resolveSpans(topic, query, bounds);
+      const sources = createSources(hub, topic, spans, {
+        upTo: visibilityOf(query),
+        filter,
+        budget,
+      });
+      const merge = new RecordMerge(sources, budget, HELD_BYTES_MAX);
       await merge.open();
       const lines = recordLines({
         topic: topic.name,
         topicId: topic.topicId,
         merge,
         budget,
-        bytesMax: reading.scannedBytesMax,
+        bytesMax: SCANNED_BYTES_MAX,
         limit: query.limit ?? Number.POSITIVE_INFINITY,
-        counted: server.counted,
-        shownAs: query,
-        onFault: (error) => hub.log.error('admin-read-failed', { topic: topic.name, error }),
+        counters: server.counters,
+        encodings: query,
+        onError: (error) => hub.log.error('admin-read-failed', { topic: topic.name, error }),
       });
       const stream = Readable.from(lines, { objectMode: false });
       return sendStream(reply, 'application/x-ndjson; charset=utf-8', stream);
@@ -149,17 +141,17 @@ export function visibilityOf({ isolation }: Pick<RecordsQuery, 'isolation'>): 'l
 
 /** @throws AdminError */
 export function readPlace(text: string, field: string, nowMs: number): RecordPlace {
-  const place = parseRecordPlace(text, nowMs);
-  if (!('message' in place)) return place;
-  throw new AdminError('invalid_request', `${field}: ${place.message}`, { field, hint: place.hint });
+  const position = parseRecordPlace(text, nowMs);
+  if (!('message' in position)) return position;
+  throw new AdminError('invalid_request', `${field}: ${position.message}`, { field, hint: position.hint });
 }
 
-function placesOf({ from = 'start', to = 'end' }: RecordsQuery, nowMs: number) {
+function parseBounds({ from = 'start', to = 'end' }: RecordsQuery, nowMs: number) {
   return { from: readPlace(from, 'from', nowMs), to: readPlace(to, 'to', nowMs) };
 }
 
-/** All ends are taken at once, before any log is looked at. */
-async function spansOf(
+/** Captures all end offsets before any asynchronous lookup. */
+async function resolveSpans(
   topic: TopicView,
   query: RecordsQuery,
   { from, to }: { readonly from: RecordPlace; readonly to: RecordPlace },
@@ -170,7 +162,7 @@ async function spansOf(
     partition,
     end: endOf(partition, upTo),
   }));
-  return mapConcurrently(ends, LOOKUPS_AT_ONCE, async ({ partition, end }) => {
+  return mapConcurrently(ends, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
       return {
         partition: partition.partition,
@@ -195,7 +187,7 @@ export function unreadable(partition: Partition, cause: unknown): AdminError {
   return new AdminError('storage', message, { field: 'partition', cause });
 }
 
-function sourcesOf(
+function createSources(
   hub: Hub,
   topic: TopicView,
   spans: readonly PartitionSpan[],
@@ -203,14 +195,12 @@ function sourcesOf(
     readonly upTo: Visibility;
     readonly filter: RecordFilter;
     readonly budget: ReadBudget;
-    readonly reading: RecordReading;
   },
 ): RecordSource[] {
-  const { reading, ...shared } = options;
-  const share = Math.floor(reading.heldBytesMax / Math.max(1, spans.length));
+  const share = Math.floor(HELD_BYTES_MAX / Math.max(1, spans.length));
   const readBytes = Math.max(READ_BYTES_MIN, Math.min(READ_BYTES_MAX, share));
   return spans.map((span) => {
     const partition = knownPartition(topic, span.partition);
-    return new RecordSource(partition, span, { ...shared, readBytes, cursor: hub.cursor() });
+    return new RecordSource(partition, span, { ...options, readBytes, cursor: hub.cursor() });
   });
 }

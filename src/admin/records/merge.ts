@@ -1,19 +1,17 @@
-// Records of several partitions as one sequence: by timestamp, then partition, then offset; within a partition always in
-// the order of the log. Memory is bounded however many partitions there are: what lies furthest ahead is let go of, and
-// read again when its turn comes.
+// A k-way merge of partitions by timestamp, then partition number, that keeps offset order within each partition. To
+// bound memory, buffers needed last are evicted and re-read on demand.
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { ReadBudget, RecordSource } from './source.ts';
 
-/** Partitions whose first records are looked for at once. */
-const LOADS_AT_ONCE = 16;
+const LOAD_CONCURRENCY = 16;
 
 export class RecordMerge {
-  /** Those that stand on a record, as a binary heap: the first is the next. */
+  /** A min-heap of the sources that have a current record. */
   readonly #heap: RecordSource[] = [];
   readonly #sources: readonly RecordSource[];
   readonly #budget: ReadBudget;
   readonly #heldBytesMax: number;
-  /** Could not be looked at to its end: it may have what comes next. */
+  /** A source that stopped before its end. It might hold the next record, so the merge cannot continue. */
   #stoppedAt: RecordSource | undefined;
 
   constructor(sources: readonly RecordSource[], budget: ReadBudget, heldBytesMax: number) {
@@ -22,45 +20,44 @@ export class RecordMerge {
     this.#heldBytesMax = heldBytesMax;
   }
 
-  /** Stands on the first record. @throws AdminError when a log cannot be read */
+  /** Moves to the first record. @throws AdminError if a log cannot be read */
   async open(): Promise<void> {
-    const begun = this.#sources.filter(({ state }) => state === 'between');
-    await mapConcurrently(begun, LOADS_AT_ONCE, (source) => this.#load(source));
-    for (const source of begun) {
+    const pending = this.#sources.filter(({ state }) => state === 'between');
+    await mapConcurrently(pending, LOAD_CONCURRENCY, (source) => this.#load(source));
+    for (const source of pending) {
       if (source.state !== 'record') continue;
       this.#heap.push(source);
-      this.#rise(this.#heap.length - 1);
+      this.#siftUp(this.#heap.length - 1);
     }
-    await this.#bringBack();
+    await this.#reloadFirst();
   }
 
-  /** Whose record is next; it is in memory. Undefined at the end, and when the budget is used up. */
+  /** The loaded source of the current record; undefined at the end or when the scan budget is exhausted. */
   get current(): RecordSource | undefined {
     return this.#stoppedAt === undefined ? this.#heap[0] : undefined;
   }
 
-  /** Whether all has been given out. */
   get isDone(): boolean {
     return this.#sources.every(({ hasEnded }) => hasEnded);
   }
 
-  /** Where each partition goes on that is not done. */
+  /** The unread offsets of each unfinished partition. */
   get places(): { readonly partition: number; readonly from: number; readonly to: number }[] {
     return this.#sources
       .filter(({ hasEnded }) => !hasEnded)
       .map(({ partition, offset, end }) => ({ partition: partition.partition, from: offset, to: end }));
   }
 
-  /** On to the next record. A promise when something has to be read for it. @throws AdminError, or rejects with it */
+  /** Advances by one record. Returns a promise only if that needs a read. @throws AdminError */
   next(): Promise<void> | undefined {
     const source = this.#heap[0];
     if (source === undefined) return undefined;
-    if (!source.next()) return this.#readOn(source);
-    this.#sink(0);
-    return this.#heap[0]?.isLoaded === false ? this.#bringBack() : undefined;
+    if (!source.next()) return this.#loadNext(source);
+    this.#siftDown(0);
+    return this.#heap[0]?.isLoaded === false ? this.#reloadFirst() : undefined;
   }
 
-  /** The record is done with, and no other is looked for. */
+  /** Consumes the current record without searching for the next. */
   stop(): void {
     const source = this.#heap[0];
     source?.pass();
@@ -72,19 +69,19 @@ export class RecordMerge {
     this.#heap.length = 0;
   }
 
-  async #readOn(source: RecordSource): Promise<void> {
+  async #loadNext(source: RecordSource): Promise<void> {
     await this.#load(source);
-    if (source.state === 'record') this.#sink(0);
+    if (source.state === 'record') this.#siftDown(0);
     else this.#removeFirst();
-    await this.#bringBack();
+    await this.#reloadFirst();
   }
 
-  /** The next record is read again, if it was let go of. */
-  async #bringBack(): Promise<void> {
+  /** Re-reads the current record if its buffer was evicted. */
+  async #reloadFirst(): Promise<void> {
     for (let first = this.#heap[0]; first !== undefined && !first.isLoaded; first = this.#heap[0]) {
       await this.#load(first);
-      // Retention may have taken it meanwhile: then another record stands there, or none.
-      if (first.state === 'record') this.#sink(0);
+      // Retention may have deleted the record since, which changes the heap order.
+      if (first.state === 'record') this.#siftDown(0);
       else this.#removeFirst();
     }
   }
@@ -92,15 +89,15 @@ export class RecordMerge {
   async #load(source: RecordSource): Promise<void> {
     await source.load();
     if (source.state === 'between') this.#stoppedAt ??= source;
-    this.#trim(source);
+    this.#evict(source);
   }
 
-  /** Lets go of others, from the end of the heap on: those are late. Before there is an order, of any. */
-  #trim(kept: RecordSource): void {
+  /** Evicts buffers from the end of the heap, where later records are. During `open`, the order is arbitrary. */
+  #evict(kept: RecordSource): void {
     const sources = this.#heap.length > 0 ? this.#heap : this.#sources;
     for (let index = sources.length - 1; index >= 0; index--) {
       if (this.#budget.heldBytes <= this.#heldBytesMax) return;
-      const source = sources[index]!; // index is within
+      const source = sources[index]!;
       if (source !== kept) source.letGo();
     }
   }
@@ -109,20 +106,20 @@ export class RecordMerge {
     const last = this.#heap.pop();
     if (last === undefined || this.#heap.length === 0) return;
     this.#heap[0] = last;
-    this.#sink(0);
+    this.#siftDown(0);
   }
 
-  #rise(from: number): void {
+  #siftUp(from: number): void {
     let index = from;
     while (index > 0) {
       const parent = (index - 1) >>> 1;
-      if (!isBefore(this.#heap[index]!, this.#heap[parent]!)) return; // both are within
+      if (!isBefore(this.#heap[index]!, this.#heap[parent]!)) return;
       this.#swap(index, parent);
       index = parent;
     }
   }
 
-  #sink(from: number): void {
+  #siftDown(from: number): void {
     let index = from;
     for (;;) {
       const left = 2 * index + 1;
@@ -136,14 +133,14 @@ export class RecordMerge {
     }
   }
 
-  #swap(one: number, other: number): void {
-    const source = this.#heap[one]!; // both are within
-    this.#heap[one] = this.#heap[other]!;
-    this.#heap[other] = source;
+  #swap(a: number, b: number): void {
+    const source = this.#heap[a]!;
+    this.#heap[a] = this.#heap[b]!;
+    this.#heap[b] = source;
   }
 }
 
-function isBefore(one: RecordSource, other: RecordSource): boolean {
-  if (one.timestampMs !== other.timestampMs) return one.timestampMs < other.timestampMs;
-  return one.partition.partition < other.partition.partition;
+function isBefore(a: RecordSource, b: RecordSource): boolean {
+  if (a.timestampMs !== b.timestampMs) return a.timestampMs < b.timestampMs;
+  return a.partition.partition < b.partition.partition;
 }

@@ -1,5 +1,4 @@
-// Records as NDJSON, as fast as the client takes them: nothing is read ahead of it but what the socket buffers. The last
-// line says how the read ended, and where the next one goes on.
+// Streams records as NDJSON with backpressure. The last line holds totals, the next cursor and any error.
 
 import * as z from 'zod';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
@@ -7,23 +6,22 @@ import type { HttpCounters } from '../http/counters.ts';
 import { AdminError } from '../http/errors.ts';
 import { count } from '../http/schemas.ts';
 import { writeRecordCursor } from './cursor.ts';
-import { recordJson, recordShape, type ShownAs } from './json.ts';
+import { recordJson, recordSchema, type ShownAs } from './json.ts';
 import type { RecordMerge } from './merge.ts';
 import type { ReadBudget } from './source.ts';
 
-/** Text that is handed over at a time. */
 const CHUNK_CHARACTERS = 64 * 1024;
 
-const endShape = z
+const endSchema = z
   .strictObject({
     end: z.strictObject({
-      records: count.meta({ description: 'Lines before this one.' }),
-      scannedBytes: count.meta({ description: 'Of the log, whatever of them was asked for.' }),
-      next: z.string().nullable().meta({ description: 'Goes on as `cursor`; null when nothing is left.' }),
+      records: count.meta({ description: 'Records returned.' }),
+      scannedBytes: count.meta({ description: 'Log bytes scanned, including non-matching records.' }),
+      next: z.string().nullable().meta({ description: 'The next `cursor`; null at the end of the range.' }),
       error: z
         .strictObject({ code: z.string(), message: z.string() })
         .optional()
-        .meta({ description: 'Why it ended early.' }),
+        .meta({ description: 'The error that ended the read early.' }),
     }),
   })
   .meta({
@@ -32,37 +30,36 @@ const endShape = z
     examples: [{ end: { records: 50, scannedBytes: 81920, next: null } }],
   });
 
-/** One line of the answer. */
-export const recordLineShape = z
-  .union([recordShape, endShape])
-  .meta({ id: 'RecordLine', description: 'One line: a record, or the end.' });
+export const recordLineSchema = z
+  .union([recordSchema, endSchema])
+  .meta({ id: 'RecordLine', description: 'A record or the final summary.' });
 
 export interface RecordLines {
-  readonly counted: Pick<HttpCounters, 'recordsDelivered'>;
+  readonly counters: Pick<HttpCounters, 'recordsDelivered'>;
   readonly topic: string;
   readonly topicId: string;
   readonly merge: RecordMerge;
   readonly budget: ReadBudget;
-  /** What it was at the beginning. */
+  /** The initial scan budget. */
   readonly bytesMax: number;
-  /** Records at most. */
+  /** Maximum records to return. */
   readonly limit: number;
-  readonly shownAs: ShownAs;
-  onFault(error: unknown): void;
+  readonly encodings: ShownAs;
+  onError(error: unknown): void;
 }
 
-/** @yields lines, many at once. It stops when it is returned from, and lets go of everything. */
-export async function* recordLines(read: RecordLines): AsyncGenerator<string, void> {
-  const { merge, budget, limit } = read;
-  const topicText = JSON.stringify(read.topic);
+/** Yields chunks of lines. */
+export async function* recordLines(options: RecordLines): AsyncGenerator<string, void> {
+  const { merge, budget, limit } = options;
+  const topicJson = JSON.stringify(options.topic);
   let records = 0;
   let chunk = '';
   let error: AdminError | undefined;
   try {
-    for (let source = merge.current; source !== undefined && !budget.isGone; source = merge.current) {
-      chunk += `${recordJson(source.cursor, topicText, source.partition.partition, read.shownAs)}\n`;
+    for (let source = merge.current; source !== undefined && !budget.isCancelled; source = merge.current) {
+      chunk += `${recordJson(source.cursor, topicJson, source.partition.partition, options.encodings)}\n`;
       records++;
-      read.counted.recordsDelivered++;
+      options.counters.recordsDelivered++;
       if (records === limit) {
         merge.stop();
         break;
@@ -75,18 +72,18 @@ export async function* recordLines(read: RecordLines): AsyncGenerator<string, vo
       }
       if (reading !== undefined) await reading;
     }
-  } catch (fault) {
-    read.onFault(fault);
-    error = fault instanceof AdminError ? fault : new AdminError('internal', 'the hub failed to read on');
+  } catch (thrown) {
+    options.onError(thrown);
+    error = thrown instanceof AdminError ? thrown : new AdminError('internal', 'internal error during read');
   } finally {
-    // Also when the client is gone, and this is returned from.
+    // Also runs when the client disconnects.
     merge.close();
   }
-  const places = merge.places;
+  const remaining = merge.places;
   const end = {
     records,
-    scannedBytes: read.bytesMax - budget.bytesLeft,
-    next: places.length === 0 ? null : writeRecordCursor(read.topicId, places),
+    scannedBytes: options.bytesMax - budget.bytesLeft,
+    next: remaining.length === 0 ? null : writeRecordCursor(options.topicId, remaining),
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
   yield `${chunk}${JSON.stringify({ end })}\n`;

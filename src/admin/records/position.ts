@@ -1,5 +1,4 @@
-// Where a read of records begins or ends: an offset, an end of the log, so many before it, or a time. The same words are
-// the command line's ranges.
+// Parses and resolves the bounds of a read. The CLI's ranges use the same syntax.
 import type { Partition, Visibility } from '../../../protocols/port/index.ts';
 import type { InvalidTime } from '../../../protocols/time-spec.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
@@ -10,53 +9,50 @@ export type RecordPlace =
   | { readonly kind: 'time'; readonly timestampMs: number };
 
 export const PLACE_FORMS =
-  'start, end, 100 (an offset), -10 (so many before the end), @-1h, @2026-09-01T00:00:00Z, @1764000000000';
+  'start, end, 100 (an offset), -10 (relative to the end), @-1h, @2026-09-01T00:00:00Z, @1764000000000';
 
-const PLACE_HINT = `one of ${PLACE_FORMS}`;
+const POSITION_HINT = `one of ${PLACE_FORMS}`;
 
 export function parseRecordPlace(text: string, nowMs: number): RecordPlace | Required<InvalidTime> {
-  if (/^-?\d+$/.test(text)) return countedPlace(text);
+  if (/^-?\d+$/.test(text)) return parseOffset(text);
   const query = parseTimeQuery(text, nowMs);
-  if ('message' in query) return { hint: PLACE_HINT, ...query };
+  if ('message' in query) return { hint: POSITION_HINT, ...query };
   if (query.kind === 'earliest') return { kind: 'start' };
   if (query.kind === 'latest') return { kind: 'end' };
   if (query.kind === 'time') return { kind: 'time', timestampMs: query.timestampMs };
-  return { message: `"${text}" is no place to read from or to`, hint: PLACE_HINT };
+  return { message: `Invalid position "${text}"`, hint: POSITION_HINT };
 }
 
-function countedPlace(text: string): RecordPlace | Required<InvalidTime> {
+function parseOffset(text: string): RecordPlace | Required<InvalidTime> {
   const count = Math.abs(Number(text));
   if (!Number.isSafeInteger(count))
-    return { message: `${text} is no offset`, hint: `at most ${Number.MAX_SAFE_INTEGER}` };
+    return { message: `Offset ${text} is too large`, hint: `at most ${Number.MAX_SAFE_INTEGER}` };
   return text.startsWith('-') ? { kind: 'before-end', count } : { kind: 'offset', count };
 }
 
-/**
- * The offset that a place stands for in a partition, from the log's start to `end`.
- * @param end what is read ends there; @param upTo the bound that it was taken from. Rejects when the log cannot be read.
- */
+/** Resolves a position to an offset between the log start and `end`, which is the end offset for `upTo`. */
 export async function offsetOfPlace(
   partition: Partition,
-  place: RecordPlace,
+  position: RecordPlace,
   end: number,
   upTo: Visibility,
 ): Promise<number> {
   const start = Math.min(partition.logStartOffset, end);
-  const within = (offset: number): number => Math.max(start, Math.min(end, offset));
-  switch (place.kind) {
+  const clamp = (offset: number): number => Math.max(start, Math.min(end, offset));
+  switch (position.kind) {
     case 'start':
       return start;
     case 'end':
       return end;
     case 'offset':
-      return within(place.count);
+      return clamp(position.count);
     case 'before-end':
-      return within(end - place.count);
+      return clamp(end - position.count);
     case 'time': {
-      const found = await partition.offsetForTime(place.timestampMs, upTo);
-      return found === undefined ? end : within(found.offset);
+      const found = await partition.offsetForTime(position.timestampMs, upTo);
+      return found === undefined ? end : clamp(found.offset);
     }
     default:
-      throw new TypeError(`unknown place ${place satisfies never}`);
+      throw new TypeError(`unknown position ${position satisfies never}`);
   }
 }

@@ -1,5 +1,4 @@
-// POST /api/v1/topics/{topic}/records: records appended, on disk before the answer. The body is looked at as it came, not
-// as it was parsed, so that JSON in it stays as it is.
+// The route that produces records. It takes the raw body so that JSON values keep their original text.
 import * as z from 'zod';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -10,30 +9,30 @@ import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { topicError } from '../topics/errors.ts';
 import { appendRecords, type RecordOutcome } from './append.ts';
-import { readRecords, recordInputShape } from './input.ts';
+import { readRecords, recordInputSchema } from './input.ts';
 
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
 const NDJSON = 'application/x-ndjson';
 
-const outcomeShape = z.strictObject({
+const outcomeSchema = z.strictObject({
   partition: count,
-  offset: count.optional().meta({ description: 'Absent when it was not appended.' }),
+  offset: count.optional().meta({ description: 'Absent if the append failed.' }),
   error: z.strictObject({ code: z.string(), message: z.string() }).optional(),
 });
-const appendedShape = z
+const appendedSchema = z
   .strictObject({
-    records: z.array(outcomeShape).meta({ description: 'In the order in which they were sent.' }),
+    records: z.array(outcomeSchema).meta({ description: 'In request order.' }),
   })
   .meta({
     id: 'AppendedRecords',
-    description: 'Where each record was appended.',
+    description: 'The position of each record.',
     examples: [{ records: [{ partition: 0, offset: 701 }] }],
   });
 
-const notAppended = partialErrors(
-  appendedShape.shape,
+const appendErrors = partialErrors(
+  appendedSchema.shape,
   'AppendError',
-  'Why not all was appended; `records` tells of each when some were.',
+  'An append error. After a partial failure, `records` has the result of each record.',
 );
 
 export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies }: HubSlots): void {
@@ -41,7 +40,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
     config: {
       role: 'operator',
       rawBody: true,
-      refuses: [
+      errorCodes: [
         'internal_topic',
         'not_found',
         'conflict',
@@ -54,58 +53,58 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
     },
     bodyLimit: BODY_BYTES_MAX,
     onRequest: async (request, reply) => {
-      const announced = Number(request.headers['content-length'] ?? BODY_BYTES_MAX);
-      // What is too large is refused elsewhere.
-      const giveBack = bodies.take(Math.min(announced, BODY_BYTES_MAX));
-      reply.raw.once('close', giveBack);
+      const contentLength = Number(request.headers['content-length'] ?? BODY_BYTES_MAX);
+      // The body limit rejects larger requests.
+      const release = bodies.take(Math.min(contentLength, BODY_BYTES_MAX));
+      reply.raw.once('close', release);
     },
     schema: {
       operationId: 'appendRecords',
       summary:
-        'Appends a record, or one a line. Answered when they are on disk; nothing is appended of a body that is wrong.',
+        'Append one record (JSON) or many (NDJSON). Responds when they are stored. An invalid body appends nothing.',
       tags: ['records'],
       consumes: ['application/json', NDJSON],
       params: z.strictObject({ topic: topicParam }),
-      body: recordInputShape,
-      response: { 200: appendedShape, ...notAppended },
+      body: recordInputSchema,
+      response: { 200: appendedSchema, ...appendErrors },
     },
     handler: async (request) => {
       const { params, principal, headers } = request;
       const topic = await writableTopic(params.topic, principal);
-      // A cast: with rawBody it is the bytes that came, whatever the schema says of them.
+      // With `rawBody`, the body is a Buffer regardless of the schema.
       const body = request.body as unknown as Buffer | undefined;
-      const isLines = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
+      const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
       const bytes = body ?? Buffer.alloc(0);
-      const outcomes = await appendRecords(hub, topic, await readRecords(bytes, isLines));
-      server.counted.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
-      server.counted.bytesAppended += bytes.length;
-      return appended(outcomes);
+      const outcomes = await appendRecords(hub, topic, await readRecords(bytes, isNdjson));
+      server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
+      server.counters.bytesAppended += bytes.length;
+      return toResponse(outcomes);
     },
   });
 
-  /** As for every other protocol a topic is made by its first use, if the configuration allows it. */
+  /** Auto-creates the topic if the configuration allows it. */
   async function writableTopic(name: string, principal: Principal): Promise<TopicView> {
     requireAccess(hub.access, principal, 'write', 'topic', name);
     const topic = hub.topics.get(name);
     if (topic?.internal === true)
-      throw topicError({ error: 'internal-topic', message: `topic ${name} is the hub's own` });
+      throw topicError({ error: 'internal-topic', message: `topic "${name}" is internal` });
     if (topic !== undefined) return topic;
     requireAccess(hub.access, principal, 'create', 'topic', name);
-    const made = await hub.topics.ensure(name);
-    if ('error' in made) throw topicError(made);
-    return made;
+    const created = await hub.topics.ensure(name);
+    if ('error' in created) throw topicError(created);
+    return created;
   }
 }
 
-/** @throws AdminError that tells of each record, when not all were appended */
-function appended(outcomes: readonly RecordOutcome[]): { records: z.output<typeof outcomeShape>[] } {
+/** @throws AdminError with per-record results if any append failed */
+function toResponse(outcomes: readonly RecordOutcome[]): { records: z.output<typeof outcomeSchema>[] } {
   const records = [...outcomes];
   const failed = outcomes.find((outcome) => 'error' in outcome);
   if (failed === undefined || !('error' in failed)) return { records };
   const count = outcomes.filter((outcome) => 'error' in outcome).length;
   const { code, message } = failed.error;
   throw new AdminError(code, `${count} of ${outcomes.length} records were not appended: ${message}`, {
-    ...(ERROR_STATUS[code] === 503 ? { hint: 'send those again' } : {}),
+    ...(ERROR_STATUS[code] === 503 ? { hint: 'retry the failed records' } : {}),
     partial: { records },
   });
 }

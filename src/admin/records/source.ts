@@ -1,5 +1,4 @@
-// One partition's part of a read: from an offset up to an end that was settled when the read began, range by range. It
-// may let go of what it has read and read it again: then only the place of its next record stays in memory.
+// Iterates over the matching records in one partition's offset range. Its buffer can be released and re-read.
 
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
@@ -10,21 +9,21 @@ import type { RecordFilter } from './filter.ts';
 export interface ReadBudget {
   /** Stored bytes that may still be read. */
   bytesLeft: number;
-  /** In memory now, for all sources. */
+  /** Bytes currently buffered by all sources. */
   heldBytes: number;
-  /** Whoever asked is gone. */
-  isGone: boolean;
+  /** Set when the client disconnects. */
+  isCancelled: boolean;
 }
 
-const READS_PER_TURN = 8;
+const READS_PER_YIELD = 8;
 
 export class RecordSource {
   readonly partition: Partition;
-  /** Where the next record is looked for. */
+  /** The current record's offset, or the offset at which the search resumes. */
   offset: number;
   readonly end: number;
   readonly cursor: RecordCursor;
-  /** Of the record that it stands on: its cursor too, while it holds a range. */
+  /** The current record's timestamp, which stays valid after the buffer is released. */
   timestampMs = 0;
   state: 'between' | 'record' | 'ended' = 'between';
   readonly #upTo: Visibility;
@@ -60,18 +59,18 @@ export class RecordSource {
     return this.state === 'ended';
   }
 
-  /** Whether the record that it stands on can be looked at. */
+  /** Whether `cursor` is valid. */
   get isLoaded(): boolean {
     return this.#range !== undefined;
   }
 
-  /** The record that it stands on is done with: on to the next one in memory. False when there is none: `load`. */
+  /** Advances within the buffer. If it returns false, call `load`. */
   next(): boolean {
     this.pass();
     return !this.hasEnded && this.#nextInRange();
   }
 
-  /** The record that it stands on is done with. */
+  /** Consumes the current record. */
   pass(): void {
     this.offset = this.cursor.offset + 1;
     this.state = 'between';
@@ -79,25 +78,25 @@ export class RecordSource {
   }
 
   /**
-   * Reads until it stands on a record, has ended, or the budget is used up: then its state is still `between`.
-   * @throws AdminError when the log cannot be read
+   * Reads until it finds a record or reaches the end. If the budget runs out first, `state` remains `between`.
+   * @throws AdminError if the log cannot be read
    */
   async load(): Promise<void> {
     const budget = this.#budget;
-    const wasOn = this.state === 'record';
+    const isReload = this.state === 'record';
     this.state = 'between';
     for (let reads = 1; this.offset < this.end; reads++) {
-      // Reads from memory would never let others have their turn.
-      if (reads % READS_PER_TURN === 0) await nextTurn();
-      // A record that was found once is read again whatever it costs: it has been paid for.
-      if (!wasOn && (budget.bytesLeft <= 0 || budget.isGone)) return;
+      // Cached reads resolve without I/O and would starve the event loop.
+      if (reads % READS_PER_YIELD === 0) await nextTurn();
+      // Re-reading an evicted record does not count against the budget.
+      if (!isReload && (budget.bytesLeft <= 0 || budget.isCancelled)) return;
       const range = await this.#read();
       if (range === undefined) break;
       const { bytes, start, end, nextOffset } = range;
-      if (!wasOn) budget.bytesLeft -= end - start;
+      if (!isReload) budget.bytesLeft -= end - start;
       if (start === end) break;
       if (this.#filter.mayMatch(bytes, start, end)) {
-        // The range was made for this reader alone.
+        // The range object is not shared, so it can be mutated.
         (range as { committedOnly?: boolean }).committedOnly = true;
         this.#range = range;
         budget.heldBytes += end - start;
@@ -112,7 +111,7 @@ export class RecordSource {
     this.#end();
   }
 
-  /** Keeps the place and nothing else; `load` brings the record back. */
+  /** Releases the buffer and keeps the position for `load`. */
   letGo(): void {
     const range = this.#range;
     if (range === undefined) return;
@@ -140,7 +139,7 @@ export class RecordSource {
       }
       this.#isInBatch = false;
     }
-    // What follows is behind the range, whatever of it was left out.
+    // Skips any filtered records at the end of the range.
     if (this.#range !== undefined) this.offset = Math.max(this.offset, this.#range.nextOffset);
     this.letGo();
     return false;
@@ -152,14 +151,14 @@ export class RecordSource {
     this.state = 'ended';
   }
 
-  /** Undefined when nothing is left that could be read. */
+  /** Returns undefined if nothing is left to read. */
   async #read(): Promise<RecordRange | undefined> {
     for (;;) {
       const { partition, offset } = this;
       const result = await partition.read({ offset, maxBytes: this.#readBytes, upTo: this.#upTo });
       if (result.refused === undefined) return result;
       if (result.refused !== 'offset-out-of-range') throw this.#failure(result);
-      // Retention has overtaken the reader, or a crash has taken the end back.
+      // Either the log was truncated, or retention moved its start past this offset.
       if (offset >= partition.logStartOffset) return undefined;
       this.offset = partition.logStartOffset;
       if (this.offset >= this.end) return undefined;
@@ -167,6 +166,9 @@ export class RecordSource {
   }
 
   #failure(result: Parameters<typeof refusalError>[0]): AdminError {
-    return refusalError(result, { field: 'partition', hint: 'ask for the others with partition=' });
+    return refusalError(result, {
+      field: 'partition',
+      hint: 'use partition= to select the other partitions',
+    });
   }
 }

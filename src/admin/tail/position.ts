@@ -1,4 +1,4 @@
-// How far a tail has come in each partition, as the id of an event: `0:120,1:55`. Whoever comes back with it goes on there.
+// Encodes a tail's offsets as an SSE event ID, such as `0:120,1:55`, so that a client can resume with Last-Event-ID.
 import type { TopicView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 
@@ -11,16 +11,16 @@ export function positionText(position: TailPosition): string {
   return text;
 }
 
-/** @throws AdminError when it is none of this topic */
+/** @throws AdminError if the ID is malformed or names an unknown partition */
 export function readPosition(text: string, topic: TopicView): TailPosition {
   const position: TailPosition = new Map();
   for (const part of text.split(',')) {
-    const place = /^(\d{1,9}):(\d{1,16})$/.exec(part);
-    const [partition, offset] = [Number(place?.[1]), Number(place?.[2])];
+    const match = /^(\d{1,9}):(\d{1,16})$/.exec(part);
+    const [partition, offset] = [Number(match?.[1]), Number(match?.[2])];
     if (!Number.isSafeInteger(offset) || topic.partitions[partition] === undefined) {
-      throw new AdminError('invalid_request', `Last-Event-ID: "${part.slice(0, 40)}" is no place in it`, {
+      throw new AdminError('invalid_request', `Last-Event-ID: invalid position "${part.slice(0, 40)}"`, {
         field: 'Last-Event-ID',
-        hint: 'partition:offset, with commas',
+        hint: 'use comma-separated partition:offset pairs',
       });
     }
     position.set(partition, offset);

@@ -1,5 +1,4 @@
-// GET /api/v1/topics/{topic}/tail: a topic as it is written, as server-sent events. An event's id is the position in all
-// partitions, so that a browser that comes back goes on where it was.
+// The route that tails a topic as server-sent events.
 import { PassThrough } from 'node:stream';
 import * as z from 'zod';
 import type { TopicView } from '../../../protocols/port/index.ts';
@@ -10,7 +9,7 @@ import { type HttpServer, sendStream } from '../http/http-server.ts';
 import { errorResponses, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { encodingQueries, recordShape } from '../records/json.ts';
+import { encodingQueries, recordSchema } from '../records/json.ts';
 import {
   endOf,
   filterOf,
@@ -30,9 +29,9 @@ const RATES: TailRates = {
   bytesPerSecond: 8 * 1024 * 1024,
 };
 
-/** A position is sent back in a header, which has room for so many. */
+/** The offsets of all partitions must fit in the Last-Event-ID header. */
 const PARTITIONS_MAX = 4000;
-const LOOKUPS_AT_ONCE = 32;
+const LOOKUP_CONCURRENCY = 32;
 
 const tailQuery = z.strictObject({
   from: z
@@ -40,14 +39,13 @@ const tailQuery = z.strictObject({
     .max(64)
     .optional()
     .meta({
-      description: `Where to begin: ${PLACE_FORMS}. Default: end. The header Last-Event-ID counts more.`,
+      description: `Start position: ${PLACE_FORMS}. Default: end. Last-Event-ID takes precedence.`,
     }),
   partition: partitionsQuery,
   ...filterQueries,
   ...encodingQueries,
   overflow: z.enum(['drop', 'wait']).optional().meta({
-    description:
-      'What becomes of more than is shown a second: left out and counted (default), or shown later.',
+    description: 'Whether records above the rate limit are dropped and counted (default) or delayed.',
   }),
 });
 
@@ -55,31 +53,31 @@ const lastEventId = z.looseObject({
   'last-event-id': z
     .string()
     .optional()
-    .meta({ description: 'The id of an event: it goes on behind it. partition:offset, with commas.' }),
+    .meta({ description: 'Resumes after this event ID: comma-separated partition:offset pairs.' }),
 });
 
-export function tailRoute(server: HttpServer, { hub }: AdminTarget, slots: HubSlots): void {
+export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: HubSlots): void {
   const tails = new Set<Tail>();
   server.addHook('preClose', async () => {
-    for (const tail of tails) tail.end('the hub stops');
+    for (const tail of tails) tail.end('the hub is shutting down');
   });
 
   server.get('/api/v1/topics/:topic/tail', {
-    config: { role: 'viewer', refuses: ['not_found', 'too_many_requests', 'storage'] },
-    // It would never end.
+    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
+    // A HEAD request would never end.
     exposeHeadRoute: false,
     schema: {
       operationId: 'tailRecords',
       summary:
-        'Records as they are written, as server-sent events: record, dropped, skipped, error, start, position, end.',
+        'Tail a topic as server-sent events: record, dropped, skipped, error, start, position and end.',
       tags: ['records'],
       params: z.strictObject({ topic: topicParam }),
       headers: lastEventId,
       querystring: tailQuery,
       response: {
         200: {
-          description: 'The data of an event `record` is a record.',
-          content: { 'text/event-stream': { schema: recordShape } },
+          description: 'An event stream. The schema describes the data of `record` events.',
+          content: { 'text/event-stream': { schema: recordSchema } },
         },
         ...errorResponses,
       },
@@ -89,25 +87,25 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, slots: HubSl
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
       const topic = knownTopic(hub.topics, request.params.topic);
       const filter = filterOf(query);
-      reply.raw.once('close', slots.tails.take());
-      const position = await positionOf(topic, query, headers['last-event-id']);
-      const followed = stillThere(topic, position, query.partition === undefined);
+      reply.raw.once('close', limits.tails.take());
+      const position = await startPosition(topic, query, headers['last-event-id']);
+      const currentTopic = refreshTopic(topic, position, query.partition === undefined);
       const output = new PassThrough();
-      // The client may have gone while places were looked for.
+      // The client may have disconnected during the offset lookups.
       if (reply.raw.destroyed) output.destroy();
       const tail = new Tail(
         {
           hub,
-          topic: followed,
+          topic: currentTopic,
           position,
           filter,
           output,
-          shownAs: query,
-          counted: server.counted,
-          followsNew: query.partition === undefined,
+          encodings: query,
+          counters: server.counters,
+          includesNewPartitions: query.partition === undefined,
           visibility: visibilityOf(query),
           overflow: query.overflow ?? 'drop',
-          pace: new TailPace(RATES, hub.clock),
+          rateLimit: new TailPace(RATES, hub.clock),
         },
         () => tails.delete(tail),
       );
@@ -117,43 +115,43 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, slots: HubSl
     },
   });
 
-  /** While places were looked for the topic may have been deleted, or have got partitions. */
-  function stillThere(topic: TopicView, position: TailPosition, followsNew: boolean): TopicView {
+  /** The topic may have been deleted or extended during the offset lookups. */
+  function refreshTopic(topic: TopicView, position: TailPosition, includesNewPartitions: boolean): TopicView {
     const current = hub.topics.getById(topic.topicId);
     if (current === undefined) {
       throw new AdminError('not_found', `topic ${topic.name} was deleted`, { field: 'topic' });
     }
-    if (followsNew) {
+    if (includesNewPartitions) {
       for (const { partition } of current.partitions)
         if (!position.has(partition)) position.set(partition, 0);
     }
     return current;
   }
 
-  async function positionOf(
+  async function startPosition(
     topic: TopicView,
     query: z.output<typeof tailQuery>,
     eventId: string | undefined,
   ): Promise<TailPosition> {
     const partitions = chosenPartitions(topic, query.partition);
     if (partitions.length > PARTITIONS_MAX) {
-      throw new AdminError('invalid_request', `a tail has at most ${PARTITIONS_MAX} partitions`, {
+      throw new AdminError('invalid_request', `cannot tail more than ${PARTITIONS_MAX} partitions`, {
         field: 'partition',
-        hint: 'choose some with partition=',
+        hint: 'select fewer with partition=',
       });
     }
     if (eventId !== undefined && eventId !== '') {
       const position = readPosition(eventId, topic);
-      // Those that the topic was given meanwhile, from their beginning.
+      // Partitions added since that event start at offset 0.
       for (const { partition } of partitions) if (!position.has(partition)) position.set(partition, 0);
       return position;
     }
-    const place = readPlace(query.from ?? 'end', 'from', hub.clock.now());
+    const from = readPlace(query.from ?? 'end', 'from', hub.clock.now());
     const upTo = visibilityOf(query);
     const ends = partitions.map((partition) => ({ partition, end: endOf(partition, upTo) }));
-    const offsets = await mapConcurrently(ends, LOOKUPS_AT_ONCE, async ({ partition, end }) => {
+    const offsets = await mapConcurrently(ends, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
       try {
-        return [partition.partition, await offsetOfPlace(partition, place, end, upTo)] as const;
+        return [partition.partition, await offsetOfPlace(partition, from, end, upTo)] as const;
       } catch (error) {
         throw unreadable(partition, error);
       }

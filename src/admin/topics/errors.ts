@@ -1,5 +1,6 @@
-// From what the hub says of topics to what an HTTP client is told.
+// Looks up topics and partitions, and maps their errors to HTTP errors.
 import type {
+  Partition,
   ReadRefused,
   Refused,
   TopicError,
@@ -24,7 +25,7 @@ const TOPIC_CODES: Readonly<Record<TopicErrorCode, ErrorCode>> = {
   storage: 'storage',
 };
 
-/** Fields of requests, by what is wrong with them. */
+/** The request field that each error refers to. */
 const TOPIC_FIELDS: Readonly<Partial<Record<TopicErrorCode, string>>> = {
   'unknown-topic': 'topic',
   'invalid-name': 'topic',
@@ -32,39 +33,40 @@ const TOPIC_FIELDS: Readonly<Partial<Record<TopicErrorCode, string>>> = {
   'invalid-config': 'config',
 };
 
-/** @param partitionsField which field of the request says how many partitions there are to be */
+/** @param partitionsField the request field that holds the partition count */
 export function topicError(error: TopicError, partitionsField = 'partitions'): AdminError {
   const field = error.error === 'invalid-partitions' ? partitionsField : TOPIC_FIELDS[error.error];
-  return new AdminError(TOPIC_CODES[error.error], error.message, {
-    ...(field === undefined ? {} : { field }),
-    ...(error.declaredAt === undefined ? {} : { hint: error.declaredAt }),
-  });
+  return new AdminError(TOPIC_CODES[error.error], error.message, { field, hint: error.declaredAt });
 }
 
 /** @throws AdminError not_found */
 export function knownTopic(topics: Topics, name: string): TopicView {
   const topic = topics.get(name);
   if (topic !== undefined) return topic;
-  throw new AdminError('not_found', `there is no topic ${name}`, { field: 'topic' });
+  throw new AdminError('not_found', `topic "${name}" does not exist`, { field: 'topic' });
 }
 
 /** @throws AdminError not_found */
 export function knownPartition(topic: TopicView, number: number) {
   const partition = topic.partitions[number];
   if (partition !== undefined) return partition;
-  throw new AdminError('not_found', `topic ${topic.name} has no partition ${number}`, {
+  throw new AdminError('not_found', `topic "${topic.name}" has no partition ${number}`, {
     field: 'partition',
-    hint: `it has ${topic.partitions.length}`,
+    hint: `the highest partition is ${topic.partitions.length - 1}`,
   });
 }
 
-/** Those that are named, with commas, in that order; all of them when none is. @throws AdminError not_found */
-export function chosenPartitions(topic: TopicView, wanted: string | undefined) {
-  if (wanted === undefined) return topic.partitions;
-  return [...new Set(wanted.split(',').map(Number))].map((number) => knownPartition(topic, number));
+/** Resolves a comma-separated partition list; undefined selects all. @throws AdminError not_found */
+export function chosenPartitions(topic: TopicView, list: string | undefined) {
+  if (list === undefined) return topic.partitions;
+  return [...new Set(list.split(',').map(Number))].map((number) => knownPartition(topic, number));
 }
 
-const REFUSAL_CODES: Readonly<Record<Refused['refused'] | ReadRefused['refused'], ErrorCode>> = {
+export function offsetRangeHint({ logStartOffset, highWatermark }: Partition): string {
+  return `log start offset ${logStartOffset}, high watermark ${highWatermark}`;
+}
+
+const REJECTION_CODES: Readonly<Record<Refused['refused'] | ReadRefused['refused'], ErrorCode>> = {
   'not-leader': 'not_ready',
   'fenced-epoch': 'not_ready',
   'unknown-epoch': 'not_ready',
@@ -83,10 +85,10 @@ const REFUSAL_CODES: Readonly<Record<Refused['refused'] | ReadRefused['refused']
   'offset-out-of-range': 'not_found',
 };
 
-/** Why the log did not take or give what was asked for. */
+/** Converts a rejected append or read. */
 export function refusalError(
   { refused, message }: Refused | ReadRefused,
   details: { readonly field?: string; readonly hint?: string } = {},
 ): AdminError {
-  return new AdminError(REFUSAL_CODES[refused], message, details);
+  return new AdminError(REJECTION_CODES[refused], message, details);
 }

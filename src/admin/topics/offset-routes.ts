@@ -1,6 +1,5 @@
-// GET /api/v1/topics/{topic}/offsets: ends of each partition's log, and the offsets of the times asked for. The
-// ends come from memory; a time costs one index lookup and one read a partition. Readers see offsets below the high
-// watermark, so that is what `latest` and `end` mean (KIP-79; `max-timestamp` is KIP-734).
+// The route that returns partition offsets. A time query (KIP-79) costs one index lookup and one read per partition.
+// `latest` is the high watermark, and `max-timestamp` follows KIP-734.
 import * as z from 'zod';
 import type { Partition } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
@@ -14,26 +13,22 @@ import { chosenPartitions, knownTopic } from './errors.ts';
 
 const QUERIES_DEFAULT = 'earliest,latest';
 const QUERIES_MAX = 16;
-/** Lookups under way at once in one request: they overlap on disk without holding a file each. */
-const LOOKUPS_AT_ONCE = 32;
+/** Concurrent lookups overlap their disk reads; the limit bounds open files. */
+const LOOKUP_CONCURRENCY = 32;
 
-const answerShape = z
+const lookupSchema = z
   .strictObject({
-    query: z.string().meta({ description: 'As it was asked.' }),
-    timestampMs: milliseconds
-      .nullable()
-      .meta({ description: 'The time it stands for; null when it is none.' }),
+    query: z.string().meta({ description: 'The query as given.' }),
+    timestampMs: milliseconds.nullable().meta({ description: 'The parsed time of a time query.' }),
     offset: count,
-    recordTimestampMs: milliseconds
-      .nullable()
-      .meta({ description: 'Of the record there, when it was looked up.' }),
+    recordTimestampMs: milliseconds.nullable().meta({ description: 'The timestamp of the record found.' }),
     reason: z.enum(['found', 'end']).meta({
-      description: '`end`: nothing at or after that time; `offset` is where the next record will be seen.',
+      description: '`end`: no record matches, and `offset` is the high watermark.',
     }),
   })
   .meta({
     id: 'OffsetAnswer',
-    description: 'The offset that one query stands for in a partition.',
+    description: 'The result of one offset query in one partition.',
     examples: [
       {
         query: '-1h',
@@ -45,9 +40,9 @@ const answerShape = z
     ],
   });
 
-type Answer = z.output<typeof answerShape>;
+type OffsetLookup = z.output<typeof lookupSchema>;
 
-const offsetsShape = z
+const offsetsSchema = z
   .strictObject({
     topic: z.string(),
     topicId: z.string(),
@@ -61,21 +56,21 @@ const offsetsShape = z
         lastStable: count,
         bytes: count,
         segments: count,
-        at: z.array(answerShape),
+        at: z.array(lookupSchema),
       }),
     ),
   })
   .meta({
     id: 'TopicOffsets',
-    description: 'The ends of the log, and the offsets asked for, of each partition.',
+    description: 'The offsets and query results of each partition.',
   });
 
 export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): void {
   server.get('/api/v1/topics/:topic/offsets', {
-    config: { role: 'viewer', refuses: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'getTopicOffsets',
-      summary: 'Ends of the log and offsets by time, of each partition.',
+      summary: "Get each partition's start and end offsets, and look up offsets by time.",
       tags: ['topics'],
       params: z.strictObject({ topic: topicParam }),
       querystring: z.strictObject({
@@ -84,36 +79,43 @@ export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): voi
           .max(4096)
           .optional()
           .meta({
-            description: `Up to ${QUERIES_MAX}, with commas: ${TIME_FORMS}. Default: ${QUERIES_DEFAULT}.`,
+            description: `Up to ${QUERIES_MAX} comma-separated queries: ${TIME_FORMS}. Default: ${QUERIES_DEFAULT}.`,
           }),
         partition: partitionsQuery,
       }),
-      response: { 200: offsetsShape, ...errorResponses },
+      response: { 200: offsetsSchema, ...errorResponses },
     },
     handler: async (request) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'describe', 'topic', params.topic);
       const topic = knownTopic(hub.topics, params.topic);
-      const queries = readQueries(query.at ?? QUERIES_DEFAULT, hub.clock.now());
+      const queries = parseQueries(query.at ?? QUERIES_DEFAULT, hub.clock.now());
       const partitions = chosenPartitions(topic, query.partition);
-      const answers = await mapConcurrently(partitions, LOOKUPS_AT_ONCE, (partition) =>
-        answersOf(partition, queries),
+      const results = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
+        lookUpOffsets(partition, queries),
       );
       return {
         topic: topic.name,
         topicId: topic.topicId,
-        partitions: partitions.map((partition, index) => ({ ...endsOf(partition), at: answers[index]! })),
+        partitions: partitions.map((partition, index) => ({
+          ...partitionSummary(partition),
+          at: results[index]!,
+        })),
       };
     },
   });
 }
 
-function readQueries(at: string, nowMs: number): TimeQuery[] {
+function parseQueries(at: string, nowMs: number): TimeQuery[] {
   const parts = at.split(',');
   if (parts.length > QUERIES_MAX) {
-    throw new AdminError('invalid_request', `at: ${parts.length} are too many, at most ${QUERIES_MAX}`, {
-      field: 'at',
-    });
+    throw new AdminError(
+      'invalid_request',
+      `at: ${parts.length} queries exceed the limit of ${QUERIES_MAX}`,
+      {
+        field: 'at',
+      },
+    );
   }
   return parts.map((part) => {
     const query = parseTimeQuery(part, nowMs);
@@ -126,7 +128,7 @@ function readQueries(at: string, nowMs: number): TimeQuery[] {
   });
 }
 
-function endsOf(partition: Partition) {
+function partitionSummary(partition: Partition) {
   return {
     partition: partition.partition,
     leaderEpoch: partition.leaderEpoch,
@@ -139,24 +141,24 @@ function endsOf(partition: Partition) {
   };
 }
 
-async function answersOf(partition: Partition, queries: readonly TimeQuery[]): Promise<Answer[]> {
-  const answers: Answer[] = [];
+async function lookUpOffsets(partition: Partition, queries: readonly TimeQuery[]): Promise<OffsetLookup[]> {
+  const results: OffsetLookup[] = [];
   for (const query of queries) {
     try {
-      answers.push(await answer(partition, query));
+      results.push(await lookUpOffset(partition, query));
     } catch (error) {
       const message = `partition ${partition.partition} of ${partition.topic} cannot be read`;
       throw new AdminError('storage', message, {
         field: 'partition',
-        hint: 'ask for the others with partition=',
+        hint: 'use partition= to select the other partitions',
         cause: error,
       });
     }
   }
-  return answers;
+  return results;
 }
 
-async function answer(partition: Partition, query: TimeQuery): Promise<Answer> {
+async function lookUpOffset(partition: Partition, query: TimeQuery): Promise<OffsetLookup> {
   const end = partition.highWatermark;
   switch (query.kind) {
     case 'earliest': {
@@ -165,34 +167,21 @@ async function answer(partition: Partition, query: TimeQuery): Promise<Answer> {
     }
     case 'latest':
       return withoutTime(query.query, end, 'end');
-    case 'max-timestamp': {
-      const found = await partition.offsetOfMaxTimestamp('highWatermark');
-      if (!found) return withoutTime(query.query, end, 'end');
-      return {
-        query: query.query,
-        timestampMs: null,
-        offset: found.offset,
-        recordTimestampMs: found.timestampMs,
-        reason: 'found',
-      };
-    }
+    case 'max-timestamp':
     case 'time': {
-      const { timestampMs } = query;
-      const found = await partition.offsetForTime(timestampMs, 'highWatermark');
+      const timestampMs = query.kind === 'time' ? query.timestampMs : null;
+      const found = await (timestampMs === null
+        ? partition.offsetOfMaxTimestamp('highWatermark')
+        : partition.offsetForTime(timestampMs, 'highWatermark'));
       if (!found) return { ...withoutTime(query.query, end, 'end'), timestampMs };
-      return {
-        query: query.query,
-        timestampMs,
-        offset: found.offset,
-        recordTimestampMs: found.timestampMs,
-        reason: 'found',
-      };
+      const { offset, timestampMs: recordTimestampMs } = found;
+      return { query: query.query, timestampMs, offset, recordTimestampMs, reason: 'found' };
     }
     default:
       throw new TypeError(`unknown query ${query satisfies never}`);
   }
 }
 
-function withoutTime(query: string, offset: number, reason: Answer['reason']): Answer {
+function withoutTime(query: string, offset: number, reason: OffsetLookup['reason']): OffsetLookup {
   return { query, timestampMs: null, offset, recordTimestampMs: null, reason };
 }

@@ -1,5 +1,4 @@
-// What is done to the partitions of a topic, and where their batches lie: POST …/partitions, POST …/records:delete-before,
-// GET …/partitions/{p}/segments, GET …/partitions/{p}/position. The last two look at the index and at one batch.
+// Routes that add partitions, delete records, list segments and locate batches.
 import * as z from 'zod';
 import type { Partition, ReadRefused, RecordsDeleted, SegmentView } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
@@ -8,30 +7,31 @@ import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
 import {
-  batchShape,
+  batchSchema,
   count,
   errorResponses,
   milliseconds,
+  offsetParam,
   partialErrors,
   partitionParam,
   topicParam,
 } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownPartition, knownTopic, refusalError, topicError } from './errors.ts';
-import { entityTag, topicDetail, topicShape } from './views.ts';
+import { knownPartition, knownTopic, offsetRangeHint, refusalError, topicError } from './errors.ts';
+import { entityTag, topicDetail, topicSchema } from './views.ts';
 
 const DELETIONS_MAX = 10_000;
-/** Each writes a small file; more at once would only keep appends from the disk. */
-const DELETIONS_AT_ONCE = 8;
+/** Each deletion writes a metadata file, so higher concurrency would only delay appends. */
+const DELETION_CONCURRENCY = 8;
 
 const topicParams = z.strictObject({ topic: topicParam });
 const partitionParams = z.strictObject({ topic: topicParam, partition: partitionParam });
 
 const partitionCount = z
-  .strictObject({ count: z.int().min(1).meta({ description: 'How many there are then.' }) })
+  .strictObject({ count: z.int().min(1).meta({ description: 'The new total.' }) })
   .meta({
     id: 'PartitionCount',
-    description: 'How many partitions a topic is to have.',
+    description: "A topic's new partition count.",
     examples: [{ count: 24 }],
   });
 
@@ -41,7 +41,7 @@ const recordsToDelete = z
       .array(
         z.strictObject({
           partition: count,
-          offset: z.int().min(-1).meta({ description: '-1 = all that readers see now.' }),
+          offset: z.int().min(-1).meta({ description: '-1 means the high watermark.' }),
         }),
       )
       .min(1)
@@ -49,51 +49,51 @@ const recordsToDelete = z
   })
   .meta({
     id: 'RecordsToDelete',
-    description: 'Where logs are to start.',
+    description: 'The new log start offsets.',
     examples: [{ partitions: [{ partition: 0, offset: 700 }] }],
   });
 
-const segmentShape = z
+const segmentSchema = z
   .strictObject({
     file: z.string(),
     leaderEpoch: z.int(),
     baseOffset: count,
     endOffset: count.meta({ description: 'One past the last offset that its batches cover.' }),
     bytes: count,
-    flushedBytes: count.meta({ description: 'On disk.' }),
-    firstTimestampMs: milliseconds.nullable().meta({ description: 'Null while the index does not tell.' }),
+    flushedBytes: count.meta({ description: 'Bytes flushed to disk.' }),
+    firstTimestampMs: milliseconds.nullable().meta({ description: 'Null if not yet indexed.' }),
     maxTimestampMs: milliseconds.nullable(),
-    active: z.boolean().meta({ description: 'The next append goes to it.' }),
+    active: z.boolean().meta({ description: 'Whether the segment receives appends.' }),
   })
-  .meta({ id: 'Segment', description: 'A file of a partition.' });
+  .meta({ id: 'Segment', description: 'A log segment.' });
 
-const segmentPage = pageOf(segmentShape, 'SegmentPage', 'A page of files, oldest first.');
+const segmentPage = pageOf(segmentSchema, 'SegmentPage', 'A page of segments, oldest first.');
 
-const positionShape = z
+const positionSchema = z
   .strictObject({
     offset: count,
     segmentBaseOffset: count,
     file: z.string(),
-    position: count.meta({ description: 'Of the batch in the file, in bytes.' }),
-    batch: batchShape,
+    position: count.meta({ description: 'Byte position of the batch in the file.' }),
+    batch: batchSchema,
   })
-  .meta({ id: 'BatchPosition', description: 'Where a batch lies.' });
+  .meta({ id: 'BatchPosition', description: 'The location of a batch on disk.' });
 
 const deletedPartition = z.strictObject({
   partition: count,
-  logStart: count.nullable().meta({ description: 'Where the log starts now; null when that failed.' }),
+  logStart: count.nullable().meta({ description: 'The new log start offset; null on failure.' }),
   error: z.string().nullable(),
 });
-const deletedShape = z.strictObject({ partitions: z.array(deletedPartition) }).meta({
+const deletedSchema = z.strictObject({ partitions: z.array(deletedPartition) }).meta({
   id: 'DeletedRecords',
-  description: 'Where each log starts now.',
+  description: 'The new log start offset of each partition.',
   examples: [{ partitions: [{ partition: 0, logStart: 700, error: null }] }],
 });
 
-const notDeleted = partialErrors(
-  deletedShape.shape,
+const deletionErrors = partialErrors(
+  deletedSchema.shape,
   'DeleteRecordsError',
-  'Why not all was done; `partitions` tells of each when some were.',
+  'A deletion error. After a partial failure, `partitions` has the result of each partition.',
 );
 
 export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): void {
@@ -102,21 +102,21 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
   server.post('/api/v1/topics/:topic/partitions', {
     config: {
       role: 'operator',
-      refuses: ['internal_topic', 'not_found', 'declared', 'conflict', 'limit_reached', 'storage'],
+      errorCodes: ['internal_topic', 'not_found', 'declared', 'conflict', 'limit_reached', 'storage'],
     },
     schema: {
       operationId: 'addPartitions',
-      summary: 'Gives a topic more partitions. Keys may go to others from then on.',
+      summary: 'Increase the partition count. Existing keys may then map to different partitions.',
       tags: ['topics'],
       params: topicParams,
       body: partitionCount,
-      response: { 200: topicShape, ...errorResponses },
+      response: { 200: topicSchema, ...errorResponses },
     },
     handler: async (request, reply) => {
       const name = request.params.topic;
       requireAccess(access, request.principal, 'alter', 'topic', name);
-      const problem = await topics.addPartitions(name, request.body.count);
-      if (problem !== undefined) throw topicError(problem, 'count');
+      const error = await topics.addPartitions(name, request.body.count);
+      if (error !== undefined) throw topicError(error, 'count');
       const topic = knownTopic(topics, name);
       reply.header('etag', entityTag(topic, topics));
       return topicDetail(topic, topics);
@@ -124,79 +124,71 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
   });
 
   server.post('/api/v1/topics/:topic/records::delete-before', {
-    config: { role: 'operator', refuses: ['internal_topic', 'not_found', 'storage', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['internal_topic', 'not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'deleteRecordsBefore',
-      summary: 'Moves the start of logs: records below the offsets are gone.',
+      summary: 'Delete the records before the given offsets.',
       tags: ['topics'],
       params: topicParams,
       body: recordsToDelete,
-      response: { 200: deletedShape, ...notDeleted },
+      response: { 200: deletedSchema, ...deletionErrors },
     },
     handler: async (request) => {
       requireAccess(access, request.principal, 'delete', 'topic', request.params.topic);
       const topic = knownTopic(topics, request.params.topic);
       if (topic.internal)
-        throw topicError({ error: 'internal-topic', message: `${topic.name} is the hub's own` });
-      const wanted = request.body.partitions.map((each, index) => ({
-        partition: knownPartition(topic, each.partition),
-        offset: deletionOffset(knownPartition(topic, each.partition), each.offset, index),
+        throw topicError({ error: 'internal-topic', message: `topic "${topic.name}" is internal` });
+      const targets = request.body.partitions.map((entry, index) => ({
+        partition: knownPartition(topic, entry.partition),
+        offset: deletionOffset(knownPartition(topic, entry.partition), entry.offset, index),
       }));
-      refuseTwice(request.body.partitions);
-      const done = await mapConcurrently(wanted, DELETIONS_AT_ONCE, ({ partition, offset }) =>
+      checkNoDuplicates(request.body.partitions);
+      const results = await mapConcurrently(targets, DELETION_CONCURRENCY, ({ partition, offset }) =>
         partition.deleteRecords(offset),
       );
-      return deletions(wanted, done);
+      return deletionResponse(targets, results);
     },
   });
 
   server.get('/api/v1/topics/:topic/partitions/:partition/segments', {
-    config: { role: 'viewer', refuses: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'listSegments',
-      summary: 'Files of a partition, oldest first.',
+      summary: "List a partition's segments, oldest first.",
       tags: ['topics'],
       params: partitionParams,
       querystring: pageQuery,
       response: { 200: segmentPage, ...errorResponses },
     },
     handler: async (request) => {
-      const partition = described(request);
+      const partition = authorizedPartition(request);
       const files = await partition.segments().catch((error: unknown) => {
         throw new AdminError('storage', `the index of ${partition.topic} cannot be read`, { cause: error });
       });
-      // Names are of equal length and begin with epoch and offset, which both rise.
+      // File names are zero-padded epochs and offsets, so they are already sorted.
       const page = pageFrom(files, ({ file }) => file, request.query);
       return { items: page.items.map(segmentItem), next: page.next };
     },
   });
 
   server.get('/api/v1/topics/:topic/partitions/:partition/position', {
-    config: { role: 'viewer', refuses: ['not_found', 'storage', 'not_ready'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getBatchPosition',
-      summary: 'Where the batch lies that covers an offset; in a hole the next one.',
+      summary: 'Locate the batch that contains an offset, or the next batch if the offset is in a gap.',
       tags: ['topics'],
       params: partitionParams,
       querystring: z.strictObject({
-        offset: z
-          .string()
-          .regex(/^\d{1,16}$/, 'must be an offset')
-          .transform(Number)
-          .pipe(count),
+        offset: offsetParam,
       }),
-      response: { 200: positionShape, ...errorResponses },
+      response: { 200: positionSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const partition = described(request);
+      const partition = authorizedPartition(request);
       const { offset } = request.query;
       const found = await partition.positionOf(offset);
       if (found.refused !== undefined) {
-        const { logStartOffset, highWatermark } = partition;
-        throw refusalError(found, {
-          field: 'offset',
-          hint: `there is ${logStartOffset} to ${highWatermark}`,
-        });
+        throw refusalError(found, { field: 'offset', hint: offsetRangeHint(partition) });
       }
       const { segmentBaseOffset, file, position, baseOffset, lastOffset, leaderEpoch } = found;
       const batch = {
@@ -210,7 +202,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
     },
   });
 
-  function described(request: {
+  function authorizedPartition(request: {
     readonly params: z.output<typeof partitionParams>;
     readonly principal: Parameters<typeof requireAccess>[1];
   }): Partition {
@@ -219,7 +211,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
   }
 }
 
-function segmentItem(segment: SegmentView): z.output<typeof segmentShape> {
+function segmentItem(segment: SegmentView): z.output<typeof segmentSchema> {
   const { file, leaderEpoch, baseOffset, endOffset, byteSize, flushedBytes, active } = segment;
   const { firstTimestampMs = null, maxTimestampMs = null } = segment;
   const bytes = byteSize;
@@ -239,18 +231,18 @@ function segmentItem(segment: SegmentView): z.output<typeof segmentShape> {
 function deletionOffset(partition: Partition, offset: number, index: number): number {
   if (offset === -1) return partition.highWatermark;
   if (offset <= partition.highWatermark) return offset;
-  const message = `partition ${partition.partition} ends at ${partition.highWatermark}, before ${offset}`;
+  const message = `offset ${offset} is beyond the high watermark (${partition.highWatermark}) of partition ${partition.partition}`;
   throw new AdminError('invalid_request', message, {
     field: `partitions.${index}.offset`,
-    hint: '-1 = all that there is',
+    hint: 'use -1 to delete all records',
   });
 }
 
-function refuseTwice(partitions: readonly { readonly partition: number }[]): void {
+function checkNoDuplicates(partitions: readonly { readonly partition: number }[]): void {
   const seen = new Set<number>();
   for (const [index, { partition }] of partitions.entries()) {
     if (seen.has(partition)) {
-      throw new AdminError('invalid_request', `partition ${partition} is named twice`, {
+      throw new AdminError('invalid_request', `duplicate partition ${partition}`, {
         field: `partitions.${index}.partition`,
       });
     }
@@ -258,17 +250,17 @@ function refuseTwice(partitions: readonly { readonly partition: number }[]): voi
   }
 }
 
-/** @throws AdminError with what was done, when something failed */
-function deletions(
-  wanted: readonly { readonly partition: Partition }[],
-  done: readonly (RecordsDeleted | ReadRefused)[],
-): z.output<typeof deletedShape> {
-  const partitions = done.map((each, index) => ({
-    partition: wanted[index]!.partition.partition, // one each
-    logStart: each.refused === undefined ? each.logStartOffset : null,
-    error: each.refused === undefined ? null : each.message,
+/** @throws AdminError with per-partition results if any deletion failed */
+function deletionResponse(
+  targets: readonly { readonly partition: Partition }[],
+  results: readonly (RecordsDeleted | ReadRefused)[],
+): z.output<typeof deletedSchema> {
+  const partitions = results.map((result, index) => ({
+    partition: targets[index]!.partition.partition,
+    logStart: result.refused === undefined ? result.logStartOffset : null,
+    error: result.refused === undefined ? null : result.message,
   }));
-  const failed = done.find((each): each is ReadRefused => each.refused !== undefined);
+  const failed = results.find((result): result is ReadRefused => result.refused !== undefined);
   if (failed === undefined) return { partitions };
   const { code, message } = refusalError(failed);
   throw new AdminError(code, message, { field: 'partitions', partial: { partitions } });

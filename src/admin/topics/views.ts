@@ -1,34 +1,34 @@
-// How topics are shown: an item of the list, and one topic with its configuration and the tag that a change may name.
+// The JSON representations and ETags of topics.
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
 import type { Topics, TopicView } from '../../../protocols/port/index.ts';
 import { count } from '../http/schemas.ts';
 
-export const topicItemShape = z
+export const topicItemSchema = z
   .strictObject({
     topic: z.string(),
     topicId: z.string(),
     partitions: count,
-    internal: z.boolean().meta({ description: "The hub's own state, not to be written." }),
-    declared: z.boolean().meta({ description: 'By the configuration file, where alone it is changed.' }),
+    internal: z.boolean().meta({ description: 'Internal topics hold hub state and are read-only.' }),
+    declared: z.boolean().meta({ description: 'Whether the configuration file manages the topic.' }),
     cleanupPolicy: z.enum(['delete', 'compact', 'compact,delete', 'none']),
-    bytes: count.meta({ description: 'On disk.' }),
+    bytes: count.meta({ description: 'Size on disk.' }),
     segments: count,
     records: count.meta({
-      description: 'Offsets that readers see; fewer records when the topic is compacted or has transactions.',
+      description: 'Readable offsets. Exceeds the record count after compaction or transactions.',
     }),
   })
-  .meta({ id: 'TopicSummary', description: 'A topic, and how much is in it.' });
+  .meta({ id: 'TopicSummary', description: 'A topic and its size.' });
 
-export const topicShape = z
+export const topicSchema = z
   .strictObject({
-    ...topicItemShape.shape,
+    ...topicItemSchema.shape,
     config: z.array(
       z.strictObject({
         name: z.string(),
-        value: z.string().meta({ description: 'In effect.' }),
-        source: z.enum(['topic', 'hub', 'default']).meta({ description: 'Who says so.' }),
-        default: z.string().meta({ description: 'What counts when the topic says nothing.' }),
+        value: z.string().meta({ description: 'The effective value.' }),
+        source: z.enum(['topic', 'hub', 'default']).meta({ description: 'The source of the value.' }),
+        default: z.string().meta({ description: 'The value without a topic override.' }),
       }),
     ),
   })
@@ -51,7 +51,7 @@ export const topicShape = z
     ],
   });
 
-export function topicItem(topic: TopicView, topics: Topics): z.output<typeof topicItemShape> {
+export function topicItem(topic: TopicView, topics: Topics): z.output<typeof topicItemSchema> {
   let bytes = 0;
   let segments = 0;
   let records = 0;
@@ -73,7 +73,7 @@ export function topicItem(topic: TopicView, topics: Topics): z.output<typeof top
   };
 }
 
-export function topicDetail(topic: TopicView, topics: Topics): z.output<typeof topicShape> {
+export function topicDetail(topic: TopicView, topics: Topics): z.output<typeof topicSchema> {
   const config = (topics.describeConfig(topic.name) ?? []).map(
     ({ name, value, source, hubValue, defaultValue }) => ({
       name,
@@ -85,17 +85,17 @@ export function topicDetail(topic: TopicView, topics: Topics): z.output<typeof t
   return { ...topicItem(topic, topics), config };
 }
 
-/** The same as long as nobody changes what can be changed: the topic made again, its partitions, its configuration. */
+/** Hashes the topic ID, partition count and config overrides. */
 export function entityTag(topic: TopicView, topics: Topics): string {
-  const own = (topics.describeConfig(topic.name) ?? [])
+  const overrides = (topics.describeConfig(topic.name) ?? [])
     .filter(({ source }) => source === 'topic')
     .map(({ name, value }) => [name, value]);
-  const state = JSON.stringify([topic.topicId, topic.partitions.length, own]);
+  const state = JSON.stringify([topic.topicId, topic.partitions.length, overrides]);
   return `"${createHash('sha256').update(state).digest('base64url').slice(0, 22)}"`;
 }
 
-/** Whether `If-Match` names the tag (RFC 9110 §13.1.1); without the header it does. */
+/** Evaluates If-Match (RFC 9110 §13.1.1). A missing header matches. */
 export function isMatch(header: string | undefined, tag: string): boolean {
   if (header === undefined || header.trim() === '*') return true;
-  return header.split(',').some((each) => each.trim() === tag);
+  return header.split(',').some((candidate) => candidate.trim() === tag);
 }

@@ -1,5 +1,4 @@
-// GET /api/v1/transactions, GET /api/v1/transactions/{transaction}, POST /api/v1/transactions/{transaction}:abort: who
-// writes transactions, what is open and since when; and the end of one that its producer will not end.
+// Routes that list, describe and abort transactions.
 import * as z from 'zod';
 import type { TransactionError, TransactionView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -9,7 +8,7 @@ import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-const stateShape = z.enum([
+const stateSchema = z.enum([
   'empty',
   'ongoing',
   'prepare-commit',
@@ -19,36 +18,36 @@ const stateShape = z.enum([
   'dead',
 ]);
 
-const itemShape = z
+const itemSchema = z
   .strictObject({
     transactionalId: z.string(),
-    state: stateShape,
+    state: stateSchema,
     producerId: z.int(),
     producerEpoch: z.int(),
-    timeoutMs: count.meta({ description: 'A transaction that is open for longer is aborted.' }),
-    startedAtMs: milliseconds.nullable().meta({ description: 'Of the one that is open; null when none is.' }),
+    timeoutMs: count.meta({ description: 'Transaction timeout.' }),
+    startedAtMs: milliseconds.nullable().meta({ description: 'Null if no transaction is open.' }),
     updatedAtMs: milliseconds,
   })
   .meta({
     id: 'TransactionSummary',
-    description: 'A transactional id, and the state of its last transaction.',
+    description: 'A transactional ID and its latest state.',
   });
 
-const transactionPage = pageOf(itemShape, 'TransactionPage', 'A page of transactional ids.');
+const transactionPage = pageOf(itemSchema, 'TransactionPage', 'A page of transactional IDs.');
 
-const transactionShape = z
+const transactionSchema = z
   .strictObject({
-    ...itemShape.shape,
+    ...itemSchema.shape,
     partitions: z
       .array(z.strictObject({ topic: z.string(), partition: count }))
-      .meta({ description: 'That the open transaction has written to.' }),
+      .meta({ description: 'Partitions in the open transaction.' }),
     groups: z
       .array(z.string())
       .meta({ description: 'Consumer groups whose offsets are committed with the open transaction.' }),
   })
   .meta({
     id: 'Transaction',
-    description: 'A transactional id, and what its open transaction has written to.',
+    description: 'A transactional ID and its open transaction.',
   });
 
 const params = z.strictObject({ transaction: z.string() });
@@ -66,7 +65,7 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
     config: { role: 'viewer' },
     schema: {
       operationId: 'listTransactions',
-      summary: 'Transactional ids, each with the state of its last transaction.',
+      summary: 'List transactional IDs and their states.',
       tags: ['transactions'],
       querystring: pageQuery,
       response: { 200: transactionPage, ...errorResponses },
@@ -84,57 +83,57 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.get('/api/v1/transactions/:transaction', {
-    config: { role: 'viewer', refuses: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getTransaction',
-      summary: 'One transactional id: its producer, and what its open transaction has written to.',
+      summary: 'Get a transactional ID with its producer and open transaction.',
       tags: ['transactions'],
       params,
-      response: { 200: transactionShape, ...errorResponses },
+      response: { 200: transactionSchema, ...errorResponses },
     },
     handler: (request) => {
       const transactionalId = request.params.transaction;
       requireAccess(hub.access, request.principal, 'describe', 'transactional-id', transactionalId);
-      return transactionOf(found(target, transactionalId));
+      return transactionOf(requireTransaction(target, transactionalId));
     },
   });
 
-  // An id may hold anything, a colon too: the last one is the verb's.
+  // The ID may contain colons, so only the last one separates the action.
   server.post('/api/v1/transactions/:transaction(^.+)::abort', {
-    config: { role: 'operator', refuses: ['not_found', 'conflict', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'conflict', 'not_ready'] },
     schema: {
       operationId: 'abortTransaction',
-      summary: 'Aborts the open transaction and fences its producer. Answered when it is done.',
+      summary: 'Abort the open transaction and fence its producer. Responds when the abort is complete.',
       tags: ['transactions'],
       params,
-      response: { 200: transactionShape, ...errorResponses },
+      response: { 200: transactionSchema, ...errorResponses },
     },
     handler: async (request) => {
       const transactionalId = request.params.transaction;
       requireAccess(hub.access, request.principal, 'write', 'transactional-id', transactionalId);
-      const problem = await target.transactions.abort(transactionalId);
-      if (problem !== undefined)
-        throw new AdminError(ABORT_CODES[problem.error], problem.message, { field: 'transaction' });
-      return transactionOf(found(target, transactionalId));
+      const failure = await target.transactions.abort(transactionalId);
+      if (failure !== undefined)
+        throw new AdminError(ABORT_CODES[failure.error], failure.message, { field: 'transaction' });
+      return transactionOf(requireTransaction(target, transactionalId));
     },
   });
 }
 
-function found(target: AdminTarget, transactionalId: string): TransactionView {
+function requireTransaction(target: AdminTarget, transactionalId: string): TransactionView {
   const transaction = target.transactions.get(transactionalId);
   if (transaction !== undefined) return transaction;
-  throw new AdminError('not_found', `there is no transactional id ${transactionalId}`, {
+  throw new AdminError('not_found', `transactional ID "${transactionalId}" does not exist`, {
     field: 'transaction',
   });
 }
 
-function itemOf(transaction: TransactionView): z.output<typeof itemShape> {
+function itemOf(transaction: TransactionView): z.output<typeof itemSchema> {
   const { transactionalId, state, producerId, producerEpoch, timeoutMs, updatedAtMs } = transaction;
   const startedAtMs = transaction.startedAtMs < 0 ? null : transaction.startedAtMs;
   return { transactionalId, state, producerId, producerEpoch, timeoutMs, startedAtMs, updatedAtMs };
 }
 
-function transactionOf(transaction: TransactionView): z.output<typeof transactionShape> {
+function transactionOf(transaction: TransactionView): z.output<typeof transactionSchema> {
   const partitions = transaction.partitions.map(({ topic, partition }) => ({ topic, partition }));
   return { ...itemOf(transaction), partitions, groups: [...transaction.groups] };
 }

@@ -46,7 +46,7 @@ async function mergedAll(
   let spans = partitions.map(({ partition, highWatermark }) => ({ partition, from: 0, to: highWatermark }));
   while (spans.length > 0) {
     rounds++;
-    const budget: ReadBudget = { bytesLeft: bounds.bytesMax, heldBytes: 0, isGone: false };
+    const budget: ReadBudget = { bytesLeft: bounds.bytesMax, heldBytes: 0, isCancelled: false };
     const filter = new RecordFilter(undefined, contains === undefined ? undefined : Buffer.from(contains));
     const shared = { upTo: 'highWatermark', filter, readBytes: 1, budget } as const;
     const sources = spans.map(
@@ -183,7 +183,7 @@ it('nothing is read ahead of a client that takes nothing', async () => {
   const partition = admin.hub.topics.partition('slow', 0)!;
   for (let index = 0; index < 8; index++)
     await admin.append('slow', 0, [{ value: Buffer.alloc(300_000, 'x') }]);
-  const budget: ReadBudget = { bytesLeft: 1e9, heldBytes: 0, isGone: false };
+  const budget: ReadBudget = { bytesLeft: 1e9, heldBytes: 0, isCancelled: false };
   const shared = { upTo: 'highWatermark', readBytes: 1, budget } as const;
   const filter = new RecordFilter(undefined, undefined);
   const source = new RecordSource(
@@ -200,9 +200,9 @@ it('nothing is read ahead of a client that takes nothing', async () => {
     budget,
     bytesMax: 1e9,
     limit: Number.POSITIVE_INFINITY,
-    shownAs: {},
-    counted: { recordsDelivered: 0 },
-    onFault: () => undefined,
+    encodings: {},
+    counters: { recordsDelivered: 0 },
+    onError: () => undefined,
   });
   const stream = Readable.from(lines, { objectMode: false });
   await once(stream, 'readable');
