@@ -149,7 +149,12 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #localSubscriber(context: Context): MessagingDirectory['subscribe'] {
     return ({ listener, remoteAddress }, filter, from) => {
       const local = { ...context, hooks: ALLOW_ALL, options: { ...context.options, keepaliveMaxSeconds: 0 } };
-      const origin = { listener, remoteAddress, isWebSocket: false, unwelcome: undefined };
+      const origin: Omit<Incoming, 'stream'> = {
+        listener,
+        remoteAddress,
+        isWebSocket: false,
+        unwelcome: undefined,
+      };
       return subscribeLocally((stream) => this.#serve(local, { ...origin, stream }), filter, from);
     };
   }

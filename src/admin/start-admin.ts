@@ -87,7 +87,7 @@ async function openListener(
       server.server.emit('connection', socket);
     },
     onDropped: () => counters.connectionsRefused++,
-    onError: (error) => log.error('listener-failed', { listener: name, error }),
+    onError: (error) => log.error('admin-listener-failed', { listener: name, error }),
   });
   // The HTTP server binds no port itself. Node starts enforcing request timeouts and tracking idle connections on this event.
   server.server.emit('listening');
