@@ -6,7 +6,7 @@ import type { Surroundings } from './cli-io.ts';
 export function withTerminalEscaping(io: Surroundings): Surroundings {
   const isTerminal = io.columns !== undefined;
   const escaped = (data: string | Buffer): string => escapeControlCharacters(data.toString(), '\n\t');
-  const writers: Pick<Surroundings, 'out' | 'outMuch' | 'err'> = {
+  const writers: Partial<Surroundings> = {
     out: (text) => io.out(isTerminal ? escaped(text) : text),
     outMuch: (data) => io.outMuch(isTerminal ? escaped(data) : data),
     err: (text) => io.err(escaped(text)),

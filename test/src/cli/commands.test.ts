@@ -128,7 +128,7 @@ describe('polylog check', () => {
     expect(await run('check', '--config', config)).toEqual({ exitCode: 1, out: '', err: line });
     const below = await run('check', '--config', config, '--set', 'server.data_dir=data.toml/x/y');
     expect(below.err).toBe(
-      `--set server.data_dir: ${config}/x/y cannot be made: ${config} is not a directory\n`,
+      `--set server.data_dir: ${config}/x/y cannot be created: ${config} is not a directory\n`,
     );
   });
 });

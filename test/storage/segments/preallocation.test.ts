@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { inspectBatches } from '../../../storage/inspect/batches.ts';
-import { DAMAGE, dumpFrames } from '../../../storage/inspect/dump.ts';
+import { dumpFrames, INVALID_REASONS } from '../../../storage/inspect/dump.ts';
 import { planCut } from '../../../storage/inspect/truncate.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -300,9 +300,9 @@ describe('room ahead', () => {
       // By now it has read to the end of the file.
       if (offsets.length === 0) await appendEach(log, 2);
       if (frame.kind === 'batch') offsets.push(frame.offset);
-      if (frame.kind === 'damage') damage.push(frame.reason);
+      if (frame.kind === 'invalid') damage.push(frame.reason);
     }
-    expect(damage.filter((reason) => reason !== DAMAGE.room)).toEqual([]);
+    expect(damage.filter((reason) => reason !== INVALID_REASONS.preallocated)).toEqual([]);
     expect(offsets).toEqual(offsets.map((_, index) => BigInt(index)));
   });
 
@@ -321,7 +321,7 @@ describe('room ahead', () => {
     };
     for await (const frame of dumpFrames(fileSystem, FIRST, all)) kinds.push(frame.kind);
     expect(kinds.filter((kind) => kind === 'batch').length).toBe(10);
-    expect(kinds).not.toContain('damage');
+    expect(kinds).not.toContain('invalid');
   });
 
   it('that batches go beyond while the file is dumped ends the dump with the last that is whole', async () => {
@@ -333,7 +333,7 @@ describe('room ahead', () => {
       kinds.push(frame.kind);
     }
     expect(kinds.filter((kind) => kind === 'batch').length).toBe(10);
-    expect(kinds).not.toContain('damage');
+    expect(kinds).not.toContain('invalid');
   });
 
   it('is no finding, and not in the way of a cut by hand', async () => {
@@ -342,9 +342,9 @@ describe('room ahead', () => {
     const end = batchesEnd(files);
     const parts: unknown[] = [];
     for await (const part of inspectBatches(files.process(), FIRST, sizeOf(files))) {
-      if (part.kind === 'damage') parts.push([part.verdict, part.position, part.endsFile]);
+      if (part.kind === 'invalid') parts.push([part.status, part.position, part.endsFile]);
     }
-    expect(parts).toEqual([['room', end, true]]);
+    expect(parts).toEqual([['preallocated', end, true]]);
     expect(await planCut(files.process(), LOG, 10)).toMatchObject({ cutBytes: 0, shortened: undefined });
     const { cutBytes, shortened } = await planCut(files.process(), LOG, 9);
     expect(cutBytes).toBe(end - (shortened?.position ?? 0));

@@ -99,7 +99,7 @@ describe('topics', () => {
 
   it.each([
     [['topics', 'describe', 'nothing'], 1, /there is no topic nothing/],
-    [['topics', 'create', 'a/b'], 2, /a topic name consists of/],
+    [['topics', 'create', 'a/b'], 2, /a topic name may contain only/],
     [['topics', 'alter', 'nothing'], 2, /Nothing to change/],
     [['topics', 'create', 'b', '--partitions', 'two'], 2, /non-negative integer/],
     [['topics', 'create', 'b', '--config', 'retention'], 2, /name=value/],

@@ -64,7 +64,7 @@ it('a missing meta/ prevents startup until it is rebuilt from the topic director
   await expect(start(directory)).rejects.toMatchObject({
     code: 'data-directory',
     message: expect.stringMatching(
-      /was lost: it has no topics, and there are 3 topics on disk \(__mqtt_sessions, latest, plant\)/,
+      /topic metadata is missing: .* has no topics, but there are 3 topics on disk \(__mqtt_sessions, latest, plant\)/,
     ),
   });
 
@@ -197,7 +197,7 @@ it('a start refused for a wrong node ID or a missing meta/ changes nothing', asy
   await expect(runBroker({ ...configOf(data, []), nodeId: 8 }, new TestLog(), [])).rejects.toThrow(
     'belongs to node 7',
   );
-  await expect(start(directory)).rejects.toThrow('was lost');
+  await expect(start(directory)).rejects.toThrow('topic metadata is missing');
   expect(contentsOf(data)).toEqual(before);
 });
 

@@ -44,7 +44,7 @@ it('warns about a port in use', async () => {
   expect(await check(LISTENER.replace(':9092', `:${port}`))).toMatchObject({
     exitCode: 0,
     out: 'polylog.toml: no errors, 1 warning\n',
-    err: `polylog.toml:4: listener.kafka.bind: warning: 127.0.0.1:${port}: another program listens there\n`,
+    err: `polylog.toml:4: listener.kafka.bind: warning: 127.0.0.1:${port}: address already in use\n`,
   });
 });
 
