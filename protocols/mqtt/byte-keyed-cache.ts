@@ -1,9 +1,8 @@
-// A bounded cache whose keys are bytes, looked up where they stand: finding a topic again takes no string and no
-// slice. Two-way set-associative, so it never grows and needs no list of what was used last.
+// A two-way set-associative cache with byte keys. It has a fixed size, and lookups allocate no string or slice.
 
 export interface ByteKeyed {
   readonly key: Uint8Array;
-  /** Tells entries with equal keys apart; 0 when nothing does. */
+  /** Distinguishes entries with equal keys; 0 if unused. */
   readonly seed: number;
 }
 
@@ -13,8 +12,8 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
   readonly #keyBytesMax: number;
 
   /**
-   * @param slots a power of two.
-   * @param keyBytesMax longer keys are not kept, so that memory is bounded by slots × this.
+   * @param slots must be a power of two.
+   * @param keyBytesMax longer keys are not cached, which bounds memory.
    */
   constructor(slots: number, keyBytesMax: number) {
     this.#slots = new Array<Entry | undefined>(slots).fill(undefined);
@@ -51,7 +50,7 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
   }
 }
 
-/** FNV-1a, folded so that all of it reaches the low bits. */
+/** FNV-1a, with the high bits folded into the low bits. */
 function hash(bytes: Uint8Array, start: number, end: number, seed: number): number {
   let value = 0x811c9dc5 ^ seed;
   for (let at = start; at < end; at++) value = Math.imul(value ^ bytes[at]!, 0x01000193);
@@ -61,7 +60,7 @@ function hash(bytes: Uint8Array, start: number, end: number, seed: number): numb
 export function equal(key: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
   const length = key.length;
   if (length !== end - start) return false;
-  // Names differ towards their ends.
+  // Compare backwards, because topic names tend to share prefixes.
   for (let at = length - 1; at >= 0; at--) {
     if (key[at] !== bytes[start + at]) return false;
   }

@@ -1,4 +1,4 @@
-// What handlers see of the connection a packet came by, and what all connections of a front end share.
+// The packet handlers' view of a connection, and the context that all connections share.
 import type { Hub, Principal, TopicError } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
@@ -28,11 +28,11 @@ export interface Context {
   readonly mappings: Mappings;
   readonly hooks: Hooks;
   readonly sys: SysTopics;
-  /** Of clients that are connected, and of groups that have such a member. */
+  /** Subscriptions of connected clients and of shared groups with a connected member. */
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
   readonly retained: RetainedMessages;
-  /** Of sessions that catch up; the dispatchers have their own. */
+  /** Used by lagging sessions. The dispatchers have a separate reader. */
   readonly catchUpReader: RecordReader;
   readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
@@ -47,26 +47,26 @@ export interface Client {
   readonly context: Context;
   readonly listener: string;
   readonly remoteAddress: string;
-  /** Why CONNECT is refused, whatever it says. */
+  /** Set if the listener has already decided to reject CONNECT. */
   readonly unwelcome: Unwelcome | undefined;
   readonly output: Output;
   /** Undefined until CONNECT has been accepted. */
   readonly session: Session | undefined;
-  /** Milliseconds since the epoch when the bytes being handled came. */
+  /** Arrival time of the bytes being handled, in epoch milliseconds. */
   readonly receivedAtMs: number;
-  /** Why the topic of the publish at hand could not be made; read once. */
+  /** The error from auto-creating the current publish's topic. Cleared when read. */
   topicError: TopicError | undefined;
-  /** Whether CONNECT can still be answered. */
+  /** True until CONNECT is accepted or the connection ends. */
   readonly isAwaitingConnect: boolean;
-  /** CONNECT is accepted; its CONNACK is on its way. */
+  /** Marks the client as connected. CONNACK has already been queued. */
   accept(accepted: Accepted): void;
-  /** CONNECT is refused with this last packet, if it gets any. */
+  /** Rejects CONNECT: sends `connack`, if given, and closes. */
   refuse(connack: Buffer | undefined, reason: string): void;
-  /** The client said goodbye. @param withWill whether its will goes out nevertheless. */
+  /** Handles the client's DISCONNECT. The will is discarded unless `withWill` is set. */
   leave(withWill: boolean): void;
-  /** Another connection has taken the client identifier. */
+  /** Disconnects the client because another connection uses its client ID. */
   takeOver(): void;
-  /** The connection ends with an error of the server's. */
+  /** Closes the connection with an error. */
   fail(error: unknown): void;
 }
 
@@ -74,30 +74,29 @@ export interface Accepted {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly will: WillPacket | undefined;
-  /** 0 = never. */
+  /** 0 disables the timeout. */
   readonly keepAliveMs: number;
-  /** CONNECT asked for a session that outlives its connection. */
+  /** CONNECT had a non-zero Session Expiry Interval. */
   readonly sessionExpiryAsked: boolean;
 }
 
-/** A client that has a session. */
 export interface ConnectedClient extends Client {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly sessionExpiryAsked: boolean;
-  /** Source attributes that this client's publishes to a topic have, by QoS and retain; see handlers/publish.ts. */
+  /** Cache of encoded source attributes by route, then by QoS and retain flag; see handlers/publish.ts. */
   readonly attributes: Map<Route, (Uint8Array | undefined)[]>;
   readonly ownRoutes: OwnRoutes;
-  /** Topic aliases that the client has given. */
+  /** Topic aliases set by the client. */
   readonly aliases: Map<number, Route>;
 }
 
 export type Handled = undefined | Promise<unknown>;
 
 /**
- * What one kind of packet does. A promise says that the packet cannot be dealt with yet: it is given again when that
- * resolves, and none behind it before.
- * @throws MqttError to end the connection with its reason code.
+ * Handles one packet type. Returning a promise defers the packet: reading pauses until the promise resolves, and the
+ * same packet is then handled again.
+ * @throws MqttError to close the connection with its reason code.
  */
 export interface PacketHandler {
   readonly type: number;
@@ -106,8 +105,8 @@ export interface PacketHandler {
 }
 
 export function principalOf(listener: string, remoteAddress: string, name = 'ANONYMOUS'): Principal {
-  // Nothing is verified in this build, so a user name that was given proves nothing. The name is Kafka's: one access rule
-  // binds every door.
+  // The CONNECT user name is unverified, so it is ignored. The default name is Kafka's, so that one access rule covers
+  // every protocol.
   return { name, listener, remoteAddress };
 }
 
@@ -115,7 +114,6 @@ export function hookClientOf({ session, listener, remoteAddress }: ConnectedClie
   return { clientId: session.clientId, listener, remoteAddress };
 }
 
-/** What a session is sent retained messages with. */
 export function retainedSurroundings({ retained, routes, hub, counters }: Context) {
   const { topics, clock, log } = hub;
   return { retained, routes, topics, clock, log, counters };

@@ -1,5 +1,5 @@
-// One client's socket: bytes in, packets to handlers, packets out, and how it ends. Whatever a client sends ends at most
-// its own connection.
+// One client connection: frames input, dispatches packets, applies backpressure and closes. Bad input affects only this
+// connection.
 import type { Duplex } from 'node:stream';
 import type { Timer, TopicError } from '../port/index.ts';
 import type { Accepted, Client, ConnectedClient, Context, Handled, PacketHandler } from './client.ts';
@@ -21,9 +21,8 @@ import type { Session } from './session/session.ts';
 import type { Unwelcome } from './transports/rejection.ts';
 
 interface ConnectionOptions {
-  /** A socket, or what behaves like one. */
+  /** A TCP socket or a WebSocket stream. */
   readonly stream: Duplex;
-  /** Counted apart. */
   readonly isWebSocket: boolean;
   readonly listener: string;
   readonly remoteAddress: string;
@@ -37,7 +36,7 @@ const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ len
   HANDLERS.find((handler) => handler.type === type),
 );
 
-/** `ending`: the last packet is on its way out and what comes in is thrown away. */
+/** In the `ending` state, the final packet is being sent and input is discarded. */
 type State = 'awaiting-connect' | 'connected' | 'draining' | 'ending' | 'closed';
 
 export class Connection implements Client {
@@ -49,7 +48,7 @@ export class Connection implements Client {
   readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
   readonly ownRoutes: OwnRoutes = new Map();
   readonly aliases = new Map<number, Route>();
-  /** Resolves when the socket is gone and the session's end has been seen to. */
+  /** Resolves when the socket has closed and the session has been detached. */
   readonly closed: Promise<void>;
   receivedAtMs = 0;
   topicError: TopicError | undefined;
@@ -62,17 +61,17 @@ export class Connection implements Client {
   #state: State = 'awaiting-connect';
   #accepted: Accepted | undefined;
   #will: WillPacket | undefined;
-  /** A packet waits for something before it can be dealt with. */
+  /** A handler has deferred the current packet. */
   #waiting = false;
-  /** A PUBLISH waits until the log has stored enough of those before it. */
-  #awaitingRoom = false;
-  /** The client does not read what it is answered: nothing more is taken from it until it does. */
+  /** The next PUBLISH is blocked by pending log writes or by the rate limit. */
+  #throttled = false;
+  /** Reading is paused until the client reads its pending output. */
   #awaitingDrain = false;
   #reading = false;
-  readonly #pace: PublishPace | undefined;
-  /** Undefined until CONNECT has been accepted, and for a client that may be silent for ever. */
+  readonly #rateLimiter: PublishPace | undefined;
+  /** Undefined before CONNECT is accepted, or if Keep Alive is 0. */
   #keepAlive: KeepAlive | undefined;
-  /** Until CONNECT, and at the end. */
+  /** The CONNECT timeout or the close timeout. */
   #timer: Timer | undefined;
 
   constructor(options: ConnectionOptions) {
@@ -81,7 +80,7 @@ export class Connection implements Client {
     this.listener = options.listener;
     this.remoteAddress = options.remoteAddress;
     this.unwelcome = options.unwelcome;
-    this.#pace = publishPace(context, this.#proceed);
+    this.#rateLimiter = publishPace(context, this.#proceed);
     this.output = new Output(socket, options.buffers, options.flushQueue);
     this.#socket = socket;
     this.#isWebSocket = options.isWebSocket;
@@ -90,17 +89,19 @@ export class Connection implements Client {
     });
     this.#setTimer(context.options.connectTimeoutMs, () => {
       context.counters.connectTimeouts++;
-      this.#abandon('no CONNECT in time');
+      this.#closeSilently('timed out waiting for CONNECT');
     });
-    socket.on('data', (piece) => this.#receive(piece));
-    // Whoever has said what it wanted may be gone while packets of it wait: they are dealt with all the same.
+    socket.on('data', (chunk) => this.#receive(chunk));
+    // Buffered packets must still be handled after the client closes its side.
     socket.allowHalfOpen = true;
     socket.on('end', () => this.#read());
     socket.on('drain', () => {
       this.session?.drained();
       this.#read();
     });
-    socket.on('error', (error) => context.hub.log.debug('mqtt-socket-error', { ...this.#who(), error }));
+    socket.on('error', (error) =>
+      context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error }),
+    );
     socket.on('close', () => this.#closed());
   }
 
@@ -116,8 +117,6 @@ export class Connection implements Client {
     return this.#accepted?.sessionExpiryAsked ?? false;
   }
 
-  // ------------------------------------------------------------------------------------ what handlers ask for
-
   accept(accepted: Accepted): void {
     this.#state = 'connected';
     this.#accepted = accepted;
@@ -125,23 +124,23 @@ export class Connection implements Client {
     this.context.clients.set(accepted.session.clientId, this);
     countConnection(this.context.counters, 'accepted', this.#isWebSocket);
     this.#timer?.cancel();
-    if (accepted.keepAliveMs > 0) this.#keepAlive = this.#watch(accepted.keepAliveMs);
-    this.context.hub.log.debug('mqtt-connected', this.#who());
+    if (accepted.keepAliveMs > 0) this.#keepAlive = this.#startKeepAlive(accepted.keepAliveMs);
+    this.context.hub.log.debug('mqtt-connected', this.#logFields());
   }
 
-  #watch(keepAliveMs: number): KeepAlive {
+  #startKeepAlive(keepAliveMs: number): KeepAlive {
     return new KeepAlive({
       clock: this.context.hub.clock,
       keepAliveMs,
       isReading: () => this.#isReading(),
       onSilent: () =>
-        this.#fail(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Nothing came in time')),
+        this.#fail(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
     });
   }
 
   refuse(connack: Buffer | undefined, reason: string): void {
     countConnection(this.context.counters, 'refused', this.#isWebSocket);
-    this.context.hub.log.warn('mqtt-connect-refused', { ...this.#who(), reason });
+    this.context.hub.log.warn('mqtt-connect-refused', { ...this.#logFields(), reason });
     this.#end(connack);
   }
 
@@ -160,44 +159,40 @@ export class Connection implements Client {
 
   takeOver(): void {
     this.#fail(
-      new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another client has the same identifier'),
+      new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
     );
   }
 
-  // ----------------------------------------------------------------------------------------- from the outside
-
-  /** Reads no more; says goodbye when everything that was published is answered. */
+  /** Stops reading, and disconnects once all pending publishes are acknowledged. */
   drain(): void {
     if (this.#state !== 'connected') {
-      this.#abandon('the server is shutting down');
+      this.#closeSilently('the server is shutting down');
       return;
     }
     this.#state = 'draining';
     this.#socket.pause();
-    this.#sayGoodbyeWhenAnswered();
+    this.#disconnectWhenAcknowledged();
   }
 
   destroy(): void {
     this.#socket.destroy();
   }
 
-  // ------------------------------------------------------------------------------------------------- reading
-
-  #receive(piece: Buffer): void {
+  #receive(chunk: Buffer): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
     this.#keepAlive?.heard();
     this.receivedAtMs = this.context.hub.clock.now();
-    this.context.counters.bytesReceived += piece.length;
-    this.#input.push(piece);
+    this.context.counters.bytesReceived += chunk.length;
+    this.#input.push(chunk);
     this.#read();
   }
 
-  /** Deals with the packets that have arrived, as far as nothing has to wait; stops the socket meanwhile. */
+  /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
   #read(): void {
     if (this.#reading) return;
     this.#reading = true;
-    this.#awaitingRoom = false;
-    // Once for all packets of a piece: their answers are not much larger than they are.
+    this.#throttled = false;
+    // One check per chunk is enough, because responses are not much larger than requests.
     this.#awaitingDrain = this.output.pendingBytes > this.context.options.unreadBytesMax;
     try {
       while (this.#isReading() && this.#next());
@@ -214,35 +209,35 @@ export class Connection implements Client {
 
   #resume(): void {
     if (!this.#socket.isPaused()) return;
-    // What the client has sent meanwhile comes now, so it has not been silent.
+    // Time spent paused does not count against Keep Alive.
     this.#keepAlive?.heard();
     this.#socket.resume();
   }
 
-  /** Whether packets are dealt with as they come. Asked for each: a private getter would cost 10 ns more. */
+  /** Called per packet. A private getter would cost 10 ns more than this method. */
   #isReading(): boolean {
     const isOpen = this.#state === 'awaiting-connect' || this.#state === 'connected';
-    return isOpen && !this.#waiting && !this.#awaitingRoom && !this.#awaitingDrain;
+    return isOpen && !this.#waiting && !this.#throttled && !this.#awaitingDrain;
   }
 
   #pause(): void {
     this.#socket.pause();
     const { unstored } = this.context;
-    if (this.#awaitingRoom && unstored.isFull) unstored.whenRoom(this.#proceed);
+    if (this.#throttled && unstored.isFull) unstored.whenRoom(this.#proceed);
   }
 
   #proceed = (): void => this.#read();
 
-  /** One packet. False when there is none yet, or it has to wait. */
+  /** Handles one packet. Returns false if it is incomplete or blocked. */
   #next(): boolean {
     const input = this.#input;
     const { bytes, start } = input;
     if (input.length === 0) return false;
     const firstByte = bytes[start]!;
     const isConnected = this.#state === 'connected';
-    // [MQTT-3.1.0-1]; nothing is said to what does not speak MQTT.
+    // [MQTT-3.1.0-1]. The peer may not speak MQTT, so it gets no response.
     if (!isConnected && firstByte >> 4 !== PACKET_TYPE.CONNECT) {
-      this.#abandon('the first packet is not CONNECT');
+      this.#closeSilently('the first packet is not CONNECT');
       return false;
     }
     const { packetBytesMax, connectBytesMax } = this.context.options;
@@ -251,16 +246,20 @@ export class Connection implements Client {
       case FRAME.NEED_MORE:
         return false;
       case FRAME.MALFORMED:
-        throw malformed('Remaining Length is not a variable byte integer [MQTT-1.5.5-1]');
+        throw malformed('Remaining Length is not a valid variable byte integer [MQTT-1.5.5-1]');
       case FRAME.TOO_LARGE:
         this.context.counters.packetsTooLarge++;
-        throw new MqttError('too-large', REASON.PACKET_TOO_LARGE, `A packet of more than ${bytesMax} bytes`);
+        throw new MqttError(
+          'too-large',
+          REASON.PACKET_TOO_LARGE,
+          `Packet exceeds the maximum size of ${bytesMax} bytes`,
+        );
     }
-    // Others go on: a client that only listens is not to blame, and its acknowledgements are what it is sent by.
+    // Only PUBLISH is throttled. Delivery to a subscriber depends on reading its acknowledgements.
     if (firstByte >> 4 === PACKET_TYPE.PUBLISH) {
-      this.#awaitingRoom = this.publishes?.isFull === true || this.#pace?.isTooFast === true;
+      this.#throttled = this.publishes?.isFull === true || this.#rateLimiter?.isTooFast === true;
     }
-    if (this.#awaitingRoom) return false;
+    if (this.#throttled) return false;
     this.context.counters.received[firstByte >> 4]!++;
     const { bodyStart, bodyEnd } = this.#bounds;
     if (!isConnected) {
@@ -275,22 +274,22 @@ export class Connection implements Client {
       return false;
     }
     input.start = bodyEnd;
-    this.#pace?.next();
+    this.#rateLimiter?.next();
     return true;
   }
 
   #handle(firstByte: number, bytes: Buffer, start: number, end: number): Handled {
     if (!flagsAreLegal(firstByte, this.session?.version ?? 5))
-      throw malformed('Reserved flags [MQTT-2.1.3-1]');
+      throw malformed('Invalid fixed header flags [MQTT-2.1.3-1]');
     const type = firstByte >> 4;
     const handler = HANDLER_BY_TYPE[type];
     // A second CONNECT [MQTT-3.1.0-2], or a packet that only servers send.
-    if (handler === undefined) throw protocolError(`A connected client does not send packet type ${type}`);
-    // The state says so: there is a session from CONNECT's acceptance on.
+    if (handler === undefined) throw protocolError(`Unexpected packet type ${type} from a connected client`);
+    // The `connected` state guarantees a session.
     return handler.handle(this as ConnectedClient, firstByte, bytes, start, end);
   }
 
-  /** A packet is given again when what it waits for is there; CONNECT is not: it has been dealt with then. */
+  /** Pauses until `handled` settles. The deferred packet is then retried, except CONNECT, which is already consumed. */
   #wait(handled: Promise<unknown>): void {
     this.#waiting = true;
     const proceed = () => {
@@ -305,33 +304,32 @@ export class Connection implements Client {
 
   readonly #publishCallbacks = {
     onProgress: () => {
-      if (this.#state === 'draining') this.#sayGoodbyeWhenAnswered();
+      if (this.#state === 'draining') this.#disconnectWhenAcknowledged();
       else if (this.#state === 'connected') this.#read();
     },
     onUnanswerable: (reasonCode: number, message: string) =>
       this.#fail(new MqttError('refused', reasonCode, message)),
     onRefused: (reasonCode: number, message: string) =>
-      this.context.hub.log.warn('mqtt-publish-refused', { ...this.#who(), reasonCode, message }),
+      this.context.hub.log.warn('mqtt-publish-refused', { ...this.#logFields(), reasonCode, message }),
   };
-
-  // ------------------------------------------------------------------------------------------------- the end
 
   #setTimer(delayMs: number, callback: () => void): void {
     this.#timer = this.context.hub.clock.setTimer(delayMs, callback);
   }
 
-  /** Something was wrong: a v5 client is told [MQTT-4.13.1-1], one that is not connected yet hears nothing. */
+  /** Closes after an error. Only a connected MQTT 5 client is sent DISCONNECT [MQTT-4.13.1-1]. */
   #fail(error: unknown): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
-    const known = error instanceof MqttError;
-    const reasonCode = known ? error.reasonCode : REASON.UNSPECIFIED_ERROR;
-    const message = known ? error.message : 'An error of the server';
-    if (known) this.context.hub.log.warn('mqtt-disconnecting', { ...this.#who(), code: error.code, message });
-    else this.context.hub.log.error('mqtt-connection-failed', { ...this.#who(), error });
+    const isMqttError = error instanceof MqttError;
+    const reasonCode = isMqttError ? error.reasonCode : REASON.UNSPECIFIED_ERROR;
+    const message = isMqttError ? error.message : 'Internal server error';
+    if (isMqttError)
+      this.context.hub.log.warn('mqtt-disconnecting', { ...this.#logFields(), code: error.code, message });
+    else this.context.hub.log.error('mqtt-connection-failed', { ...this.#logFields(), error });
     this.#end(this.#disconnectPacket(reasonCode, message));
   }
 
-  /** The reason in words only where the client takes a packet of that size [MQTT-3.14.2-3]. */
+  /** Omits the reason string if it would exceed the client's Maximum Packet Size [MQTT-3.14.2-3]. */
   #disconnectPacket(reasonCode: number, reason: string): Buffer | undefined {
     const session = this.session;
     if (session?.version !== 5) return undefined;
@@ -339,20 +337,20 @@ export class Connection implements Client {
     return packet.length <= session.packetBytesMax ? packet : encodeDisconnect(reasonCode);
   }
 
-  /** Not worth a word to the other side. */
-  #abandon(reason: string): void {
+  /** Closes without sending a packet. */
+  #closeSilently(reason: string): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
     countConnection(this.context.counters, 'refused', this.#isWebSocket);
-    this.context.hub.log.debug('mqtt-abandoned', { ...this.#who(), reason });
+    this.context.hub.log.debug('mqtt-abandoned', { ...this.#logFields(), reason });
     this.#end(undefined);
   }
 
-  #sayGoodbyeWhenAnswered(): void {
+  #disconnectWhenAcknowledged(): void {
     if (this.publishes?.isEmpty === false) return;
     this.#end(this.#disconnectPacket(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'));
   }
 
-  /** Closes our side behind the last packet, and gives the other side time to read it and close its own. */
+  /** Sends the final packet, half-closes the socket, and gives the peer `closeTimeoutMs` to close its side. */
   #end(lastPacket: Buffer | undefined): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
     this.#state = 'ending';
@@ -370,7 +368,7 @@ export class Connection implements Client {
     this.#socket.resume();
   }
 
-  /** Takes the session out of everything that knows it; what it published goes on into the log. */
+  /** Unregisters the session. Its pending publishes are still written to the log. */
   #endSession(): void {
     const session = this.session;
     if (session === undefined) return;
@@ -392,11 +390,11 @@ export class Connection implements Client {
     this.#timer?.cancel();
     this.output.close();
     this.context.unstored.forget(this.#proceed);
-    this.#pace?.close();
+    this.#rateLimiter?.close();
     this.#resolveClosed();
   }
 
-  #who(): object {
+  #logFields(): object {
     const { listener, remoteAddress } = this;
     return { listener, remoteAddress, clientId: this.session?.clientId };
   }

@@ -1,12 +1,10 @@
-// Copies a slice of bytes from one buffer into another.
-
-/** Below this a loop is faster than the object that a slice for `set` costs: measured, about 150 ns. */
+/** Below this length a loop is faster than allocating a subarray for `set` (measured: about 150 ns). */
 export const LOOP_BYTES_MAX = 48;
 
-/** Payloads above this are not copied on their way out: they leave from where they are. */
+/** Larger payloads are sent by reference instead of being copied. */
 export const COPY_BYTES_MAX = 32 * 1024;
 
-/** The caller has made sure that both slices lie within their buffers. */
+/** Copies `source[start, end)` to `target` at `at`, without bounds checks. */
 export function copyBytes(
   source: Uint8Array,
   start: number,

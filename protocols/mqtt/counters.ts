@@ -1,62 +1,56 @@
-// What the front end counts. Every message that does not reach somebody has its reason here, and its subject in the log
-// (those that expire have none: that is what their publisher asked for).
+// Counters of the MQTT front end. Every dropped message is counted by reason.
 
-/** Of a first byte's upper half. */
 const PACKET_TYPES = 16;
 
 export interface MqttCounters {
-  /** Whole packets of clients, by type (framing.ts), and bytes of theirs, packets or not. */
+  /** Complete packets received, indexed by packet type. */
   readonly received: Float64Array;
   bytesReceived: number;
-  /** Publishes taken from clients, and those that were refused or could not be stored. */
   publishesReceived: number;
-  /** Payloads of those that were taken. */
+  /** Payload bytes of accepted publishes. */
   publishBytesReceived: number;
   publishesRefused: number;
-  /** Records of other protocols that were to be retained, beyond a limit of retained messages. */
+  /** Records from other protocols that were not retained because of a limit. */
   retainedRefused: number;
   /** PUBLISH packets sent, one per receiving client. */
   messagesDelivered: number;
-  /** Packets sent that are no PUBLISH, by type. */
+  /** Packets sent other than PUBLISH, indexed by packet type. */
   readonly sent: Float64Array;
-  /** At QoS 0 to a client that does not read fast enough. */
+  /** QoS 0 messages for a client that reads too slowly. */
   droppedSlow: number;
   /** Larger than the client's Maximum Packet Size [MQTT-3.1.2-25]. */
   droppedTooLarge: number;
-  /** Past its Message Expiry Interval, at every client it would have gone to. */
+  /** Messages past their Message Expiry Interval. */
   droppedExpired: number;
-  /** Records that retention removed before a slow client, or the dispatcher, got to them. */
+  /** Records deleted by retention before a slow client or the dispatcher read them. */
   droppedRetention: number;
-  /** Offsets of the log that a client did not get, for more waited for it than may. */
+  /** Offsets skipped because a session exceeded its queue limit. */
   droppedQueueLimit: number;
-  /** At QoS 0 while the client was away. */
+  /** QoS 0 messages published while the client was offline. */
   droppedOffline: number;
-  /** Records that could not be looked at: a fault of ours or of the disk. */
+  /** Records skipped after an internal or disk error. */
   droppedFault: number;
-  /** Sessions whose time was over before their client came back. */
   sessionsExpired: number;
-  /** Connections of the transport, whatever became of them. */
+  /** Transport connections, whether or not CONNECT succeeded. */
   socketsOpened: number;
   connectionsAccepted: number;
-  /** For whatever reason; those below are among them. */
+  /** The total for all reasons, including those counted separately below. */
   connectionsRefused: number;
-  /** Of those that came over WebSocket. */
+  /** The WebSocket share of the two totals above. */
   webSocketsAccepted: number;
   webSocketsRefused: number;
-  /** No whole CONNECT in time. */
   connectTimeouts: number;
   addressLimitRefused: number;
   connectRateRefused: number;
-  /** Connections ended by a packet above the limit. */
   packetsTooLarge: number;
-  /** Names and filters that are too long, have too many levels or wildcards. */
+  /** Topic names and filters over the length, level or wildcard limit. */
   topicsRefused: number;
-  /** Filters that SUBACK refused, for whatever reason. */
+  /** Filters rejected in SUBACK. */
   subscriptionsRefused: number;
   userPropertiesRefused: number;
-  /** Times that a client was not read because it publishes faster than it may. */
+  /** Times a client was throttled by the publish rate limit. */
   publishRateWaits: number;
-  /** What a policy refused. */
+  /** Operations denied by a hook. */
   hookRefusals: number;
 }
 
@@ -117,7 +111,6 @@ export function packetsSent({ messagesDelivered, sent }: MqttCounters): number {
   return sent.reduce((sum, count) => sum + count, messagesDelivered);
 }
 
-/** Messages that somebody did not get, for whatever reason. */
 export function droppedByReason(counters: MqttCounters): Readonly<Record<string, number>> {
   return {
     slow: counters.droppedSlow,

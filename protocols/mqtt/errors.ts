@@ -1,7 +1,6 @@
-// What a client did that ends its connection, with the reason code that MQTT 5 has for it.
 import { REASON } from './reason-codes.ts';
 
-/** Thrown by decoders and handlers; caught by the connection that the bytes came from, and nowhere else. */
+/** An error that closes a connection with an MQTT 5 reason code. Thrown by decoders and handlers. */
 export class MqttError extends Error {
   readonly code: string;
   readonly reasonCode: number;
@@ -14,12 +13,12 @@ export class MqttError extends Error {
   }
 }
 
-/** The bytes cannot be read as the packet that they claim to be (section 4.13.1). */
+/** The packet cannot be parsed (section 4.13.1). */
 export function malformed(message: string): MqttError {
   return new MqttError('malformed-packet', REASON.MALFORMED_PACKET, message);
 }
 
-/** The packet can be read, but may not say this, or not now (section 4.13.1). */
+/** The packet parses, but its content or timing violates the protocol (section 4.13.1). */
 export function protocolError(message: string): MqttError {
   return new MqttError('protocol-error', REASON.PROTOCOL_ERROR, message);
 }

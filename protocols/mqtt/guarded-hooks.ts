@@ -11,7 +11,7 @@ interface ResultRule {
   isValid(result: unknown): boolean;
 }
 
-const VERDICT: ResultRule = {
+const REASON_CODE: ResultRule = {
   expected: 'undefined or a reason code from 0x80 to 0xff',
   isValid: (result) =>
     result === undefined || (Number.isInteger(result) && Number(result) >= 0x80 && Number(result) <= 0xff),
@@ -28,7 +28,7 @@ const IDENTITY: ResultRule = {
       isPlain &&
       Object.keys(unknown).length === 0 &&
       typeof principal === 'string' &&
-      VERDICT.isValid(refusal)
+      REASON_CODE.isValid(refusal)
     );
   },
 };
@@ -61,10 +61,10 @@ export function guardHooks(hooks: Hooks, log: Log): Hooks {
   }
 
   return {
-    ...guard('preConnect', 'async', VERDICT, DENIED),
+    ...guard('preConnect', 'async', REASON_CODE, DENIED),
     ...guard('authenticate', 'async', IDENTITY, { refusal: DENIED }),
-    ...guard('authorizePublish', 'sync', VERDICT, DENIED),
-    ...guard('authorizeSubscribe', 'sync', VERDICT, DENIED),
+    ...guard('authorizePublish', 'sync', REASON_CODE, DENIED),
+    ...guard('authorizeSubscribe', 'sync', REASON_CODE, DENIED),
     ...guard('authorizeForward', 'sync', BOOLEAN, false),
     ...guard('published', 'async', IGNORED, undefined),
   };

@@ -1,26 +1,26 @@
-// Where a policy may look at what clients do, under the names that aedes has for these places. A hook that is absent
-// allows, and costs nothing: without a policy this is an empty object. Beside them the hub's own access rules hold.
+// Authentication and authorization hooks, named as in aedes. An absent hook allows the operation at no cost. The hub's
+// access rules apply in addition.
 //
-// Publishing, subscribing and delivering do not wait: two publishes of one client never change their order, so a policy
-// that has to ask somebody asks when the client connects.
+// The publish, subscribe and forward hooks are synchronous to preserve message order. Do asynchronous lookups in
+// `preConnect` or `authenticate`.
 import type { ConnectPacket } from './packets/connect.ts';
 import type { QoS } from './packets/publish.ts';
 
 /** The CONNECT packet that `preConnect` and `authenticate` receive. */
 export type HookConnect = ConnectPacket;
 
-/** Who it is about. */
+/** The client that a hook is called for. */
 export interface HookClient {
   readonly clientId: string;
   readonly listener: string;
   readonly remoteAddress: string;
 }
 
-/** A reason code of MQTT 5 that says no (0x80 and above); undefined = yes. */
+/** An MQTT 5 reason code (0x80 or above) to deny, or undefined to allow. */
 export type Verdict = number | undefined;
 
 export interface Identity {
-  /** Name of the principal by whose access rules the client is bound. */
+  /** The principal whose access rules apply to the client. */
   readonly principal?: string;
   readonly refusal?: Verdict;
 }
@@ -32,20 +32,20 @@ export interface HookPublish {
 }
 
 export interface Hooks {
-  /** A CONNECT that can be read has come; nothing has been done about it. */
+  /** Called for each valid CONNECT before it takes effect. */
   preConnect?(client: HookClient, packet: HookConnect): Verdict | Promise<Verdict>;
-  /** Who is it? Wrong credentials are 0x86, somebody who may not come in is 0x87. */
+  /** Identifies the client. Deny with 0x86 (bad credentials) or 0x87 (not authorized). */
   authenticate?(client: HookClient, packet: HookConnect): Identity | Promise<Identity>;
-  /** A publish, or the will when it is published: 0x87, 0x90, 0x97 … as PUBACK has them. */
+  /** Called for each publish, including wills. Deny with a PUBACK reason code such as 0x87, 0x90 or 0x97. */
   authorizePublish?(client: HookClient, publish: HookPublish): Verdict;
-  /** One filter of a SUBSCRIBE: 0x87, 0x8F, 0x97 … as SUBACK has them. */
+  /** Called for each filter in SUBSCRIBE. Deny with a SUBACK reason code such as 0x87, 0x8F or 0x97. */
   authorizeSubscribe?(
     client: HookClient,
     subscription: { readonly filter: string; readonly qos: QoS },
   ): Verdict;
-  /** A message on its way to a client that is subscribed; false = it is passed over. */
+  /** Called before each delivery to a subscriber. Return false to skip the message. */
   authorizeForward?(client: HookClient, topic: string): boolean;
-  /** The log has stored a publish. */
+  /** Called after a publish has been stored in the log. */
   published?(client: HookClient, publish: HookPublish): void;
 }
 

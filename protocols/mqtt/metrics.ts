@@ -1,4 +1,4 @@
-// What the front end gives when somebody asks for metrics: its counters, and a walk over those that are connected.
+// Reports the front end's counters and gauges.
 import type { MetricSink } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { droppedByReason, type MqttCounters } from './counters.ts';
@@ -9,9 +9,9 @@ const TYPES = Object.entries(PACKET_TYPE).map(([name, type]) => ({ name: name.to
 export function collectCounters(counters: MqttCounters, sink: MetricSink): void {
   const protocol = 'mqtt';
   const { connectionsAccepted, connectionsRefused, webSocketsAccepted, webSocketsRefused } = counters;
-  const connections = (of: string, accepted: number, refused: number): void => {
-    sink.add('connections_total', accepted, { protocol: of, result: 'accepted' });
-    sink.add('connections_total', refused, { protocol: of, result: 'refused' });
+  const connections = (transport: string, accepted: number, refused: number): void => {
+    sink.add('connections_total', accepted, { protocol: transport, result: 'accepted' });
+    sink.add('connections_total', refused, { protocol: transport, result: 'refused' });
   };
   connections('mqtt', connectionsAccepted - webSocketsAccepted, connectionsRefused - webSocketsRefused);
   connections('mqtt-ws', webSocketsAccepted, webSocketsRefused);

@@ -1,69 +1,67 @@
-// Limits and times of the MQTT front end; the configuration's `[mqtt]` gives those that users may set.
+// Limits and timeouts of the MQTT front end. Most come from the `[mqtt]` configuration section.
 
 import type { MappingRule } from './mapping/rule.ts';
 
 export interface MqttOptions {
-  /** In the order in which they count; checked, see mapping/conflicts.ts. */
+  /** In priority order, already validated by mapping/conflicts.ts. */
   readonly mappings: readonly MappingRule[];
-  /** Largest packet accepted, fixed header included; CONNACK says so (section 3.2.2.3.6). */
+  /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   readonly packetBytesMax: number;
-  /** A v5 client that asks for more, or for none, is told this (section 3.2.2.3.14); 0 = as long as it asks. */
+  /** Server Keep Alive for MQTT 5 clients that request more, or none (section 3.2.2.3.14); 0 = no limit. */
   readonly keepaliveMaxSeconds: number;
-  /** QoS 1 and 2 publishes of one connection that wait for the log or for PUBREL (section 3.2.2.3.3). */
+  /** Inbound QoS 1 and 2 publishes per connection awaiting storage or PUBREL (section 3.2.2.3.3). */
   readonly receiveMaximum: number;
-  /** QoS 1 and 2 messages on their way to one client at most, whatever larger number it allows. */
+  /** Outbound in-flight messages per client. Caps the client's Receive Maximum. */
   readonly inflightMax: number;
-  /** A session outlives its connection no longer than this, whatever its client asks for; 0xffffffff = for ever. */
+  /** Caps the Session Expiry Interval; 0xffffffff = never expires. */
   readonly sessionExpiryMaxSeconds: number;
-  /** Sessions that outlive their connections, of clients that are connected or not; 0 = any number. */
+  /** Persistent sessions, connected or offline; 0 = no limit. */
   readonly sessionsMax: number;
-  /** Messages that wait for a client at most, and for how long: the oldest are skipped; 0 = no limit. */
+  /** Size and age limits of a session's backlog. The oldest messages are skipped; 0 = no limit. */
   readonly queueCountMax: number;
   readonly queueAgeMaxMs: number;
-  /** Topic aliases that a client may give (section 3.2.2.3.8). */
+  /** Inbound topic aliases per client (section 3.2.2.3.8). */
   readonly topicAliasMaximum: number;
   readonly subscriptionsMax: number;
-  /** Shared subscriptions, of whatever members. */
   readonly sharedGroupsMax: number;
-  /** Memory that the subscriptions of all clients together may take, about. */
+  /** Estimated memory of all subscriptions. */
   readonly subscriptionBytesTotalMax: number;
-  /** Retained messages of all topics at most. */
   readonly retainedCountMax: number;
-  /** Payload and properties of a retained message at most. */
+  /** Bytes of payload and properties per retained message. */
   readonly retainedSizeMax: number;
-  /** Memory that the index of retained messages may take, about. */
+  /** Estimated memory of the retained message index. */
   readonly retainedIndexBytesMax: number;
-  /** Bytes of retained messages that are kept in memory, those that were used last. */
+  /** Size of the LRU cache of retained messages. */
   readonly retainedCacheBytesMax: number;
   /** Levels of a topic name or filter. */
   readonly topicLevelsMax: number;
-  /** Bytes of a topic name or filter; the protocol ends at 65,535. */
+  /** Bytes in a topic name or filter. The protocol limit is 65,535. */
   readonly topicBytesMax: number;
   /** `+` and `#` in one filter. */
   readonly wildcardsMax: number;
-  /** Of one message: how many, and the bytes of their names and values. */
+  /** User properties per message: their count, and the total bytes of names and values. */
   readonly userPropertiesMax: number;
   readonly userPropertyBytesMax: number;
-  /** At once, of one address; 0 = any number. */
+  /** 0 = no limit. */
   readonly connectionsPerAddressMax: number;
-  /** Publishes of one client a second, above which it is read more slowly; 0 = any number. */
+  /** Publishes per second above which a client is throttled; 0 = no limit. */
   readonly publishRateMax: number;
-  /** Between two updates of `$SYS/broker/…`; 0 = there is no such thing. */
+  /** Update interval of `$SYS/broker/…`; 0 disables these topics. */
   readonly sysIntervalMs: number;
-  /** The packet before which nothing is known of the client: small, and soon. */
+  /** Size limit and deadline for CONNECT, which arrives before authentication. */
   readonly connectBytesMax: number;
   readonly connectTimeoutMs: number;
   readonly clientIdBytesMax: number;
-  /** Payload bytes of one connection, and of all, that wait for the log before reading from sockets stops. */
+  /** Payload bytes awaiting storage, per connection and in total, above which reading pauses. */
   readonly unstoredBytesMax: number;
   readonly unstoredBytesTotalMax: number;
-  /** Bytes waiting for a client's socket above which it counts as slow. */
+  /** Pending output above which message delivery to a client pauses. */
   readonly outputBytesMax: number;
-  /** Above which nothing more is read from it. Messages stop earlier, so it is answers that it does not read. */
+  /** Pending output above which reading from a client pauses. Bounds unread responses. */
   readonly unreadBytesMax: number;
-  /** Stored bytes that a follower is handed at a time. */
+  /** Bytes per tailer read. */
   readonly followBytesMax: number;
-  /** How long a connection that is told to go may take to read its last packet. */
+  /** Time allowed for a client to read the final packet before its socket is destroyed. */
   readonly closeTimeoutMs: number;
 }
 

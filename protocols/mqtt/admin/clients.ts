@@ -1,4 +1,4 @@
-// Clients that are connected, for the admin API.
+// Admin API view of connected clients.
 import type { ClientDirectory, ClientView, SubscriptionView } from '../../port/index.ts';
 import type { Client, Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
@@ -35,14 +35,10 @@ export function clientDirectory({ clients, sessions }: Context): ClientDirectory
   };
 }
 
-/** Section 3.14.2.1: 0x98 says that an operator did it. Below version 5 the connection just ends. */
+/** Disconnects a client with 0x98, Administrative action (section 3.14.2.1). MQTT 3 connections are just closed. */
 export function dismiss(client: Client): void {
   client.fail(
-    new MqttError(
-      'administrative-action',
-      REASON.ADMINISTRATIVE_ACTION,
-      'An operator has ended the connection',
-    ),
+    new MqttError('administrative-action', REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator'),
   );
 }
 
@@ -64,7 +60,7 @@ function viewOf({ listener, remoteAddress, output }: Client, session: Session): 
   };
 }
 
-/** In seconds; the protocol's largest number says that it is for ever (section 3.1.2.11.2). */
+/** Converts the protocol's "never expires" value to Infinity (section 3.1.2.11.2). */
 export function expiryShown(seconds: number): number {
   return seconds >= NEVER_EXPIRES ? Number.POSITIVE_INFINITY : seconds;
 }

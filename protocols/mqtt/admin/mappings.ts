@@ -1,4 +1,4 @@
-// Which Kafka topic has which MQTT topics, by the rules at work: asked for a topic, a filter, or a record on the way back.
+// Admin API queries that resolve a topic, a filter or a Kafka record against the active mapping rules.
 import type {
   FilterMapping,
   MappingDirectory,
@@ -41,28 +41,31 @@ export function mappingDirectory(context: Context): MappingDirectory {
   }
 
   function ofFilter(filter: string): FilterMapping | string {
-    const isLegal = isShared(filter) ? isSharedFilter(filter) : isTopicFilter(filter);
-    if (!isLegal) return '+ and # fill a level, and # is the last';
-    if (Buffer.byteLength(filter) > options.topicBytesMax) return 'the filter is too long';
+    const isValid = isShared(filter) ? isSharedFilter(filter) : isTopicFilter(filter);
+    if (!isValid) return '+ and # must each occupy a whole level, and # must be last';
+    if (Buffer.byteLength(filter) > options.topicBytesMax)
+      return `exceeds the limit of ${options.topicBytesMax} bytes`;
     const plain = isShared(filter) ? sharedFilterOf(filter) : filter;
     const pattern = filterPattern(plain);
-    const own = isTopicName(plain) ? mappings.map(plain) : undefined;
+    const exact = isTopicName(plain) ? mappings.map(plain) : undefined;
     const topics = hub.topics
       .list()
       .filter(({ internal }) => !internal)
       .flatMap(({ name, partitions }) => {
         const rules = rulesReaching(pattern, name, mappings.rules);
         if (rules.length === 0) return [];
-        // One MQTT topic stays on one partition, unless its key differs from client to client.
-        const isOne = own?.kafkaTopic === name && own.rule?.keyNamesClient !== true;
-        const only = isOne ? [hub.partitionFor(Buffer.from(own.keyOf('')), partitions.length)] : undefined;
+        // An MQTT topic maps to one partition unless its key includes the client ID.
+        const isSinglePartition = exact?.kafkaTopic === name && exact.rule?.keyNamesClient !== true;
+        const only = isSinglePartition
+          ? [hub.partitionFor(Buffer.from(exact.keyOf('')), partitions.length)]
+          : undefined;
         return [{ topic: name, rules, partitions: only ?? partitions.map(({ partition }) => partition) }];
       });
     return { topics };
   }
 
-  function ofRecord(topic: string, key: Buffer | null, named: Buffer | undefined): RecordMapping {
-    const { messageTopic, by } = messageTopicOf(topic, key, named);
+  function ofRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping {
+    const { messageTopic, by } = messageTopicOf(topic, key, topicHeader);
     const { rule } = mappings.map(messageTopic);
     return {
       messageTopic,
@@ -73,21 +76,24 @@ export function mappingDirectory(context: Context): MappingDirectory {
     };
   }
 
-  /** In the order of record-topic.ts. */
+  /** Uses the same precedence as subscriptions/record-topic.ts. */
   function messageTopicOf(
     topic: string,
     key: Buffer | null,
-    named: Buffer | undefined,
+    topicHeader: Buffer | undefined,
   ): Pick<RecordMapping, 'messageTopic' | 'by'> {
     const isTopic = (bytes: Buffer): boolean => mayNameTopic(bytes, 0, bytes.length, options.topicLevelsMax);
-    if (named !== undefined && isTopic(named)) return { messageTopic: named.toString('utf8'), by: 'header' };
+    if (topicHeader !== undefined && isTopic(topicHeader))
+      return { messageTopic: topicHeader.toString('utf8'), by: 'header' };
     const name = mappings.nameOf(topic);
     const bytes = key ?? Buffer.alloc(0);
     const end = key === null ? -1 : bytes.length;
-    const told = name.wayBack && mappings.mqttTopicOf(name.wayBack, bytes, key === null ? -1 : 0, end);
-    if (told !== undefined && isTopic(told)) return { messageTopic: told.toString('utf8'), by: 'rule' };
-    const continues = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;
-    if (key !== null && continues && isTopic(key)) return { messageTopic: key.toString('utf8'), by: 'key' };
+    const fromRule = name.wayBack && mappings.mqttTopicOf(name.wayBack, bytes, key === null ? -1 : 0, end);
+    if (fromRule !== undefined && isTopic(fromRule))
+      return { messageTopic: fromRule.toString('utf8'), by: 'rule' };
+    const hasTopicPrefix = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;
+    if (key !== null && hasTopicPrefix && isTopic(key))
+      return { messageTopic: key.toString('utf8'), by: 'key' };
     return { messageTopic: topic, by: 'name' };
   }
 

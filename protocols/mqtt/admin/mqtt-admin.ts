@@ -1,4 +1,4 @@
-// What the admin API is given of MQTT, all of it.
+// Assembles the MQTT interface that the admin API uses.
 import type { MessagingDirectory } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { clientDirectory } from './clients.ts';

@@ -1,26 +1,27 @@
-// A page of names out of very many that are in no order: one look at each, and no more kept than the page takes.
+// Paginates a large unordered set of names in one pass, with memory proportional to the page size.
 import type { NamePage, NameQuery } from '../../port/index.ts';
 
 export function pageOfNames(names: Iterable<string>, query: NameQuery): NamePage {
   const page = new Smallest(query.limit + 1);
-  const isWanted = namesWanted(query);
-  for (const name of names) if (isWanted(name)) page.add(name);
+  const matches = namesWanted(query);
+  for (const name of names) if (matches(name)) page.add(name);
   const sorted = page.sorted();
   return { names: sorted.slice(0, query.limit), hasMore: sorted.length > query.limit };
 }
 
-/** Whether a name is behind the page before, and has what is searched for. */
+/** Returns a predicate for names that sort after the previous page and contain the search text. */
 export function namesWanted({ after, search }: NameQuery): (name: string) => boolean {
-  const part = search?.toLowerCase();
+  const substring = search?.toLowerCase();
   return (name) =>
-    (after === undefined || name > after) && (part === undefined || name.toLowerCase().includes(part));
+    (after === undefined || name > after) &&
+    (substring === undefined || name.toLowerCase().includes(substring));
 }
 
-/** The smallest so many of the names that it is given, each once. */
+/** Keeps the `count` smallest distinct names. */
 export class Smallest {
   readonly #count: number;
   readonly #names = new Set<string>();
-  /** None above it is one of the smallest. */
+  /** Names greater than this cannot be in the result. */
   #bound: string | undefined;
 
   constructor(count: number) {
@@ -30,16 +31,16 @@ export class Smallest {
   add(name: string): void {
     if (this.#bound !== undefined && name > this.#bound) return;
     this.#names.add(name);
-    // Twice as many as are wanted before they are sorted: each name is sorted a few times, however many there are.
-    if (this.#names.size >= this.#count * 2) this.#cut();
+    // Trimming only at twice the count amortises the cost of sorting.
+    if (this.#names.size >= this.#count * 2) this.#trim();
   }
 
   sorted(): string[] {
-    this.#cut();
+    this.#trim();
     return [...this.#names];
   }
 
-  #cut(): void {
+  #trim(): void {
     const sorted = [...this.#names].sort(byCodeUnits);
     this.#names.clear();
     for (const name of sorted.slice(0, this.#count)) this.#names.add(name);

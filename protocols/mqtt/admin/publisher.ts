@@ -1,5 +1,4 @@
-// What an operator publishes, through the admin API: the same checks, the same record and the same promise as a client's
-// publish at QoS 1.
+// Publishes messages from the admin API, with the validation, record format and durability of a QoS 1 publish.
 import type {
   MessageNotPublished,
   MessagePublished,
@@ -14,8 +13,7 @@ import { PLACE, PROPERTY } from '../packets/properties.ts';
 import { REASON } from '../reason-codes.ts';
 import { publishDirectly } from '../system/direct-publish.ts';
 
-/** Client identifier of what comes by here. */
-const AUTHOR = '$admin';
+const DEFAULT_CLIENT_ID = '$admin';
 const STRING_BYTES_MAX = 65_535;
 
 export function messagePublisher(context: Context): MessagePublisher {
@@ -25,18 +23,18 @@ export function messagePublisher(context: Context): MessagePublisher {
       try {
         const packet = packetOf(message, context.options);
         if ('refused' in packet) return packet;
-        const author = { clientId: message.clientId ?? AUTHOR, principal };
+        const author = { clientId: message.clientId ?? DEFAULT_CLIENT_ID, principal };
         const publishing = publishDirectly(context, author, packet);
-        // No turn passes between the append and its being told, where nothing has to be waited for.
+        // Avoid a needless await, so that `onAppended` runs synchronously with the append.
         const direct = publishing instanceof Promise ? await publishing : publishing;
         if (direct.reasonCode !== undefined) {
           counters.publishesRefused++;
-          const refused = direct.isTooLarge === true ? 'too-large' : REFUSED_AS[direct.reasonCode];
+          const refused = direct.isTooLarge === true ? 'too-large' : ERROR_BY_REASON[direct.reasonCode];
           return { refused: refused ?? 'storage', message: direct.message };
         }
         const { topic, partition } = direct.partition;
-        const place = { topic, partition, offset: direct.offset };
-        onAppended?.(place);
+        const position = { topic, partition, offset: direct.offset };
+        onAppended?.(position);
         const settled = await direct.settled;
         if (settled.refused !== undefined) {
           counters.publishesRefused++;
@@ -46,17 +44,17 @@ export function messagePublisher(context: Context): MessagePublisher {
           };
         }
         counters.publishesReceived++;
-        return place;
+        return position;
       } catch (error) {
         if (error instanceof MqttError) return { refused: 'invalid', message: error.message };
         context.hub.log.error('mqtt-publish-failed', { topic: message.topic, error });
-        return { refused: 'storage', message: 'the message could not be published' };
+        return { refused: 'storage', message: 'Internal error while publishing; see the broker log' };
       }
     },
   };
 }
 
-const REFUSED_AS: Readonly<Record<number, MessageNotPublished['refused']>> = {
+const ERROR_BY_REASON: Readonly<Record<number, MessageNotPublished['refused']>> = {
   [REASON.TOPIC_NAME_INVALID]: 'invalid',
   [REASON.NOT_AUTHORIZED]: 'forbidden',
   [REASON.QUOTA_EXCEEDED]: 'limit',
@@ -67,24 +65,28 @@ interface PublisherLimits {
   readonly userPropertyBytesMax: number;
 }
 
-/** @throws MqttError when no client may say so. */
+/** @throws MqttError if the properties would be invalid in a PUBLISH packet. */
 function packetOf(message: MessageToPublish, limits: PublisherLimits): WillPacket | MessageNotPublished {
   const { topic, payload, qos, retain } = message;
   const bytes = propertyBytes(message);
-  if (bytes === undefined) return { refused: 'too-large', message: 'a property is longer than MQTT can say' };
+  if (bytes === undefined)
+    return {
+      refused: 'too-large',
+      message: `A property exceeds the MQTT limit of ${STRING_BYTES_MAX} bytes`,
+    };
   const properties = new MessageProperties();
   properties.read(bytes, 0, bytes.length, PLACE.PUBLISH);
   const { userPropertyCount, userPropertyBytes } = properties;
   if (userPropertyCount > limits.userPropertiesMax || userPropertyBytes > limits.userPropertyBytesMax) {
-    return { refused: 'limit', message: 'more user properties than there may be' };
+    return { refused: 'limit', message: 'User properties exceed the count or size limit' };
   }
   return { topic, payload, qos, retain, bytes, properties };
 }
 
-/** As a PUBLISH of MQTT 5 has them (section 3.3.2.3). Undefined = something does not fit. */
+/** Encodes MQTT 5 PUBLISH properties (section 3.3.2.3). Returns undefined if a value is too long. */
 function propertyBytes(message: MessageToPublish): Buffer | undefined {
   const { contentType, responseTopic, correlationData, expirySeconds, isText, userProperties } = message;
-  const parts: Buffer[] = [];
+  const chunks: Buffer[] = [];
   let fits = true;
   const field = (value: string | Buffer): Buffer => {
     const bytes = Buffer.from(value);
@@ -93,7 +95,7 @@ function propertyBytes(message: MessageToPublish): Buffer | undefined {
     length.writeUInt16BE(bytes.length & 0xffff);
     return Buffer.concat([length, bytes]);
   };
-  const add = (id: number, ...values: Buffer[]): void => void parts.push(Buffer.from([id]), ...values);
+  const add = (id: number, ...values: Buffer[]): void => void chunks.push(Buffer.from([id]), ...values);
   if (isText !== undefined) add(PROPERTY.PAYLOAD_FORMAT_INDICATOR, Buffer.from([isText ? 1 : 0]));
   if (expirySeconds !== undefined) {
     const seconds = Buffer.alloc(4);
@@ -104,5 +106,5 @@ function propertyBytes(message: MessageToPublish): Buffer | undefined {
   if (responseTopic !== undefined) add(PROPERTY.RESPONSE_TOPIC, field(responseTopic));
   if (correlationData !== undefined) add(PROPERTY.CORRELATION_DATA, field(correlationData));
   for (const [name, value] of userProperties) add(PROPERTY.USER_PROPERTY, field(name), field(value));
-  return fits ? Buffer.concat(parts) : undefined;
+  return fits ? Buffer.concat(chunks) : undefined;
 }

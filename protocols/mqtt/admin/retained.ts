@@ -1,4 +1,4 @@
-// Retained messages, for the admin API: found by a walk that gives others their turn, and read from the log page by page.
+// Admin API access to retained messages. Index walks yield to the event loop, and payloads are read one page at a time.
 import { setImmediate } from 'node:timers/promises';
 import type { Refused, RetainedDirectory, RetainedMessageView, RetainedPage } from '../../port/index.ts';
 import type { Context } from '../client.ts';
@@ -6,20 +6,19 @@ import type { RetainedTopic } from '../retained/topic-index.ts';
 import { isShared, isTopicFilter } from '../topic-filter.ts';
 import { namesWanted, Smallest } from './name-page.ts';
 
-/** Nodes of the index that are looked at in one turn of the event loop. */
-const STEPS_PER_TURN = 2000;
-/** Messages that are forgotten at a time. */
-const FORGET_MAX = 1000;
+/** Index nodes visited per event-loop iteration. */
+const STEPS_PER_YIELD = 2000;
+const DELETE_BATCH_SIZE = 1000;
 
 export function retainedDirectory({ hub, options, retained }: Context): RetainedDirectory {
   async function* topicsOf(filter: string): AsyncGenerator<string> {
     const walk = retained.walk(filter);
-    for (let turnEnd = STEPS_PER_TURN; !walk.ended; ) {
-      const topic = walk.next(turnEnd - walk.steps);
+    for (let yieldAt = STEPS_PER_YIELD; !walk.ended; ) {
+      const topic = walk.next(yieldAt - walk.steps);
       if (topic !== undefined) yield retained.nameOf(topic);
-      if (walk.steps < turnEnd) continue;
+      if (walk.steps < yieldAt) continue;
       await setImmediate();
-      turnEnd = walk.steps + STEPS_PER_TURN;
+      yieldAt = walk.steps + STEPS_PER_YIELD;
     }
   }
 
@@ -41,8 +40,8 @@ export function retainedDirectory({ hub, options, retained }: Context): Retained
   async function find(query: Parameters<RetainedDirectory['find']>[0]): Promise<RetainedPage> {
     const { filter, limit, bytesMax } = query;
     const page = new Smallest(limit + 1);
-    const isWanted = namesWanted(query);
-    for await (const name of topicsOf(filter)) if (isWanted(name)) page.add(name);
+    const matches = namesWanted(query);
+    for await (const name of topicsOf(filter)) if (matches(name)) page.add(name);
     const names = page.sorted();
     const items: RetainedMessageView[] = [];
     let bytes = 0;
@@ -60,20 +59,20 @@ export function retainedDirectory({ hub, options, retained }: Context): Retained
   async function clear(filter: string): Promise<number | Refused> {
     await retained.settled();
     let cleared = 0;
-    let some: string[] = [];
-    const forget = async (): Promise<Refused | undefined> => {
-      const forgotten = await retained.forget(some);
-      if (typeof forgotten !== 'number') return forgotten;
-      cleared += forgotten;
-      some = [];
+    let batch: string[] = [];
+    const deleteBatch = async (): Promise<Refused | undefined> => {
+      const deleted = await retained.forget(batch);
+      if (typeof deleted !== 'number') return deleted;
+      cleared += deleted;
+      batch = [];
       return undefined;
     };
     for await (const name of topicsOf(filter)) {
-      some.push(name);
-      const refused = some.length < FORGET_MAX ? undefined : await forget();
+      batch.push(name);
+      const refused = batch.length < DELETE_BATCH_SIZE ? undefined : await deleteBatch();
       if (refused !== undefined) return refused;
     }
-    return (await forget()) ?? cleared;
+    return (await deleteBatch()) ?? cleared;
   }
 
   return {
@@ -90,7 +89,7 @@ export function retainedDirectory({ hub, options, retained }: Context): Retained
 }
 
 function illegalFilter(filter: string, bytesMax: number): string | undefined {
-  if (isShared(filter)) return 'a shared subscription has no retained messages';
-  if (Buffer.byteLength(filter) > bytesMax) return `is longer than the ${bytesMax} bytes of a filter`;
-  return isTopicFilter(filter) ? undefined : '+ and # fill a level, and # is the last';
+  if (isShared(filter)) return 'shared subscription filters do not match retained messages';
+  if (Buffer.byteLength(filter) > bytesMax) return `exceeds the limit of ${bytesMax} bytes`;
+  return isTopicFilter(filter) ? undefined : '+ and # must each occupy a whole level, and # must be last';
 }

@@ -1,4 +1,4 @@
-// Sessions that outlive their connections, for the admin API: lists from memory, what is kept of one from the log.
+// Admin API view of persistent sessions. Lists come from memory; details of an offline session are read from the log.
 import type {
   SessionDetail,
   SessionDirectory,
@@ -18,16 +18,16 @@ export function sessionDirectory(context: Context): SessionDirectory {
   const { clients, dispatchers, hub, sessions } = context;
 
   function viewOf(clientId: string): SessionView | undefined {
-    const numbers = sessions.numbersOf(clientId);
-    if (numbers === undefined) return undefined;
+    const summary = sessions.numbersOf(clientId);
+    if (summary === undefined) return undefined;
     const live = liveSession(context, clientId);
     return {
       clientId,
       connected: live !== undefined,
-      expirySeconds: expiryShown(live?.durable?.expirySeconds ?? numbers.expirySeconds),
+      expirySeconds: expiryShown(live?.durable?.expirySeconds ?? summary.expirySeconds),
       expiresAtMs: live === undefined ? sessions.deadlineMs(clientId) : Number.POSITIVE_INFINITY,
-      subscriptions: live?.subscriptions.size ?? numbers.subscriptionCount,
-      inflight: live?.inflightCount ?? numbers.exchangeCount,
+      subscriptions: live?.subscriptions.size ?? summary.subscriptionCount,
+      inflight: live?.inflightCount ?? summary.exchangeCount,
     };
   }
 
@@ -58,7 +58,7 @@ export function sessionDirectory(context: Context): SessionDirectory {
   };
 }
 
-/** The session of a client that is connected, where it outlives the connection. */
+/** Returns the client's session if it is connected and persistent. */
 export function liveSession({ clients }: Pick<Context, 'clients'>, clientId: string): Session | undefined {
   const session = clients.get(clientId)?.session;
   return session?.durable === undefined ? undefined : session;
@@ -70,12 +70,12 @@ function detailOf(
   cursors: readonly Place[],
   topics: Topics,
 ): SessionDetail {
-  return { ...view, filters, cursors: filters.length === 0 ? [] : cursorsShown(cursors, topics) };
+  return { ...view, filters, cursors: filters.length === 0 ? [] : cursorViews(cursors, topics) };
 }
 
-/** A partition that is not named is younger than what was written: all of it is still to come. */
-function cursorsShown(cursors: readonly Place[], topics: Topics): SessionDetail['cursors'] {
-  const offsets = new Map(cursors.map((place) => [keyOf(place), place.offset]));
+/** A partition without a cursor is newer than the stored state, so delivery starts at its log start offset. */
+function cursorViews(cursors: readonly Place[], topics: Topics): SessionDetail['cursors'] {
+  const offsets = new Map(cursors.map((cursor) => [keyOf(cursor), cursor.offset]));
   return topics
     .list()
     .filter(({ internal }) => !internal)

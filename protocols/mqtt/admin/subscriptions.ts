@@ -1,5 +1,4 @@
-// Who is subscribed to what, for the admin API: of clients that are connected from memory, of those that are away from
-// their sessions' records, a bounded number of them a page.
+// Admin API view of subscriptions: from memory for connected clients, and from stored sessions for offline ones.
 import type {
   SubscriptionDirectory,
   SubscriptionKey,
@@ -14,27 +13,27 @@ import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import { isShared, SHARE_PREFIX, sharedFilterOf } from '../topic-filter.ts';
 import { byCodeUnits, Smallest } from './name-page.ts';
 
-/** Clients that a page looks at: of those that are away each costs a read of the log … */
+/** Clients examined per page. Each offline client costs one log read. */
 const CLIENTS_MAX = 500;
-/** … of which so many are under way at once. */
-const READS_MAX = 16;
-/** Behind every filter: no string of MQTT holds it. */
+const CONCURRENT_READS_MAX = 16;
+/** Sorts after every filter; a valid filter cannot contain this character. */
 const LAST_FILTER = '\uffff';
 
 export function subscriptionDirectory(context: Context): SubscriptionDirectory {
   const { clients, mappings, sessions, tree } = context;
 
-  /** Of clients that are connected, those that get a topic's messages. */
+  /** Returns the subscriptions of connected clients that match a topic, by client ID. */
   function liveMatches(topic: string): Map<string, SubscriptionView[]> {
     const found = new Map<string, SubscriptionView[]>();
     for (const subscription of tree.match(topic)) {
       const { subscriber } = subscription;
       const members = subscriber instanceof SharedGroup ? subscriber.members() : [subscriber];
       for (const session of members) {
-        const own = subscriber === session ? subscription : session.subscriptions.get(subscriber.clientId);
-        if (own === undefined) continue;
+        const memberSubscription =
+          subscriber === session ? subscription : session.subscriptions.get(subscriber.clientId);
+        if (memberSubscription === undefined) continue;
         const views = found.get(session.clientId) ?? [];
-        views.push(subscriptionView(session.clientId, true, own));
+        views.push(subscriptionView(session.clientId, true, memberSubscription));
         found.set(session.clientId, views);
       }
     }
@@ -59,7 +58,7 @@ export function subscriptionDirectory(context: Context): SubscriptionDirectory {
     after,
     limit,
   }: Parameters<SubscriptionDirectory['find']>[0]): Promise<SubscriptionPage> {
-    // A rule that keeps the topic from subscribers.
+    // Topics under an inbound-only rule are never delivered.
     if (topic !== undefined && mappings.ruleOf(topic)?.direction === 'in')
       return { items: [], next: undefined };
     const matches = topic === undefined ? undefined : liveMatches(topic);
@@ -70,38 +69,40 @@ export function subscriptionDirectory(context: Context): SubscriptionDirectory {
     for (const clientId of matches?.keys() ?? clients.keys()) offer(clientId);
     for (const clientId of sessions.clientIds()) if (!clients.has(clientId)) offer(clientId);
     const clientIds = candidates.sorted();
-    const looked = clientIds.slice(0, CLIENTS_MAX);
+    const examined = clientIds.slice(0, CLIENTS_MAX);
     const items: SubscriptionView[] = [];
-    for (let at = 0; at < looked.length; at += READS_MAX) {
-      const some = looked.slice(at, at + READS_MAX);
-      for (const views of await Promise.all(some.map((id) => subscriptionsOf(id, topic, matches)))) {
-        const behind = views.filter(({ clientId, filter }) => isBehind({ clientId, filter }, after));
-        for (const item of behind.sort((left, right) => byCodeUnits(left.filter, right.filter)))
+    for (let at = 0; at < examined.length; at += CONCURRENT_READS_MAX) {
+      const batch = examined.slice(at, at + CONCURRENT_READS_MAX);
+      for (const views of await Promise.all(batch.map((id) => subscriptionsOf(id, topic, matches)))) {
+        const remaining = views.filter(({ clientId, filter }) => isAfter({ clientId, filter }, after));
+        for (const item of remaining.sort((left, right) => byCodeUnits(left.filter, right.filter)))
           items.push(item);
       }
       if (items.length > limit) return { items: items.slice(0, limit), next: items[limit - 1] };
     }
-    const last = looked.at(-1);
-    const isAll = clientIds.length === looked.length || last === undefined;
-    return { items, next: isAll ? undefined : { clientId: last, filter: LAST_FILTER } };
+    const last = examined.at(-1);
+    const isLastPage = clientIds.length === examined.length || last === undefined;
+    return { items, next: isLastPage ? undefined : { clientId: last, filter: LAST_FILTER } };
   }
 
   return { find };
 }
 
-function isBehind(key: SubscriptionKey, after: SubscriptionKey | undefined): boolean {
+function isAfter(key: SubscriptionKey, after: SubscriptionKey | undefined): boolean {
   return after === undefined || key.clientId !== after.clientId || key.filter > after.filter;
 }
 
 export function liveSubscriptions(session: Session): SubscriptionView[] {
-  return [...session.subscriptions.values()].map((each) => subscriptionView(session.clientId, true, each));
+  return [...session.subscriptions.values()].map((subscription) =>
+    subscriptionView(session.clientId, true, subscription),
+  );
 }
 
 export function storedSubscriptions(
   clientId: string,
   subscriptions: readonly StoredSubscription[],
 ): SubscriptionView[] {
-  return subscriptions.map((each) => subscriptionView(clientId, false, each));
+  return subscriptions.map((subscription) => subscriptionView(clientId, false, subscription));
 }
 
 function subscriptionView(
@@ -113,7 +114,7 @@ function subscriptionView(
   return { clientId, connected, filter, qos, noLocal, retainAsPublished, identifier, share };
 }
 
-/** What topics are held against. */
+/** Strips the `$share/<name>/` prefix, if any. */
 function plainFilter(filter: string): string {
   return isShared(filter) ? sharedFilterOf(filter) : filter;
 }

@@ -1,6 +1,6 @@
-// A session that is behind: where it has left the live stream of each partition, it reads on from the log at the pace of
-// its client, one partition at a time, and goes live again where the dispatcher stands. It holds offsets and nothing
-// else while it waits, so a client that has stopped reading costs no memory and delays nobody.
+// Delivery to a lagging session. It reads the log one partition at a time, as fast as the client accepts messages, and
+// rejoins live delivery at the dispatcher's position. While blocked it holds only offsets, so a stalled client uses no
+// buffers and does not delay other clients.
 import type { Followed, Hub, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
@@ -11,11 +11,11 @@ import type { Lag, LogSource } from '../subscriptions/log-source.ts';
 import { hasBegun, matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { RecordReader } from './record-reader.ts';
 
-/** What may wait for a client; see sessions/queue-limits.ts. */
+/** Limits a session's backlog; see persistence/queue-limits.ts. */
 export interface LagLimits {
-  /** Whether it is time to look at a session that goes on. */
+  /** Whether the session's backlog should be checked again. */
   isDue(session: Session): boolean;
-  /** Skips what is beyond. Rejects when the log cannot be read. */
+  /** Skips messages over the limit. Rejects if the log cannot be read. */
   apply(session: Session): Promise<void>;
 }
 
@@ -34,18 +34,18 @@ export class CatchUp implements Lag {
   readonly #reader: RecordReader;
   readonly #counters: MqttCounters;
   readonly #mappings: Mappings;
-  readonly #followBytesMax: number;
+  readonly #tailBytesMax: number;
   readonly #limits: LagLimits | undefined;
-  /** Next offset to send, per partition that is behind; the first is the one being read. */
+  /** Next offset to send for each lagging partition. The first entry is being read. */
   readonly #offsets = new Map<LogSource, number>();
-  /** Up to where records came while the client was away. */
+  /** End offsets of the records appended while the client was offline. */
   readonly #missedEnds = new Map<LogSource, number>();
-  /** History that was asked for: it is no queue, however old it is. */
+  /** Partitions being replayed, which are exempt from the queue limits. */
   readonly #replayed = new Set<LogSource>();
-  /** Until what was on its way earlier has been sent again, or what is too much has been found. */
-  #isHeld = false;
-  #followed: Followed | undefined;
-  /** Partitions that could not be read, one after another. */
+  /** True while in-flight messages are being resent or the queue limits are being applied. */
+  #isPaused = false;
+  #tailer: Followed | undefined;
+  /** Consecutive partition read failures. */
   #failures = 0;
   #closed = false;
 
@@ -55,7 +55,7 @@ export class CatchUp implements Lag {
     this.#reader = options.reader;
     this.#counters = options.counters;
     this.#mappings = options.mappings;
-    this.#followBytesMax = options.followBytesMax;
+    this.#tailBytesMax = options.followBytesMax;
     this.#limits = options.limits;
   }
 
@@ -67,7 +67,7 @@ export class CatchUp implements Lag {
     return this.#offsets.get(source);
   }
 
-  /** The record at `offset` could not be sent: from here on this partition is read from the log. */
+  /** Switches a partition to catch-up at `offset`, the first record that could not be sent. */
   begin(source: LogSource, offset: number): void {
     if (this.#closed) return;
     this.#offsets.set(source, offset);
@@ -75,15 +75,15 @@ export class CatchUp implements Lag {
 
   rewind(source: LogSource, offset: number): void {
     if (this.#closed) return;
-    // It may be reading this very partition, from further on.
-    this.#stopFollowing();
+    // The tailer may be reading this partition at a later offset.
+    this.#stopTailing();
     this.#offsets.set(source, offset);
     this.#missedEnds.delete(source);
     this.#replayed.add(source);
   }
 
   beginMissed(source: LogSource, offset: number): void {
-    this.#isHeld = true;
+    this.#isPaused = true;
     this.#offsets.set(source, offset);
     if (offset < source.position) this.#missedEnds.set(source, source.position);
   }
@@ -93,7 +93,7 @@ export class CatchUp implements Lag {
   }
 
   skipTo(source: LogSource, offset: number): boolean {
-    // It may have gone live, or back, since it was looked at.
+    // The partition may have gone live or been rewound since the limit was computed.
     if (this.#closed || this.#replayed.has(source) || offset <= (this.#offsets.get(source) ?? offset))
       return false;
     this.#offsets.set(source, offset);
@@ -102,64 +102,64 @@ export class CatchUp implements Lag {
   }
 
   start(): void {
-    this.#isHeld = false;
+    this.#isPaused = false;
     this.resume();
   }
 
   resume(): void {
-    if (this.#followed !== undefined || this.#closed || this.#isHeld || this.#offsets.size === 0) return;
-    if (this.#limits?.isDue(this.#session)) void this.#limit(this.#limits);
-    else this.#followFirst();
+    if (this.#tailer !== undefined || this.#closed || this.#isPaused || this.#offsets.size === 0) return;
+    if (this.#limits?.isDue(this.#session)) void this.#applyLimits(this.#limits);
+    else this.#tailFirst();
   }
 
   /** Never rejects. */
-  async #limit(limits: LagLimits): Promise<void> {
-    this.#isHeld = true;
+  async #applyLimits(limits: LagLimits): Promise<void> {
+    this.#isPaused = true;
     try {
       await limits.apply(this.#session);
     } catch (error) {
       this.#hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
     }
-    this.#isHeld = false;
-    // History may have been asked for meanwhile, and then it is being read.
-    if (this.#followed === undefined && !this.#closed) this.#followFirst();
+    this.#isPaused = false;
+    // A replay may have started a tailer during the await.
+    if (this.#tailer === undefined && !this.#closed) this.#tailFirst();
   }
 
   close(): void {
     this.#closed = true;
-    this.#stopFollowing();
+    this.#stopTailing();
     this.#offsets.clear();
     this.#missedEnds.clear();
     this.#replayed.clear();
   }
 
-  #followFirst(): void {
+  #tailFirst(): void {
     for (const [source, fromOffset] of this.#offsets) {
       if (source.closed || fromOffset >= source.position) {
         this.#goLive(source);
         continue;
       }
-      this.#followed = this.#hub.follow(source.partition, {
+      this.#tailer = this.#hub.follow(source.partition, {
         fromOffset,
-        maxBytes: this.#followBytesMax,
+        maxBytes: this.#tailBytesMax,
         visibility: this.#mappings.visibilityOf(source.partition.topic),
         onRange: (range) => {
           this.#send(source, range);
           this.#reader.close(range);
         },
         onSkip: (from, to) => this.#skip(source, from, to),
-        onError: (refusal) => this.#fail(source, refusal),
+        onError: (errorCode) => this.#fail(source, errorCode),
       });
       return;
     }
   }
 
-  #stopFollowing(): void {
-    this.#followed?.close();
-    this.#followed = undefined;
+  #stopTailing(): void {
+    this.#tailer?.close();
+    this.#tailer = undefined;
   }
 
-  /** Sends what lies before the dispatcher, as far as the client can take it. */
+  /** Sends records up to the dispatcher's position, or until the client is blocked. */
   #send(source: LogSource, range: RecordRange): void {
     const fromOffset = this.#offsets.get(source);
     if (fromOffset === undefined) return;
@@ -169,22 +169,22 @@ export class CatchUp implements Lag {
     reader.open(range);
     while (reader.next(fromOffset) && reader.offset < end) {
       if (this.#sendRecord(source)) continue;
-      // Its client is full: go on when it says that it is not.
+      // Backpressure: the session calls `resume` when it can send again.
       this.#offsets.set(source, reader.offset);
-      this.#stopFollowing();
+      this.#stopTailing();
       return;
     }
     this.#offsets.set(source, Math.min(range.nextOffset, end));
     if (range.nextOffset >= end) this.#goLive(source);
     else if (this.#offsets.size > 1) this.#rotate(source);
     else return;
-    this.#stopFollowing();
-    this.#followFirst();
+    this.#stopTailing();
+    this.#tailFirst();
   }
 
-  /** Another partition's turn. */
+  /** Moves a partition to the back of the round-robin order. */
   #rotate(source: LogSource): void {
-    const offset = this.#offsets.get(source) as number; // set just before
+    const offset = this.#offsets.get(source) as number;
     this.#offsets.delete(source);
     this.#offsets.set(source, offset);
   }
@@ -199,19 +199,19 @@ export class CatchUp implements Lag {
     }
   }
 
-  /** One record's fault is that record's: those behind it go on. */
+  /** Returns false if the client is blocked. An error drops only this record. */
   #sendRecord(source: LogSource): boolean {
     const reader = this.#reader;
     try {
       const match = reader.match(source);
       const delivery = this.#deliveryOf(match, source, reader.offset);
       if (!delivery || !this.#session.mayRead(source.partition.topic) || !reader.read(match)) return true;
-      // Who is not there gets nothing at QoS 0.
+      // QoS 0 messages are not queued for offline clients.
       if (Math.min(reader.message.qos, delivery.qos) === 0 && this.#isMissed(source, reader.offset)) {
         this.#counters.droppedOffline++;
         return true;
       }
-      // History is sent at its client's pace at QoS 0 too: what is in the log need not be dropped.
+      // Other QoS 0 messages wait instead of being dropped, since they can be read from the log again.
       if (Math.min(reader.message.qos, delivery.qos) === 0 && !this.#session.hasRoom) return false;
       return reader.deliver(this.#session, delivery);
     } catch (error) {
@@ -229,24 +229,24 @@ export class CatchUp implements Lag {
   #deliveryOf(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
     const merged = deliveryOf(match, this.#session);
     if (!merged) return undefined;
-    return this.#isYoung(source, offset) ? this.#deliveryAt(match, source, offset) : merged;
+    return this.#predatesSubscription(source, offset) ? this.#deliveryAt(match, source, offset) : merged;
   }
 
-  /** Whether some subscription is younger than the record. */
-  #isYoung(source: LogSource, offset: number): boolean {
+  /** Whether any subscription starts after this offset. */
+  #predatesSubscription(source: LogSource, offset: number): boolean {
     for (const subscription of this.#session.subscriptions.values()) {
       if (!hasBegun(subscription, source, offset)) return true;
     }
     return false;
   }
 
-  /** The slow way: from those of the session's own subscriptions that had begun. */
+  /** Slow path: considers only the subscriptions that had started at this offset. */
   #deliveryAt(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const begun = [...this.#session.subscriptions.values()].filter(
+    const started = [...this.#session.subscriptions.values()].filter(
       (subscription) =>
         hasBegun(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
     );
-    return mergeSubscriptions(begun)[0];
+    return mergeSubscriptions(started)[0];
   }
 
   #skip(source: LogSource, fromOffset: number, toOffset: number): void {
@@ -258,21 +258,21 @@ export class CatchUp implements Lag {
     this.#offsets.set(source, Math.max(toOffset, this.#offsets.get(source) ?? 0));
     this.#session.passedOver(source);
     if (toOffset < source.position) return;
-    // Nothing is left to catch up with, and perhaps nothing comes: the other partitions must not wait for it.
+    // Caught up. No further range may arrive, so move on to the other partitions now.
     this.#goLive(source);
-    this.#stopFollowing();
-    this.#followFirst();
+    this.#stopTailing();
+    this.#tailFirst();
   }
 
-  /** One that cannot be read does not keep the others waiting; when all cannot, the follower tries again in a while. */
-  #fail(source: LogSource, refusal: string): void {
-    if (refusal === 'unknown-topic') this.#offsets.delete(source);
+  /** Moves on from an unreadable partition. If all are unreadable, the tailer retries after a delay. */
+  #fail(source: LogSource, errorCode: string): void {
+    if (errorCode === 'unknown-topic') this.#offsets.delete(source);
     else if (++this.#failures < this.#offsets.size) this.#rotate(source);
     else {
       this.#failures = 0;
       return;
     }
-    this.#stopFollowing();
-    this.#followFirst();
+    this.#stopTailing();
+    this.#tailFirst();
   }
 }

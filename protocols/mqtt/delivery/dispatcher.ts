@@ -1,5 +1,5 @@
-// Reads each new record of one partition once and sends it to every live session whose subscriptions match. It waits for
-// nobody: a session that cannot keep up leaves the live path here and catches up on its own, see catch-up.ts.
+// Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
+// a session that cannot keep up switches to catch-up.ts.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Followed, Hub, Partition, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -13,8 +13,8 @@ import { hasBegun, matchesFilter } from '../subscriptions/session-subscription.t
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { RecordReader } from './record-reader.ts';
 
-/** After so many deliveries and steps of matching, connections that wait to be read or written get their turn. */
-const STEPS_PER_TURN = 10_000;
+/** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
+const STEPS_PER_YIELD = 10_000;
 
 export interface DispatcherOptions {
   readonly hub: Hub;
@@ -23,7 +23,7 @@ export interface DispatcherOptions {
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
-  /** The last subscription that had ended has got what was for it. */
+  /** Called when all ended subscriptions have received their remaining records. */
   onSettled(): void;
 }
 
@@ -37,20 +37,21 @@ export class Dispatcher implements LogSource {
   readonly #onSettled: () => void;
   readonly #options: DispatcherOptions;
   #visibility: 'lastStable' | 'highWatermark';
-  #followed: Followed;
-  /** Who follows now; a range of an earlier one is left where it is. */
-  #follower = {};
+  #tailer: Followed;
+  /** Identifies the current tailer, so that ranges from a previous one are ignored. */
+  #tailerToken = {};
   #position: number;
-  /** Below this offset the tree does not tell who gets a record: a subscription began later, or has ended since. */
+  /**
+   * Below this offset the tree alone cannot determine recipients, because a subscription has since started or ended.
+   */
   #unsettledEnd = 0;
-  /** Who has starts to forget then; the starts stay when a subscription is replaced. */
-  readonly #begun = new Map<SessionSubscription['starts'], Session>();
+  /** Start offsets to clear at `#unsettledEnd`. Keyed by the map, which survives replacement of its subscription. */
+  readonly #started = new Map<SessionSubscription['starts'], Session>();
   #ended: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
   #closed = false;
-  /** Something of the range at hand leaves from where it lies. */
+  /** A payload in the current range was sent by reference, so the range's buffer cannot be reused. */
   #isReferenced = false;
 
-  /** @param fromOffset of the first record that is sent. */
   constructor(partition: Partition, fromOffset: number, options: DispatcherOptions) {
     this.partition = partition;
     this.name = options.mappings.nameOf(partition.topic);
@@ -62,26 +63,26 @@ export class Dispatcher implements LogSource {
     this.#position = fromOffset;
     this.#options = options;
     this.#visibility = options.mappings.visibilityOf(partition.topic);
-    this.#followed = this.#follow();
+    this.#tailer = this.#startTailer();
   }
 
-  /** There are other mapping rules: how far is read may be another. It goes on where it is. */
+  /** Restarts the tailer at its current position if the new mapping rules change the isolation level. */
   rulesReplaced(): void {
     const visibility = this.#options.mappings.visibilityOf(this.partition.topic);
     if (this.#closed || visibility === this.#visibility) return;
     this.#visibility = visibility;
-    this.#followed.close();
-    this.#followed = this.#follow();
+    this.#tailer.close();
+    this.#tailer = this.#startTailer();
   }
 
-  #follow(): Followed {
-    const follower = {};
-    this.#follower = follower;
+  #startTailer(): Followed {
+    const token = {};
+    this.#tailerToken = token;
     return this.#hub.follow(this.partition, {
       fromOffset: this.#position,
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
-      onRange: (range) => this.#dispatch(range, follower),
+      onRange: (range) => this.#dispatch(range, token),
       onSkip: (from, to) => this.#skip(from, to),
       onError: (refusal, message) => this.#report(refusal, message),
     });
@@ -97,43 +98,43 @@ export class Dispatcher implements LogSource {
 
   close(): void {
     this.#closed = true;
-    this.#followed.close();
+    this.#tailer.close();
     // Subscriptions outlive the topic.
-    for (const starts of this.#begun.keys()) starts.delete(this);
-    this.#begun.clear();
+    for (const starts of this.#started.keys()) starts.delete(this);
+    this.#started.clear();
   }
 
-  /** Up to here it may be read now: records of a transaction that is open are news when it commits. */
+  /** The end offset visible at this isolation level. Records of an open transaction count as new when it commits. */
   get readableEnd(): number {
     return this.#visibility === 'lastStable' ? this.partition.lastStableOffset : this.partition.highWatermark;
   }
 
   /**
-   * Subscriptions of one client begin now: what could be read already and is not yet sent is not for them. Called in the turn
-   * in which they are made, for new ones; one that is replaced goes on where it is [MQTT-3.8.4-3].
+   * Starts one client's new subscriptions at `readableEnd`, excluding older records not yet dispatched. Must be called
+   * synchronously with their creation. A replaced subscription keeps its position [MQTT-3.8.4-3].
    */
   begin(subscriptions: readonly SessionSubscription[]): void {
     const start = this.readableEnd;
     for (const { subscriber, starts } of subscriptions) {
       const isUnsettled = start > this.#position;
-      // A session that is behind forgets its starts itself.
+      // A lagging session clears its own start offsets.
       if (!isUnsettled && subscriber.lag?.covers(this) !== true) return;
       starts.set(this, start);
       if (!isUnsettled) continue;
-      this.#begun.set(starts, subscriber);
+      this.#started.set(starts, subscriber);
       this.#unsettledEnd = Math.max(this.#unsettledEnd, start);
     }
   }
 
   /**
-   * Subscriptions have ended: what was published until now is still for them, so that a client that publishes and then
-   * unsubscribes sees its packets take effect in their order.
+   * Ends subscriptions at the log end offset. They still receive earlier records, so a PUBLISH followed by an
+   * UNSUBSCRIBE takes effect in that order.
    */
   end(subscriptions: readonly SessionSubscription[]): void {
     const end = this.partition.logEndOffset;
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
-      this.#begun.delete(subscription.starts);
+      this.#started.delete(subscription.starts);
       // Nothing has been published since it began.
       if ((subscription.starts.get(this) ?? 0) >= end) continue;
       this.#ended.push({ subscription, end });
@@ -141,36 +142,37 @@ export class Dispatcher implements LogSource {
     }
   }
 
-  /** A session is gone; while the log cannot be read, nothing else would let go of it. */
+  /** Drops references to a closed session, which would otherwise leak while the log is unreadable. */
   forget(session: Session): void {
-    for (const [starts, subscriber] of this.#begun) if (subscriber === session) this.#begun.delete(starts);
+    for (const [starts, subscriber] of this.#started)
+      if (subscriber === session) this.#started.delete(starts);
     if (this.#ended.length === 0) return;
     this.#ended = this.#ended.filter(({ subscription }) => subscription.subscriber !== session);
   }
 
-  /** Whether a subscription that is no longer in the tree still waits for something. */
+  /** Whether an ended subscription still has records to receive. */
   get hasEnding(): boolean {
     return this.#ended.length > 0;
   }
 
-  /** A promise when it took long enough for others to have a turn: the rest of the range comes after that. */
-  #dispatch(range: RecordRange, follower: object): undefined | Promise<void> {
-    if (this.#closed || follower !== this.#follower) return undefined;
+  /** Dispatches a range. Returns a promise if it had to yield to the event loop before finishing. */
+  #dispatch(range: RecordRange, token: object): undefined | Promise<void> {
+    if (this.#closed || token !== this.#tailerToken) return undefined;
     const reader = this.#reader;
     reader.open(range);
     const tree = this.#tree;
-    const matched = tree.steps;
+    const initialSteps = tree.steps;
     let sent = 0;
     try {
       while (reader.next(this.#position)) {
         sent += this.#sendRecord();
         this.#position = reader.offset + 1;
-        if (sent + tree.steps - matched < STEPS_PER_TURN) continue;
+        if (sent + tree.steps - initialSteps < STEPS_PER_YIELD) continue;
         this.#isReferenced ||= reader.message.isReferenced;
-        return nextTurn().then(() => this.#dispatch(range, follower));
+        return nextTurn().then(() => this.#dispatch(range, token));
       }
     } catch (error) {
-      // What cannot be read now could not be read again either.
+      // Skip the range: decoding it again would fail the same way.
       this.#position = range.nextOffset;
       throw error;
     }
@@ -181,24 +183,28 @@ export class Dispatcher implements LogSource {
     return undefined;
   }
 
-  /** One record's fault is that record's: those behind it go on. @returns how many clients it was for. */
+  /** Returns the number of recipients. An error drops only this record. */
   #sendRecord(): number {
     try {
       return this.#send();
     } catch (error) {
       this.#counters.droppedFault++;
-      this.#hub.log.error('mqtt-delivery-failed', { ...this.#where(), offset: this.#reader.offset, error });
+      this.#hub.log.error('mqtt-delivery-failed', {
+        ...this.#logFields(),
+        offset: this.#reader.offset,
+        error,
+      });
       return 1;
     }
   }
 
-  /** From here on the tree tells everything. */
+  /** Clears subscription start and end offsets once the dispatcher has passed them all. */
   #settle(): void {
-    for (const [starts, subscriber] of this.#begun) {
-      // A session that is behind still needs it; it forgets it itself.
+    for (const [starts, subscriber] of this.#started) {
+      // A lagging session still needs its start offset and clears it later.
       if (!subscriber.lag?.covers(this)) starts.delete(this);
     }
-    this.#begun.clear();
+    this.#started.clear();
     this.#unsettledEnd = 0;
     if (this.#ended.length === 0) return;
     this.#ended = [];
@@ -222,30 +228,30 @@ export class Dispatcher implements LogSource {
     if (!this.#reader.deliver(session, delivery)) session.lag?.begin(this, offset);
   }
 
-  /** The slow way, while a subscription is younger than the record, or has ended since. */
+  /** Slow path for records that precede a subscription's start or end offset. */
   #deliveriesAt({ topic, delivers }: Match<Session>, offset: number): readonly Delivery<Session>[] {
     if (!delivers) return [];
-    const begun = this.#tree.match(topic).filter((subscription) => hasBegun(subscription, this, offset));
+    const started = this.#tree.match(topic).filter((subscription) => hasBegun(subscription, this, offset));
     const ended = this.#ended
       .filter(
         ({ subscription, end }) =>
           offset < end && hasBegun(subscription, this, offset) && matchesFilter(subscription.filter, topic),
       )
       .map(({ subscription }) => subscription);
-    return mergeSubscriptions([...begun, ...ended]);
+    return mergeSubscriptions([...started, ...ended]);
   }
 
   #skip(fromOffset: number, toOffset: number): void {
     this.#counters.droppedRetention += toOffset - fromOffset;
     this.#position = toOffset;
-    this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#where(), fromOffset, toOffset });
+    this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });
   }
 
   #report(refusal: string, message: string): void {
-    this.#hub.log.warn('mqtt-dispatcher-cannot-read', { ...this.#where(), refusal, message });
+    this.#hub.log.warn('mqtt-dispatcher-cannot-read', { ...this.#logFields(), refusal, message });
   }
 
-  #where(): object {
+  #logFields(): object {
     return { topic: this.partition.topic, partition: this.partition.partition };
   }
 }

@@ -1,4 +1,4 @@
-// The dispatchers of all partitions: there is one for each while anybody is subscribed to anything, and none otherwise.
+// Runs one dispatcher per partition while at least one subscription exists.
 import type { Partition, TopicView } from '../../port/index.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
@@ -10,9 +10,8 @@ import type { LogSource } from '../subscriptions/log-source.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
 
-/** What a session asks for; see packets/subscribe.ts. */
 export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
-  /** Where it begins in each partition; undefined = now. See replay.ts. */
+  /** Start offset per partition for a replay (see replay.ts); undefined starts at the end. */
   readonly from?: ReadonlyMap<Partition, number> | undefined;
 }
 
@@ -37,31 +36,31 @@ export class Dispatchers {
     });
   }
 
-  /** Memory that the subscriptions of all clients take, about. */
+  /** Estimated memory used by all subscriptions. */
   get heldBytes(): number {
     return this.#options.tree.heldBytes;
   }
 
-  /** All of one packet. One that a client has is replaced; a new one gets what is committed from now on. */
+  /** Adds or replaces the subscriptions of one SUBSCRIBE packet. */
   subscribe(requests: readonly NewSubscription[]): void {
     if (requests.length === 0) return;
     if (!this.#running) this.#start();
-    const begun: SessionSubscription[] = [];
+    const started: SessionSubscription[] = [];
     const replayed: [SessionSubscription, ReadonlyMap<Partition, number>][] = [];
     for (const { from, ...request } of requests) {
       const { subscriptions } = request.subscriber;
       const previous = from === undefined ? subscriptions.get(request.filter) : undefined;
       const added = { ...request, starts: previous?.starts ?? new Map() };
       if (from !== undefined) replayed.push([added, from]);
-      else if (!previous) begun.push(added);
+      else if (!previous) started.push(added);
       subscriptions.set(added.filter, added);
       this.#options.tree.set(added);
     }
-    for (const dispatcher of this.#dispatchers.values()) dispatcher.begin(begun);
+    for (const dispatcher of this.#dispatchers.values()) dispatcher.begin(started);
     for (const [added, from] of replayed) this.#replay(added, from);
   }
 
-  /** The session goes back for this subscription; its others begin where they are, and repeat nothing. */
+  /** Rewinds the session for one subscription. Its other subscriptions get start offsets, so they see no duplicates. */
   #replay(added: SessionSubscription, from: ReadonlyMap<Partition, number>): void {
     const { subscriber: session, starts } = added;
     for (const dispatcher of this.#dispatchers.values()) {
@@ -81,7 +80,7 @@ export class Dispatchers {
     session.lag?.resume();
   }
 
-  /** All of one packet. @returns for each filter whether there was such a subscription. */
+  /** Returns, for each filter, whether the subscription existed. */
   unsubscribe(session: Session, filters: readonly string[]): readonly boolean[] {
     const ended: SessionSubscription[] = [];
     const existed = filters.map((filter) => {
@@ -97,17 +96,17 @@ export class Dispatchers {
     return existed;
   }
 
-  /** Next offset of each partition that goes to a session; one that is not named is still to come from its start. */
+  /** Returns the session's next offset in each partition, omitting those at offset 0. */
   cursorsOf(session: Session): Place[] {
-    const places: Place[] = [];
+    const positions: Place[] = [];
     for (const dispatcher of this.#dispatchers.values()) {
       const offset = cursorOf(session, dispatcher);
-      if (offset > 0) places.push(placeOf(dispatcher, offset));
+      if (offset > 0) positions.push(placeOf(dispatcher, offset));
     }
-    return places;
+    return positions;
   }
 
-  /** The same for those who write down what has changed of it; see sessions/cursor-changes.ts. */
+  /** Returns a live view of the session's cursors for state-records/cursor-changes.ts. */
   cursorsFor(session: Session): CursorSources {
     const snapshots = this.#snapshots;
     const { clock } = this.#options.hub;
@@ -115,7 +114,7 @@ export class Dispatchers {
     return {
       all: this.#dispatchers,
       cursorOf: (source) => cursorOf(session, source),
-      sourceOf: (place) => this.sourceOf(place),
+      sourceOf: (position) => this.sourceOf(position),
       snapshot: () => snapshots.current(this.#dispatchers, clock.monotonic()),
       get latestSnapshot() {
         return snapshots.latest;
@@ -126,7 +125,7 @@ export class Dispatchers {
     };
   }
 
-  /** Subscriptions of a session, those that there are, and where they begin as far as that is ahead of its cursors. */
+  /** Returns the given subscriptions in stored form, with the start offsets that are still ahead of the cursors. */
   storedSubscriptions(session: Session, filters: readonly string[]): StoredSubscription[] {
     const stored: StoredSubscription[] = [];
     for (const name of filters) {
@@ -152,8 +151,8 @@ export class Dispatchers {
   }
 
   /**
-   * Subscriptions of an earlier connection go on where its cursors are, which the session's lag holds until it starts. A
-   * partition without a cursor is younger than that connection: all of it is news.
+   * Restores stored subscriptions at their cursors. Delivery is paused until `session.lag.start()`. A partition without
+   * a cursor is delivered from its beginning.
    */
   restore(session: Session, subscriptions: readonly StoredSubscription[], cursors: readonly Place[]): void {
     if (subscriptions.length === 0) return;
@@ -168,7 +167,7 @@ export class Dispatchers {
     const offsets = offsetsByPartition(cursors);
     for (const dispatcher of this.#dispatchers.values()) {
       const key = keyOf(dispatcher.partition);
-      // A log that is not flushed at each batch may have lost its end.
+      // A crash may have truncated a log that is not flushed after every batch.
       const cursor = Math.min(offsets.get(key) ?? 0, dispatcher.partition.logEndOffset);
       session.lag?.beginMissed(dispatcher, cursor);
       for (const [filter, starts] of startsOf) {
@@ -178,7 +177,7 @@ export class Dispatchers {
     }
   }
 
-  /** Where a place in the log is read for clients; undefined when its topic is gone. */
+  /** Returns the source for a topic-partition, or undefined if the topic was deleted. */
   sourceOf({ topicId, partition }: Pick<Place, 'topicId' | 'partition'>): LogSource | undefined {
     const handle = this.#options.hub.topics.getById(topicId)?.partitions[partition];
     if (handle === undefined) return undefined;
@@ -192,7 +191,6 @@ export class Dispatchers {
     };
   }
 
-  /** The session is gone: nothing is for it any more. */
   forget(session: Session): void {
     for (const filter of session.subscriptions.keys()) this.#options.tree.delete(filter, session);
     session.subscriptions.clear();
@@ -226,14 +224,14 @@ export class Dispatchers {
     this.#snapshots.forget();
   }
 
-  /** Of what is dispatched now: who catches up reads up to there, and further nothing may come for as long as a transaction lasts. */
+  /** The initial dispatcher position. It must be readable, or catch-up would stall on an open transaction. */
   #endOf(partition: Partition): number {
     return this.#options.mappings.visibilityOf(partition.topic) === 'lastStable'
       ? partition.lastStableOffset
       : partition.highWatermark;
   }
 
-  /** All of it is news to everybody who is subscribed. */
+  /** New partitions are delivered from their first record. */
   #startNewPartitions(topic: TopicView): void {
     if (topic.internal) return;
     for (const partition of topic.partitions) {
@@ -253,11 +251,11 @@ export class Dispatchers {
   }
 }
 
-/** Whether live or behind. */
+/** The session's next offset in a partition, whether live or lagging. */
 function cursorOf(session: Session, source: LogSource): number {
   return session.lag?.offsetOf(source) ?? source.position;
 }
 
-function offsetsByPartition(places: readonly Place[]): Map<string, number> {
-  return new Map(places.map((place) => [keyOf(place), place.offset]));
+function offsetsByPartition(positions: readonly Place[]): Map<string, number> {
+  return new Map(positions.map((position) => [keyOf(position), position.offset]));
 }

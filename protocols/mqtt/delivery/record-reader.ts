@@ -1,5 +1,5 @@
-// Steps through the records of a range and turns each into a message and the list of who gets it: what the
-// dispatcher and a session that catches up have in common.
+// Iterates over a range of records, decoding each into a message and its recipients. Used by live and catch-up
+// delivery.
 import type { Clock, Partition, RecordCursor, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { MessageView } from '../records/message-view.ts';
@@ -23,14 +23,14 @@ export class RecordReader implements Origin {
   readonly #counters: MqttCounters;
   #nowMs = 0;
   /**
-   * Of the record that was matched last: what it goes to, if that hangs on its attributes alone, and where they lie. Many
-   * records have those of the one before. Nothing is remembered beyond a range, whose memory is used again.
+   * The previous record's match, if it depends only on the attributes at `#lastStart`. Consecutive records often have
+   * identical attributes. Reset for each range, because range buffers are reused.
    */
   #last: Match<Session> | undefined;
   #lastStart = 0;
   #lastEnd = 0;
-  /** The record at hand is like it; that one was read. */
-  #isLikeLast = false;
+  /** The current record has the same attributes as the previous one. */
+  #sameAttributes = false;
   #isLastRead = false;
   #source: LogSource | undefined;
 
@@ -49,9 +49,9 @@ export class RecordReader implements Origin {
     return this.#cursor.timestampMs;
   }
 
-  /** Of the record that was matched last. */
+  /** The partition of the record last passed to `match`. */
   get source(): Partition {
-    return (this.#source as LogSource).partition; // it has been matched
+    return (this.#source as LogSource).partition;
   }
 
   get logSource(): LogSource | undefined {
@@ -69,12 +69,12 @@ export class RecordReader implements Origin {
     this.message.beginRange(range.bytes, range.end);
   }
 
-  /** The range is done with. What nothing of it leaves from is used again: fresh memory costs more than the copies. */
+  /** Releases the range's buffer for reuse, unless a payload in it was sent by reference. */
   close(range: RecordRange): void {
     if (!this.message.isReferenced) range.release?.();
   }
 
-  /** Next record at or behind `fromOffset` that was written by a client: markers of transactions are not. */
+  /** Advances to the next record at or after `fromOffset`, skipping control batches. */
   next(fromOffset: number): boolean {
     const cursor = this.#cursor;
     for (;;) {
@@ -87,15 +87,15 @@ export class RecordReader implements Origin {
     }
   }
 
-  /** Who is subscribed to the record's topic. */
+  /** Returns the subscribers of the current record's topic. */
   match(source: LogSource): Match<Session> {
     this.#source = source;
     const cursor = this.#cursor;
     const last = this.#last;
-    this.#isLikeLast = last !== undefined && this.#hasLastAttributes() && this.#topics.isCurrent(last);
+    this.#sameAttributes = last !== undefined && this.#hasLastAttributes() && this.#topics.isCurrent(last);
     this.#lastStart = cursor.attributesStart;
     this.#lastEnd = cursor.attributesEnd;
-    if (last !== undefined && this.#isLikeLast) return last;
+    if (last !== undefined && this.#sameAttributes) return last;
     const match = this.#topics.match(cursor, source.name);
     this.#last = cursor.headerCount === 0 && this.#topics.isByAttribute(cursor) ? match : undefined;
     this.#isLastRead = false;
@@ -111,7 +111,7 @@ export class RecordReader implements Origin {
     return true;
   }
 
-  /** Reads the record as a message. False when it has expired: nobody gets it (section 3.3.2.3.3). */
+  /** Decodes the record into `message`. Returns false if it has expired (section 3.3.2.3.3). */
   read(match: Match<Session>): boolean {
     this.#read(match);
     if (this.message.remainingMs > 0) return true;
@@ -119,7 +119,7 @@ export class RecordReader implements Origin {
     return false;
   }
 
-  /** @returns false when the session cannot take it now and must not lose it. */
+  /** Returns false if the session is blocked and the record must be retried. */
   deliver(session: Session, delivery: Delivery<Session>): boolean {
     const message = this.message;
     let effective: Delivery<Session> | null | undefined = delivery;
@@ -129,7 +129,7 @@ export class RecordReader implements Origin {
     return session.deliver(message, effective, this);
   }
 
-  /** Reads the record as a message whose exchange has begun: an expiry does not count any more. */
+  /** Decodes an in-flight message for resending. Message expiry no longer applies. */
   readAgain(match: Match<Session>, withProperties: boolean): MessageView {
     this.#read(match);
     if (withProperties) this.message.buildProperties(this.#cursor);
@@ -137,7 +137,7 @@ export class RecordReader implements Origin {
   }
 
   #read({ encodedTopic, foreignQos, ignoresRetain }: Match<Session>): void {
-    if (this.#isLikeLast && this.#isLastRead && this.message.readLike(this.#cursor)) return;
+    if (this.#sameAttributes && this.#isLastRead && this.message.readLike(this.#cursor)) return;
     this.#isLastRead = true;
     this.message.read(this.#cursor, encodedTopic, this.#nowMs, foreignQos);
     if (ignoresRetain) this.message.retain = false;

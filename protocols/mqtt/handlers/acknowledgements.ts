@@ -1,4 +1,4 @@
-// PUBACK, PUBREC, PUBREL and PUBCOMP (sections 3.4 to 3.7): the client's half of the exchanges at QoS 1 and 2.
+// PUBACK, PUBREC, PUBREL and PUBCOMP from a client (sections 3.4 to 3.7).
 import type { PacketHandler } from '../client.ts';
 import { readAcknowledgement } from '../packets/acknowledgement.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';

@@ -1,6 +1,4 @@
-// CONNECT (section 3.1) and its answer. A client that has no session that outlives its connection, and wants none, is
-// answered at once; else CONNACK waits until what it says is on disk. What CONNACK does not say to a v5 client is what
-// the protocol takes for granted.
+// CONNECT (section 3.1) and CONNACK. If a persistent session is involved, CONNACK waits until its state is on disk.
 
 import type { Accepted, Client, Context } from '../client.ts';
 import { principalOf, retainedSurroundings } from '../client.ts';
@@ -22,7 +20,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { unwelcomeError } from '../transports/rejection.ts';
 
-/** Keep alive is one and a half times what the client says [MQTT-3.1.2-22]. */
+/** The timeout is 1.5 times the client's Keep Alive [MQTT-3.1.2-22]. */
 const KEEP_ALIVE_MS_PER_SECOND = 1500;
 
 export function handleConnect(
@@ -34,51 +32,50 @@ export function handleConnect(
   end: number,
 ): undefined | Promise<void> {
   const progress: ConnectProgress = { version: undefined, packetBytesMax: Number.MAX_SAFE_INTEGER };
-  const refuse = (error: unknown): void => {
+  const reject = (error: unknown): void => {
     if (!(error instanceof MqttError)) throw error;
-    client.refuse(refusalOf(error, progress), error.message);
+    client.refuse(encodeRejection(error, progress), error.message);
   };
   try {
     const packet = readConnect(bytes, start, end, progress);
     if (!flagsAreLegal(firstByte, packet.version))
-      throw malformed('CONNECT with reserved flags [MQTT-2.1.3-1]');
+      throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
     const { hooks } = client.context;
     if (hooks.preConnect !== undefined || hooks.authenticate !== undefined) {
-      return admit(client, packet)
+      return runConnectHooks(client, packet)
         .then((principal) =>
           client.isAwaitingConnect ? accept(client, callbacks, packet, principal) : undefined,
         )
-        .catch(refuse);
+        .catch(reject);
     }
-    return accept(client, callbacks, packet, undefined)?.catch(refuse);
+    return accept(client, callbacks, packet, undefined)?.catch(reject);
   } catch (error) {
-    refuse(error);
+    reject(error);
     return undefined;
   }
 }
 
-/** Asks the policy. @returns the name of the principal, if the policy gives one. */
-async function admit(client: Client, packet: ConnectPacket): Promise<string | undefined> {
+/** Runs the `preConnect` and `authenticate` hooks. Returns the principal name, if they provide one. */
+async function runConnectHooks(client: Client, packet: ConnectPacket): Promise<string | undefined> {
   const { hooks, counters } = client.context;
   const { listener, remoteAddress } = client;
-  const who = { clientId: packet.clientId, listener, remoteAddress };
-  const refusal = await hooks.preConnect?.(who, packet);
-  const identity = refusal === undefined ? await hooks.authenticate?.(who, packet) : { refusal };
+  const hookClient = { clientId: packet.clientId, listener, remoteAddress };
+  const refusal = await hooks.preConnect?.(hookClient, packet);
+  const identity = refusal === undefined ? await hooks.authenticate?.(hookClient, packet) : { refusal };
   if (identity?.refusal === undefined) return identity?.principal;
   counters.hookRefusals++;
-  throw new MqttError('policy', identity.refusal, 'The client may not connect');
+  throw new MqttError('policy', identity.refusal, "Connection denied by the server's access policy");
 }
 
-/** What a connection does when its publishes are answered; see publish-flow.ts. */
 export type PublishCallbacks = Pick<
   ConstructorParameters<typeof PublishFlow>[0],
   'onProgress' | 'onUnanswerable' | 'onRefused'
 >;
 
-/** Undefined = the connection is closed without a word: below version 5 most errors have no return code. */
-function refusalOf(error: MqttError, { version, packetBytesMax }: ConnectProgress): Buffer | undefined {
-  // In the form of 3.1.1, which a client of any version can read [MQTT-3.1.2-2].
+/** Encodes the CONNACK for an error. Returns undefined if there is none: MQTT 3 has no return code for most errors. */
+function encodeRejection(error: MqttError, { version, packetBytesMax }: ConnectProgress): Buffer | undefined {
+  // Use the 3.1.1 format, which clients of every version can read [MQTT-3.1.2-2].
   if (error instanceof UnsupportedVersion) {
     return encodeConnack(4, CONNACK_3.UNACCEPTABLE_PROTOCOL_VERSION, false);
   }
@@ -91,7 +88,7 @@ function refusalOf(error: MqttError, { version, packetBytesMax }: ConnectProgres
   return version === undefined || code === undefined ? undefined : encodeConnack(version, code, false);
 }
 
-/** What versions below 5 have a return code for. */
+/** MQTT 3 return codes by MQTT 5 reason code. */
 const RETURN_CODE_3: ReadonlyMap<number, number> = new Map([
   [REASON.CLIENT_IDENTIFIER_NOT_VALID, CONNACK_3.IDENTIFIER_REJECTED],
   [REASON.SERVER_UNAVAILABLE, CONNACK_3.SERVER_UNAVAILABLE],
@@ -105,25 +102,29 @@ const RETURN_CODE_3: ReadonlyMap<number, number> = new Map([
 function checkPacket({ context, unwelcome }: Client, packet: ConnectPacket): void {
   const { version, clientId, will } = packet;
   if (unwelcome !== undefined) throw unwelcomeError(unwelcome, context.counters);
-  // [MQTT-3.1.3-8] of 3.1.1; 3.1 knows no empty identifier.
+  // [MQTT-3.1.3-8] in 3.1.1. MQTT 3.1 never allows an empty client ID.
   if (clientId === '' && (version === 3 || (version === 4 && !packet.clean))) {
-    throw badClientId('An empty client identifier');
+    throw badClientId('An empty client ID requires MQTT 5, or 3.1.1 with a clean session');
   }
   if (Buffer.byteLength(clientId) > context.options.clientIdBytesMax) {
-    throw badClientId(`A client identifier of more than ${context.options.clientIdBytesMax} bytes`);
+    throw badClientId(`Client ID exceeds ${context.options.clientIdBytesMax} bytes`);
   }
   if (packet.authenticationMethod !== undefined) {
-    throw new MqttError('authentication', REASON.BAD_AUTHENTICATION_METHOD, 'There is no such method');
+    throw new MqttError(
+      'authentication',
+      REASON.BAD_AUTHENTICATION_METHOD,
+      'Enhanced authentication is not supported',
+    );
   }
   if (will === undefined) return;
   if (isReservedTopic(will.topic)) {
-    throw new MqttError('topic-name', REASON.TOPIC_NAME_INVALID, 'Nobody publishes to the will topic');
+    throw new MqttError('topic-name', REASON.TOPIC_NAME_INVALID, 'Will topic is reserved');
   }
   const { userPropertiesMax, userPropertyBytesMax } = context.options;
   const { userPropertyCount, userPropertyBytes } = will.properties;
   if (userPropertyCount > userPropertiesMax || userPropertyBytes > userPropertyBytesMax) {
     context.counters.userPropertiesRefused++;
-    throw new MqttError('user-properties', REASON.QUOTA_EXCEEDED, 'The will has too many user properties');
+    throw new MqttError('user-properties', REASON.QUOTA_EXCEEDED, 'Will user properties exceed the limit');
   }
 }
 
@@ -131,15 +132,17 @@ function badClientId(message: string): MqttError {
   return new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, message);
 }
 
-/** How long a session may outlive its connection. */
-export function grantedExpirySeconds(askedSeconds: number, { sessionExpiryMaxSeconds }: MqttOptions): number {
-  return Math.min(askedSeconds, sessionExpiryMaxSeconds);
+export function grantedExpirySeconds(
+  requestedSeconds: number,
+  { sessionExpiryMaxSeconds }: MqttOptions,
+): number {
+  return Math.min(requestedSeconds, sessionExpiryMaxSeconds);
 }
 
-/** Below version 5 a session lasts as long as it may, or as long as its connection (3.1.1 section 3.1.2.4). */
+/** An MQTT 3 session ends with its connection if clean, and otherwise gets the maximum (3.1.1 section 3.1.2.4). */
 function expiryOf({ version, clean, sessionExpirySeconds }: ConnectPacket, options: MqttOptions): number {
-  const askedSeconds = version === 5 ? sessionExpirySeconds : clean ? 0 : NEVER_EXPIRES;
-  return grantedExpirySeconds(askedSeconds, options);
+  const requestedSeconds = version === 5 ? sessionExpirySeconds : clean ? 0 : NEVER_EXPIRES;
+  return grantedExpirySeconds(requestedSeconds, options);
 }
 
 function accept(
@@ -150,7 +153,7 @@ function accept(
 ): undefined | Promise<void> {
   const { context } = client;
   const clientId = packet.clientId === '' ? `auto-${context.hub.random.uuid()}` : packet.clientId;
-  const connect: Connecting = {
+  const connect: ConnectAttempt = {
     client,
     callbacks,
     packet,
@@ -161,49 +164,49 @@ function accept(
   if (connect.expirySeconds === 0 && context.sessions.isUnknown(clientId)) {
     // [MQTT-3.1.4-3]
     context.clients.get(clientId)?.takeOver();
-    if (checkConnack(connect)) welcome(connect, undefined, false);
+    if (checkConnack(connect)) completeConnect(connect, undefined, false);
     return undefined;
   }
-  return context.sessions.exclusively(clientId, () => acceptDurably(connect));
+  return context.sessions.exclusively(clientId, () => acceptPersistent(connect));
 }
 
-interface Connecting {
+interface ConnectAttempt {
   readonly client: Client;
   readonly callbacks: PublishCallbacks;
   readonly packet: ConnectPacket;
   readonly clientId: string;
-  /** Undefined = nobody in particular. */
+  /** Undefined for an anonymous client. */
   readonly principal: string | undefined;
   readonly expirySeconds: number;
 }
 
-/** A client identifier that has a session which outlives connections, or is to have one. */
-async function acceptDurably(connect: Connecting): Promise<void> {
+/** Accepts a client that has or requests a persistent session. */
+async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   const { client, packet, clientId, expirySeconds } = connect;
   const { clients, sessions } = client.context;
-  if (!sessions.isServing(clientId)) throw unavailable('The state of sessions cannot be read');
+  if (!sessions.isServing(clientId)) throw unavailable('Session state is unavailable');
   clients.get(clientId)?.takeOver();
   await sessions.detached(clientId);
-  // CONNACK too large: what the client has is left as it is.
+  // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
   if (!client.isAwaitingConnect || !checkConnack(connect)) return;
   const refused = packet.clean ? undefined : await sessions.tail.give(clientId);
   if (refused !== undefined) throw unavailable(refused.message);
-  const earlier = await sessions.load(clientId);
-  const resumed = packet.clean ? undefined : earlier;
-  if (earlier !== undefined && resumed === undefined && (await sessions.end(clientId)) !== undefined) {
-    throw unavailable('The session before cannot be ended');
+  const previous = await sessions.load(clientId);
+  const resumed = packet.clean ? undefined : previous;
+  if (previous !== undefined && resumed === undefined && (await sessions.end(clientId)) !== undefined) {
+    throw unavailable('The previous session could not be discarded');
   }
   if (!client.isAwaitingConnect) return;
   if (expirySeconds === 0 && resumed === undefined) {
-    welcome(connect, undefined, false);
+    completeConnect(connect, undefined, false);
     return;
   }
-  if (earlier === undefined && sessions.isFull) {
-    throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'There are as many sessions as there may be');
+  if (previous === undefined && sessions.isFull) {
+    throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
   const records = await sessions.begin(clientId, { expirySeconds, will: storedWillOf(connect) }, resumed);
   if ('refused' in records) throw unavailable(records.message);
-  if (client.isAwaitingConnect) welcome(connect, records, resumed !== undefined);
+  if (client.isAwaitingConnect) completeConnect(connect, records, resumed !== undefined);
   else await sessions.leave(clientId, records);
 }
 
@@ -211,7 +214,7 @@ function unavailable(message: string): MqttError {
   return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
 }
 
-function storedWillOf({ client, packet, principal }: Connecting): StoredWill | undefined {
+function storedWillOf({ client, packet, principal }: ConnectAttempt): StoredWill | undefined {
   const { will } = packet;
   if (will === undefined) return undefined;
   const { topic, payload, qos, retain, bytes } = will;
@@ -226,22 +229,29 @@ function storedWillOf({ client, packet, principal }: Connecting): StoredWill | u
   };
 }
 
-/** 3.1 has no flag for it. */
-function encodeAccepted({ client, packet, clientId, expirySeconds }: Connecting, isPresent: boolean): Buffer {
+/** MQTT 3.1 has no Session Present flag. */
+function encodeAccepted(
+  { client, packet, clientId, expirySeconds }: ConnectAttempt,
+  isPresent: boolean,
+): Buffer {
   const properties = capabilities(client.context, packet, clientId, expirySeconds);
   return encodeConnack(packet.version, REASON.SUCCESS, isPresent && packet.version > 3, properties);
 }
 
-/** False when the client cannot be told that it is welcome. */
-function checkConnack(connect: Connecting): boolean {
+/** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
+function checkConnack(connect: ConnectAttempt): boolean {
   const { client, packet } = connect;
   if (encodeAccepted(connect, false).length <= packet.packetBytesMax) return true;
   client.refuse(undefined, 'CONNACK is larger than the Maximum Packet Size [MQTT-3.1.2-24]');
   return false;
 }
 
-/** @param isPresent whether the client has been told by an earlier CONNACK what is in the records [MQTT-3.2.2-3] */
-function welcome(connect: Connecting, records: StoredRecords | undefined, isPresent: boolean): void {
+/** Sends CONNACK and starts the session. `isPresent` is the Session Present flag [MQTT-3.2.2-3]. */
+function completeConnect(
+  connect: ConnectAttempt,
+  records: StoredRecords | undefined,
+  isPresent: boolean,
+): void {
   const { client } = connect;
   client.context.counters.sent[PACKET_TYPE.CONNACK]!++;
   client.output.write(encodeAccepted(connect, isPresent));
@@ -276,12 +286,12 @@ function capabilities(
   };
 }
 
-/** What a client may begin its response topics with (section 4.10.1): its own, as far as that can be a topic name. */
+/** The client's response topic prefix (section 4.10.1). */
 function responseInformationOf(clientId: string): string {
   return `response/${clientId.replaceAll(/[+#/]/g, '_')}/`;
 }
 
-/** A v5 client that asks for more than the maximum is told it; older ones cannot be told, and keep their own. */
+/** Caps Keep Alive for MQTT 5 clients. MQTT 3 has no Server Keep Alive, so those clients keep their value. */
 function effectiveKeepAlive(
   { options }: Context,
   { version, keepAliveSeconds }: ConnectPacket,
@@ -292,9 +302,9 @@ function effectiveKeepAlive(
   return { keepAliveSeconds: maximum, keepAliveMaxSeconds: maximum };
 }
 
-function newSession({ client, callbacks, packet, clientId, principal }: Connecting): Accepted {
+function newSession({ client, callbacks, packet, clientId, principal }: ConnectAttempt): Accepted {
   const { context, listener, remoteAddress } = client;
-  const who = { clientId, listener, remoteAddress };
+  const hookClient = { clientId, listener, remoteAddress };
   const { hub, options, counters } = context;
   const { keepAliveSeconds } = effectiveKeepAlive(context, packet);
   const session = new Session({
@@ -312,7 +322,7 @@ function newSession({ client, callbacks, packet, clientId, principal }: Connecti
     wantsProblemInformation: packet.wantsProblemInformation,
     topicAliasMaximum: packet.topicAliasMaximum,
     ...(context.hooks.authorizeForward && {
-      mayForward: (topic) => context.hooks.authorizeForward?.(who, topic) !== false,
+      mayForward: (topic) => context.hooks.authorizeForward?.(hookClient, topic) !== false,
     }),
   });
   session.lag = new CatchUp(session, {

@@ -13,13 +13,15 @@ export const disconnectHandler: PacketHandler = {
     const packet = readDisconnect(bytes, start, end, client.session.version);
     const { sessionExpirySeconds } = packet;
     if ((sessionExpirySeconds ?? 0) > 0 && !client.sessionExpiryAsked) {
-      throw protocolError('DISCONNECT with a session expiry where CONNECT had none (section 3.14.2.2.2)');
+      throw protocolError(
+        'DISCONNECT cannot set a session expiry if it was 0 in CONNECT (section 3.14.2.2.2)',
+      );
     }
     const { durable } = client.session;
     if (durable !== undefined && sessionExpirySeconds !== undefined) {
       durable.expirySeconds = grantedExpirySeconds(sessionExpirySeconds, client.context.options);
     }
-    // Only reason code 0x00 takes the will back [MQTT-3.14.4-3].
+    // Only reason code 0x00 discards the will [MQTT-3.14.4-3].
     client.leave(packet.reasonCode !== REASON.SUCCESS);
     return undefined;
   },

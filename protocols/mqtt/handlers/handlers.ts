@@ -1,4 +1,4 @@
-// All packets that a connected client may send, in the order of their types. CONNECT comes once and first, see connect.ts.
+// Handlers for the packets that a connected client may send. CONNECT is handled separately, in connect.ts.
 import type { PacketHandler } from '../client.ts';
 import { pubackHandler, pubcompHandler, pubrecHandler, pubrelHandler } from './acknowledgements.ts';
 import { authHandler } from './auth.ts';

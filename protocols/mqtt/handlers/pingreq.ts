@@ -8,7 +8,7 @@ export const pingreqHandler: PacketHandler = {
   type: PACKET_TYPE.PINGREQ,
   name: 'PINGREQ',
   handle({ output, context }, _firstByte, _bytes, start, end) {
-    if (start !== end) throw malformed('PINGREQ has no body');
+    if (start !== end) throw malformed('PINGREQ must not have a body');
     context.counters.sent[PACKET_TYPE.PINGRESP]!++;
     output.write(PINGRESP);
     return undefined;

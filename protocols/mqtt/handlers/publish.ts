@@ -1,7 +1,7 @@
-// PUBLISH (section 3.3): from a client's packet to a record in the log, and its answer when the record is durable.
+// PUBLISH (section 3.3): appends the message to the log and acknowledges it once it is durable.
 //
-// Nothing here waits, with one exception: a topic that does not exist yet. Then the packet is put back and the
-// connection reads no further until the topic is there, so two publishes of one client never change their order.
+// The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
+// connection stops reading, so a client's publishes are never reordered.
 import type { Published, Refused } from '../../port/index.ts';
 import type { ConnectedClient, Handled, PacketHandler } from '../client.ts';
 import { hookClientOf } from '../client.ts';
@@ -17,11 +17,11 @@ import { REASON, REFUSAL_REASON } from '../reason-codes.ts';
 import { RecordFill } from '../records/record-fill.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 
-/** Topics of one client whose attributes are kept encoded, and how long they may be. */
-const ATTRIBUTES_KEPT_MAX = 256;
-const KEPT_TOPIC_BYTES_MAX = 256;
+/** Limits of the per-client cache of encoded attributes. */
+const CACHED_TOPICS_MAX = 256;
+const CACHED_TOPIC_BYTES_MAX = 256;
 
-// Reused from packet to packet: a PUBLISH is handled before anything else happens.
+// Reused across packets, which is safe because handling is synchronous.
 const bounds: PublishBounds = publishBounds();
 const properties = new MessageProperties();
 const record = new RecordFill();
@@ -35,20 +35,20 @@ export const publishHandler: PacketHandler = {
     readPublish(bounds, firstByte, bytes, start, end, version);
     if (version === 5) properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PLACE.PUBLISH);
     const route =
-      version === 5 && properties.topicAlias >= 0 ? aliased(client, bytes) : routeOf(client, bytes);
-    if (bounds.qos === 2 && isRepeated(client)) return undefined;
-    const refusal = route.refusal || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
+      version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : routeOf(client, bytes);
+    if (bounds.qos === 2 && isDuplicate(client)) return undefined;
+    const rejection = route.refusal || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
     if (route.refusal !== 0) client.context.counters.topicsRefused++;
-    if (refusal !== 0) return refuse(client, refusal, `nobody publishes to ${route.key}`);
+    if (rejection !== 0) return reject(client, rejection, `Publishing to "${route.key}" is not allowed`);
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client)) return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
     const partition = route.partition();
     if (partition === undefined) return awaitTopic(client, route);
     if (end - start > route.messageBytesMax) {
-      return refuse(
+      return reject(
         client,
         REFUSAL_REASON['too-large'],
-        `larger than max.message.bytes of ${route.kafkaTopic}`,
+        `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`,
       );
     }
     if (bounds.qos === 2 && client.session.durable !== undefined) {
@@ -62,8 +62,9 @@ export const publishHandler: PacketHandler = {
       const topic = route.key.toString('utf8');
       const { retained } = client.context;
       const retainedLength = payloadLength + bounds.propertiesEnd - bounds.propertiesStart;
-      const retainRefusal = retained.refusalOf(topic, retainedLength, payloadLength === 0);
-      if (retainRefusal !== 0) return refuse(client, retainRefusal, `no more retained messages: ${topic}`);
+      const retainRejection = retained.refusalOf(topic, retainedLength, payloadLength === 0);
+      if (retainRejection !== 0)
+        return reject(client, retainRejection, `Retained message limit exceeded for "${topic}"`);
       fillFrom(client, route, bytes);
       stored = retained.publish(topic, partition, record.fill);
     } else {
@@ -74,7 +75,7 @@ export const publishHandler: PacketHandler = {
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.receiving(bounds.packetId, partition, record.offset);
     client.publishes.add(stored, bounds.qos, bounds.packetId, payloadLength);
-    if (client.context.hooks.published !== undefined) announce(client, route, stored);
+    if (client.context.hooks.published !== undefined) callPublishedHook(client, route, stored);
     return undefined;
   },
 };
@@ -86,20 +87,24 @@ function hasTooManyProperties(client: ConnectedClient): boolean {
     return false;
   }
   counters.userPropertiesRefused++;
-  refuse(client, REASON.QUOTA_EXCEEDED, 'more user properties than there may be');
+  reject(client, REASON.QUOTA_EXCEEDED, 'User properties exceed the count or size limit');
   return true;
 }
 
 function isAuthorized(client: ConnectedClient, route: Route): boolean {
   const { hooks, counters } = client.context;
-  const verdict = hooks.authorizePublish?.(hookClientOf(client), hookPublishOf(route));
-  if (verdict === undefined) return true;
+  const reasonCode = hooks.authorizePublish?.(hookClientOf(client), hookPublishOf(route));
+  if (reasonCode === undefined) return true;
   counters.hookRefusals++;
-  refuse(client, verdict, `a policy refuses ${route.key}`);
+  reject(client, reasonCode, `Publishing to "${route.key}" is denied by the access policy`);
   return false;
 }
 
-function announce(client: ConnectedClient, route: Route, stored: Promise<Published | Refused>): void {
+function callPublishedHook(
+  client: ConnectedClient,
+  route: Route,
+  stored: Promise<Published | Refused>,
+): void {
   const publish = hookPublishOf(route);
   void stored.then((result) => {
     if (result.refused === undefined) client.context.hooks.published?.(hookClientOf(client), publish);
@@ -115,16 +120,16 @@ function routeOf({ context, session, ownRoutes }: ConnectedClient, bytes: Buffer
   return route.namesClient ? route.ofClient(ownRoutes, session.clientId) : route;
 }
 
-/** A topic alias is given to a topic, or stands for one (section 3.3.2.3.4). */
-function aliased(client: ConnectedClient, bytes: Buffer): Route {
+/** Sets or resolves a topic alias (section 3.3.2.3.4). */
+function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
   const alias = properties.topicAlias;
   // [MQTT-3.3.2-8] [MQTT-3.3.2-9]
   if (alias === 0 || alias > client.context.options.topicAliasMaximum) {
-    throw new MqttError('topic-alias', REASON.TOPIC_ALIAS_INVALID, `There is no topic alias ${alias}`);
+    throw new MqttError('topic-alias', REASON.TOPIC_ALIAS_INVALID, `Topic alias ${alias} is out of range`);
   }
   if (bounds.topicEnd === bounds.topicStart) {
     const known = client.aliases.get(alias);
-    if (known === undefined) throw protocolError(`Nothing has been given the topic alias ${alias}`);
+    if (known === undefined) throw protocolError(`Topic alias ${alias} has not been set`);
     return known;
   }
   const route = routeOf(client, bytes);
@@ -132,8 +137,8 @@ function aliased(client: ConnectedClient, bytes: Buffer): Route {
   return route;
 }
 
-/** A packet identifier decides, not DUP: until PUBREL it is the same message [MQTT-4.3.3-10]. */
-function isRepeated({ session, publishes, context }: ConnectedClient): boolean {
+/** Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. */
+function isDuplicate({ session, publishes, context }: ConnectedClient): boolean {
   if (session.received.has(bounds.packetId)) {
     publishes.repeat(bounds.packetId);
     return true;
@@ -142,7 +147,7 @@ function isRepeated({ session, publishes, context }: ConnectedClient): boolean {
     throw new MqttError(
       'receive-maximum',
       REASON.RECEIVE_MAXIMUM_EXCEEDED,
-      'More than Receive Maximum publishes are not released [MQTT-3.3.4-9]',
+      'Unreleased QoS 2 publishes exceed Receive Maximum [MQTT-3.3.4-9]',
     );
   }
   return false;
@@ -152,21 +157,21 @@ function mayWrite({ session, context }: ConnectedClient, route: Route): boolean 
   return context.hub.access.allows(session.principal, 'write', 'topic', route.kafkaTopic);
 }
 
-function refuse(client: ConnectedClient, reasonCode: number, message: string): undefined {
+function reject(client: ConnectedClient, reasonCode: number, message: string): undefined {
   client.publishes.refuse(reasonCode, message, bounds.qos, bounds.packetId);
 }
 
-/** Makes the topic; the packet comes again when that has succeeded or failed. */
+/** Creates the topic. The packet is handled again once creation has succeeded or failed. */
 function awaitTopic(client: ConnectedClient, route: Route): Handled {
   const { hub } = client.context;
   const error = client.topicError;
   client.topicError = undefined;
-  if (error !== undefined) return refuse(client, REFUSAL_REASON[error.error], error.message);
+  if (error !== undefined) return reject(client, REFUSAL_REASON[error.error], error.message);
   if (!hub.access.allows(client.session.principal, 'create', 'topic', route.kafkaTopic)) {
-    return refuse(client, REASON.NOT_AUTHORIZED, `${route.kafkaTopic} does not exist`);
+    return reject(client, REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
-  return hub.topics.ensure(route.kafkaTopic).then((made) => {
-    if ('error' in made) client.topicError = made;
+  return hub.topics.ensure(route.kafkaTopic).then((result) => {
+    if ('error' in result) client.topicError = result;
   });
 }
 
@@ -192,20 +197,20 @@ function attributesOf({ session }: ConnectedClient, route: Route) {
   return { topic: route.key, clientId: session.clientIdBytes, qos, retain, packetId, sessionNumber };
 }
 
-/** Of a publish without properties of its own: the same every time but for the packet identifier. */
+/** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
 function plainAttributes(client: ConnectedClient, route: Route): Uint8Array {
-  if (route.key.length > KEPT_TOPIC_BYTES_MAX) return encodeAttributes(attributesOf(client, route));
-  const form = bounds.qos + (bounds.retain ? 3 : 0);
-  const forms = client.attributes.get(route) ?? keepAttributes(client, route);
-  const kept = forms[form] ?? encodeAttributes(attributesOf(client, route));
-  forms[form] = kept;
-  if (bounds.qos === 2) patchPacketId(kept, bounds.packetId);
-  return kept;
+  if (route.key.length > CACHED_TOPIC_BYTES_MAX) return encodeAttributes(attributesOf(client, route));
+  const variant = bounds.qos + (bounds.retain ? 3 : 0);
+  const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
+  const cached = variants[variant] ?? encodeAttributes(attributesOf(client, route));
+  variants[variant] = cached;
+  if (bounds.qos === 2) patchPacketId(cached, bounds.packetId);
+  return cached;
 }
 
-function keepAttributes({ attributes }: ConnectedClient, route: Route): (Uint8Array | undefined)[] {
-  if (attributes.size >= ATTRIBUTES_KEPT_MAX) attributes.clear();
-  const forms: (Uint8Array | undefined)[] = [];
-  attributes.set(route, forms);
-  return forms;
+function addCacheEntry({ attributes }: ConnectedClient, route: Route): (Uint8Array | undefined)[] {
+  if (attributes.size >= CACHED_TOPICS_MAX) attributes.clear();
+  const variants: (Uint8Array | undefined)[] = [];
+  attributes.set(route, variants);
+  return variants;
 }

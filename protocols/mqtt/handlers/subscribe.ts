@@ -1,5 +1,5 @@
-// SUBSCRIBE (section 3.8). A subscription starts now: what was committed before this packet was handled is not for it,
-// and nothing that is committed after it is missed.
+// SUBSCRIBE (section 3.8). Unless it requests a replay, a subscription receives exactly the records that become
+// readable after this packet is handled.
 import type { Partition, Refused } from '../../port/index.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
 import { hookClientOf, retainedSurroundings } from '../client.ts';
@@ -24,7 +24,7 @@ export const subscribeHandler: PacketHandler = {
   handle(client, _firstByte, bytes, start, end) {
     const { session } = client;
     const packet = readReplays(readSubscribe(bytes, start, end, session.version));
-    // All of them before the first takes effect: a packet that ends the connection does nothing else.
+    // Validate every filter first, so that an invalid packet has no partial effect.
     for (const request of packet.requests) checkRequest(request);
     const preparing = prepare(client, packet);
     if (preparing !== undefined) return preparing;
@@ -45,7 +45,7 @@ export const subscribeHandler: PacketHandler = {
   },
 };
 
-/** A filter, and from where on its history is asked for. */
+/** A filter and its optional replay start. */
 interface Request extends SubscriptionRequest {
   readonly from: string | undefined;
 }
@@ -62,16 +62,16 @@ function readReplays(packet: SubscribePacket): Packet {
   return { ...packet, requests };
 }
 
-/** What the packet at hand had to wait for. */
+/** Results of the asynchronous work for the deferred packet. */
 interface Prepared {
-  /** By what was asked; undefined = they cannot be found. */
+  /** Start offsets by replay start; undefined if the lookup failed. */
   readonly offsets: ReadonlyMap<string, ReadonlyMap<Partition, number> | undefined>;
-  /** Shared filters that could not be stored, and why. */
+  /** Storage errors by shared filter. */
   readonly refused: ReadonlyMap<string, Refused>;
 }
 const prepared = new WeakMap<ConnectedClient, Prepared>();
 
-/** Offsets of a time are found in the logs, and groups are on disk before SUBACK: the packet comes again then. */
+/** Defers the packet to look up replay offsets and to store shared groups, which must be on disk before SUBACK. */
 function prepare(client: ConnectedClient, { requests }: Packet): undefined | Promise<void> {
   if (prepared.has(client)) return undefined;
   const { hub, shared } = client.context;
@@ -93,31 +93,33 @@ function prepare(client: ConnectedClient, { requests }: Packet): undefined | Pro
     return [from, offsets] as const;
   });
   return Promise.all([Promise.all(searches), Promise.all(groups)]).then(([found, stored]) => {
-    const refused = stored.flatMap(([filter, why]) => (why === undefined ? [] : [[filter, why] as const]));
+    const refused = stored.flatMap(([filter, error]) =>
+      error === undefined ? [] : [[filter, error] as const],
+    );
     prepared.set(client, { offsets: new Map(found), refused: new Map(refused) });
   });
 }
 
-/** What section 3.9.3 has for a kind of subscription that is not to be had here. */
+/** The closest reason code in section 3.9.3 to "unsupported kind of subscription". */
 const REPLAY_FORBIDDEN = REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED;
 
-/** In words, where the client wants them and takes a packet of the size [MQTT-3.9.2-1]. */
+/** Adds a reason string if the client wants one and it fits the Maximum Packet Size [MQTT-3.9.2-1]. */
 function subackOf(session: Session, packetId: number, codes: readonly number[]): Buffer {
   const failure = codes.find(isFailure);
-  const reason = failure === undefined || !session.wantsReasons ? undefined : REFUSED_BECAUSE[failure];
+  const reason = failure === undefined || !session.wantsReasons ? undefined : REASON_STRINGS[failure];
   const packet = encodeSuback(session.version, packetId, codes, reason);
   return packet.length <= session.packetBytesMax ? packet : encodeSuback(session.version, packetId, codes);
 }
 
-const REFUSED_BECAUSE: Readonly<Record<number, string>> = {
-  [REASON.IMPLEMENTATION_SPECIFIC_ERROR]: 'The history or the group that was asked for is not to be had',
-  [REASON.NOT_AUTHORIZED]: 'The policy forbids it',
-  [REASON.TOPIC_FILTER_INVALID]: 'A filter beyond the limits of levels, bytes or wildcards',
-  [REASON.QUOTA_EXCEEDED]: 'There are as many subscriptions as there may be',
-  [REPLAY_FORBIDDEN]: 'The history of these topics, or of a group, may not be asked for',
+const REASON_STRINGS: Readonly<Record<number, string>> = {
+  [REASON.IMPLEMENTATION_SPECIFIC_ERROR]: 'Invalid replay start, or a storage error',
+  [REASON.NOT_AUTHORIZED]: 'Not authorized to subscribe',
+  [REASON.TOPIC_FILTER_INVALID]: 'Topic filter exceeds the level, length or wildcard limit',
+  [REASON.QUOTA_EXCEEDED]: 'Subscription limit reached',
+  [REPLAY_FORBIDDEN]: 'Replay is not allowed for these topics or for shared subscriptions',
 };
 
-/** Filters of one packet that the client has not had before, and what they take at most. */
+/** The new filters in one packet, and an upper bound on their memory. */
 interface Added {
   readonly filters: Set<string>;
   bytes: number;
@@ -125,27 +127,28 @@ interface Added {
 
 function checkRequest({ filter, noLocal }: SubscriptionRequest): void {
   checkTopicFilter(filter);
-  if (noLocal && isShared(filter)) throw protocolError('No Local on a shared subscription [MQTT-3.8.3-4]');
+  if (noLocal && isShared(filter))
+    throw protocolError('Shared subscriptions cannot set No Local [MQTT-3.8.3-4]');
 }
 
 /** The code that SUBACK gives for one filter [MQTT-3.8.4-5]. */
 function codeOf(client: ConnectedClient, request: Request, added: Added): number {
-  const refusal =
-    groupRefusalOf(client, request) ||
-    replayRefusalOf(client, request) ||
-    refusalOf(client, request, added) ||
-    policyRefusalOf(client, request);
-  if (!isFailure(refusal)) return request.qos;
+  const reasonCode =
+    checkGroup(client, request) ||
+    checkReplay(client, request) ||
+    checkLimits(client, request, added) ||
+    checkHook(client, request);
+  if (!isFailure(reasonCode)) return request.qos;
   client.context.counters.subscriptionsRefused++;
-  return client.session.version === 5 ? refusal : SUBACK_FAILURE_3;
+  return client.session.version === 5 ? reasonCode : SUBACK_FAILURE_3;
 }
 
-function groupRefusalOf(client: ConnectedClient, { filter }: Request): number {
+function checkGroup(client: ConnectedClient, { filter }: Request): number {
   const refused = prepared.get(client)?.refused.get(filter);
   return refused === undefined ? REASON.SUCCESS : REFUSAL_REASON[refused.refused];
 }
 
-/** Members from now on; those that were refused are none. */
+/** Joins the granted shared subscriptions and undoes the preparation of rejected ones. */
 function joinGroups(
   { session, context }: ConnectedClient,
   { requests }: Packet,
@@ -159,20 +162,20 @@ function joinGroups(
   }
 }
 
-function replayRefusalOf(client: ConnectedClient, { filter, from }: Request): number {
+function checkReplay(client: ConnectedClient, { filter, from }: Request): number {
   if (from === undefined) return REASON.SUCCESS;
-  // A group has one place in the log for all of its members.
+  // All members of a shared group use the same cursor.
   if (isShared(filter) || !client.context.mappings.allowsReplay(filter)) return REPLAY_FORBIDDEN;
   const isFound = prepared.get(client)?.offsets.get(from) !== undefined;
   return isFound ? REASON.SUCCESS : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
 }
 
-function policyRefusalOf(client: ConnectedClient, { filter, qos }: SubscriptionRequest): number {
+function checkHook(client: ConnectedClient, { filter, qos }: SubscriptionRequest): number {
   const { hooks, counters } = client.context;
-  const verdict = hooks.authorizeSubscribe?.(hookClientOf(client), { filter, qos });
-  if (verdict === undefined) return REASON.SUCCESS;
+  const reasonCode = hooks.authorizeSubscribe?.(hookClientOf(client), { filter, qos });
+  if (reasonCode === undefined) return REASON.SUCCESS;
   counters.hookRefusals++;
-  return verdict;
+  return reasonCode;
 }
 
 function granted(
@@ -193,7 +196,7 @@ function granted(
     }));
 }
 
-/** Retain Handling (section 3.8.3.1): below version 5 it is 0, always. */
+/** Applies Retain Handling (section 3.8.3.1), which is always 0 in MQTT 3. */
 function retainedRequests(
   { session }: ConnectedClient,
   { requests, identifier }: SubscribePacket,
@@ -201,21 +204,21 @@ function retainedRequests(
 ): RetainedRequest[] {
   return requests
     .filter(({ filter, retainHandling }, index) => {
-      // [MQTT-4.8.2]: a group is sent no retained messages.
+      // Shared subscriptions receive no retained messages [MQTT-4.8.2].
       if (isFailure(codes[index]!) || retainHandling === 2 || isShared(filter)) return false;
       return retainHandling === 0 || !session.subscriptions.has(filter);
     })
     .map(({ filter, qos, noLocal }) => ({ filter, qos, noLocal, identifier }));
 }
 
-function refusalOf(
+function checkLimits(
   { session, context }: ConnectedClient,
   { filter }: SubscriptionRequest,
   added: Added,
 ): number {
   const { subscriptionsMax, subscriptionBytesTotalMax } = context.options;
   if (isShared(filter) && context.shared.isFull(filter)) return REASON.QUOTA_EXCEEDED;
-  if (isBeyondLimits(filter, context.options)) {
+  if (exceedsLimits(filter, context.options)) {
     context.counters.topicsRefused++;
     return REASON.TOPIC_FILTER_INVALID;
   }
@@ -228,7 +231,7 @@ function refusalOf(
   return REASON.SUCCESS;
 }
 
-function isBeyondLimits(
+function exceedsLimits(
   filter: string,
   { topicLevelsMax, topicBytesMax, wildcardsMax }: MqttOptions,
 ): boolean {

@@ -1,5 +1,4 @@
-// What is wrong with mapping rules: each by itself, one that never counts, and two between which a Kafka record could not
-// be told. For whoever reads a configuration; the rules at work are mappings.ts.
+// Validates a list of mapping rules: finds invalid rules, unreachable rules and ambiguous reverse mappings.
 import type { Pattern } from './pattern.ts';
 import { covers } from './pattern.ts';
 import type { MappingRule, RuleProblem } from './rule.ts';
@@ -7,7 +6,7 @@ import { CompiledRule, ruleProblems } from './rule.ts';
 import type { Template } from './template.ts';
 
 export interface MappingConflict extends RuleProblem {
-  /** Of the rule in the list. */
+  /** The rule's index in the list. */
   readonly index: number;
 }
 
@@ -17,78 +16,78 @@ export function mappingConflicts(
   label: (index: number) => string,
 ): MappingConflict[] {
   const conflicts: MappingConflict[] = [];
-  const sound: { readonly index: number; readonly compiled: CompiledRule }[] = [];
+  const valid: { readonly index: number; readonly compiled: CompiledRule }[] = [];
   for (const [index, rule] of rules.entries()) {
     const problems = ruleProblems(rule);
     conflicts.push(...problems.map((problem) => ({ index, ...problem })));
     if (problems.length > 0) continue;
     const compiled = new CompiledRule(rule);
-    const hider = sound.find((earlier) => covers(earlier.compiled.pattern, compiled.pattern));
-    if (hider) conflicts.push({ index, ...neverCounts(rule, label(hider.index)) });
-    else conflicts.push(...rivalsOf(compiled, sound, label).map((problem) => ({ index, ...problem })));
-    sound.push({ index, compiled });
+    const shadowing = valid.find((earlier) => covers(earlier.compiled.pattern, compiled.pattern));
+    if (shadowing) conflicts.push({ index, ...unreachableRule(rule, label(shadowing.index)) });
+    else conflicts.push(...ambiguitiesOf(compiled, valid, label).map((problem) => ({ index, ...problem })));
+    valid.push({ index, compiled });
   }
   return conflicts;
 }
 
-function neverCounts({ match }: MappingRule, hider: string): RuleProblem {
+function unreachableRule({ match }: MappingRule, shadowing: string): RuleProblem {
   return {
     key: 'match',
-    message: `"${match}" never counts: ${hider} matches all of it and comes first`,
-    hint: 'the first rule that matches wins; put the narrower one before it',
+    message: `"${match}" is unreachable: ${shadowing} comes first and matches all of its topics`,
+    hint: 'the first matching rule wins; put the narrower rule first',
   };
 }
 
-/** Of the earlier rules, those by which some record of this one's could have come as well. */
-function rivalsOf(
+/** Reports earlier rules that can produce the same Kafka topic and key as this one. */
+function ambiguitiesOf(
   compiled: CompiledRule,
   earlier: readonly { readonly index: number; readonly compiled: CompiledRule }[],
   label: (index: number) => string,
 ): RuleProblem[] {
   if (!compiled.hasWayBack) return [];
   return earlier
-    .filter((other) => other.compiled.hasWayBack && areRivals(other.compiled, compiled))
+    .filter((other) => other.compiled.hasWayBack && areAmbiguous(other.compiled, compiled))
     .map((other) => ({
       key: compiled.topicTemplate === undefined ? ('match' as const) : ('topic' as const),
-      message: `a record of Kafka could be of this rule or of ${label(other.index)}: topic and key may be the same`,
-      hint: 'let topic or key tell them apart, or say direction = "in" for one of them',
+      message: `ambiguous reverse mapping: this rule and ${label(other.index)} can produce the same Kafka topic and key`,
+      hint: 'use a distinct topic or key, or set direction = "in" on one of the rules',
     }));
 }
 
 /** @param left the earlier rule. */
-function areRivals(left: CompiledRule, right: CompiledRule): boolean {
-  // A wider rule behind a narrower one is what is left over: the first that matches wins on the way back too.
+function areAmbiguous(left: CompiledRule, right: CompiledRule): boolean {
+  // A wider rule after a narrower one is a fallback: the first match also wins in reverse mapping.
   if (covers(right.pattern, left.pattern)) return false;
-  // Where the name or the key is the whole MQTT topic, both rules read the same from it.
-  if (tellsWholeTopic(left) && tellsWholeTopic(right)) return false;
-  return overlaps(topicShape(left), topicShape(right)) && overlaps(keyShape(left), keyShape(right));
+  // If the Kafka topic or key contains the whole MQTT topic, both rules give the same result.
+  if (encodesWholeTopic(left) && encodesWholeTopic(right)) return false;
+  return overlaps(topicGlob(left), topicGlob(right)) && overlaps(keyGlob(left), keyGlob(right));
 }
 
-function tellsWholeTopic({ rule, keyTemplate }: CompiledRule): boolean {
+function encodesWholeTopic({ rule, keyTemplate }: CompiledRule): boolean {
   const [only, ...more] = keyTemplate;
   return (
     rule.preset === 'dotted' || (more.length === 0 && only?.kind === 'value' && only.name === 'mqttTopic')
   );
 }
 
-/** What a name or key may look like: characters, and two kinds of gap. */
-type Shape = readonly string[];
+/** A glob for topic names or keys: a sequence of single characters and wildcards. */
+type Glob = readonly string[];
 
-/** One level's text, and any text; no character is that long. */
+/** Wildcards for one level and for any text. They cannot collide with a single character. */
 const LEVEL = 'level';
 const ANYTHING = 'anything';
 
-function topicShape({ pattern, topicTemplate, rule, defaultTopic }: CompiledRule): Shape {
-  if (rule.preset === 'dotted') return shapeOf(pattern, '.');
+function topicGlob({ pattern, topicTemplate, rule, defaultTopic }: CompiledRule): Glob {
+  if (rule.preset === 'dotted') return globOf(pattern, '.');
   if (topicTemplate === undefined) return defaultTopic === undefined ? [ANYTHING] : [...defaultTopic];
-  return templateShape(topicTemplate, [ANYTHING]);
+  return templateGlob(topicTemplate, [ANYTHING]);
 }
 
-function keyShape({ pattern, keyTemplate }: CompiledRule): Shape {
-  return templateShape(keyTemplate, shapeOf(pattern, '/'));
+function keyGlob({ pattern, keyTemplate }: CompiledRule): Glob {
+  return templateGlob(keyTemplate, globOf(pattern, '/'));
 }
 
-function templateShape(template: Template, whole: Shape): Shape {
+function templateGlob(template: Template, whole: Glob): Glob {
   return template.flatMap((part) => {
     if (part.kind === 'text') return [...part.text];
     if (part.name === 'mqttTopic') return whole;
@@ -96,47 +95,48 @@ function templateShape(template: Template, whole: Shape): Shape {
   });
 }
 
-function shapeOf({ levels, isOpen }: Pattern, separator: string): Shape {
-  const shape = levels.flatMap((level, depth) => [
+function globOf({ levels, isOpen }: Pattern, separator: string): Glob {
+  const glob = levels.flatMap((level, depth) => [
     ...(depth > 0 ? [separator] : []),
     ...(level.kind === 'literal' ? level.text : [LEVEL]),
   ]);
-  return isOpen ? [...shape, ANYTHING] : shape;
+  return isOpen ? [...glob, ANYTHING] : glob;
 }
 
-/** Whether some text has both shapes: the pairs of positions that can be reached, row by row. */
-function overlaps(left: Shape, right: Shape): boolean {
+/** Whether any string matches both globs, by dynamic programming over pairs of positions. */
+function overlaps(left: Glob, right: Glob): boolean {
   let row = reachable(new Array<boolean>(right.length + 1).fill(false), undefined, right, true);
   for (const element of left) row = reachable(row, element, right, false);
   return row[right.length]!;
 }
 
-/** @param above the row before `element` of the other shape was taken; undefined = none is. */
+/** Computes the next row from `above` by consuming `element` of the left glob (undefined for the first row). */
 function reachable(
   above: readonly boolean[],
   element: string | undefined,
-  right: Shape,
+  right: Glob,
   isStart: boolean,
 ): boolean[] {
-  const row: boolean[] = [isStart || (isGap(element) && above[0]!)];
+  const row: boolean[] = [isStart || (isWildcard(element) && above[0]!)];
   for (let at = 0; at < right.length; at++) {
     const other = right[at]!;
-    const bothMove = element !== undefined && !isGap(element) && takes(other, element) && above[at]!;
-    const leftEnds = isGap(element) && above[at + 1]!;
-    const leftGrows = isGap(element) && takes(element, other) && row[at]!;
-    const rightEnds = isGap(other) && row[at]!;
-    const rightGrows = element !== undefined && isGap(other) && takes(other, element) && above[at + 1]!;
+    const bothMove = element !== undefined && !isWildcard(element) && canMatch(other, element) && above[at]!;
+    const leftEnds = isWildcard(element) && above[at + 1]!;
+    const leftGrows = isWildcard(element) && canMatch(element, other) && row[at]!;
+    const rightEnds = isWildcard(other) && row[at]!;
+    const rightGrows =
+      element !== undefined && isWildcard(other) && canMatch(other, element) && above[at + 1]!;
     row.push(bothMove || leftEnds || leftGrows || rightEnds || rightGrows);
   }
   return row;
 }
 
-function isGap(element: string | undefined): boolean {
+function isWildcard(element: string | undefined): boolean {
   return element === LEVEL || element === ANYTHING;
 }
 
-/** Whether an element can stand where the other does. */
-function takes(element: string | undefined, other: string): boolean {
+/** Whether two glob elements can match the same character. */
+function canMatch(element: string | undefined, other: string): boolean {
   if (element === ANYTHING || element === other) return true;
   return element === LEVEL ? other !== '/' : other === ANYTHING || (other === LEVEL && element !== '/');
 }

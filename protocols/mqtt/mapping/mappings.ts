@@ -1,6 +1,5 @@
-// All mapping rules, in their order: the first that matches an MQTT topic counts, and it alone. Asked when a topic is
-// first seen; what is remembered of the answer is routes.ts and deliveries.ts on the ways in and out, and here for the
-// keys of Kafka records. The rules may be replaced while all of it is at work; then what is remembered is forgotten.
+// The ordered mapping rules. Only the first rule that matches an MQTT topic applies. Results are cached in routes.ts
+// (publish), deliveries.ts (delivery) and here (reverse mapping); replacing the rules invalidates all three caches.
 import { ByteKeyedCache } from '../byte-keyed-cache.ts';
 import { kafkaTopicOf } from '../records/record-mapping.ts';
 import type { Captures } from './pattern.ts';
@@ -12,16 +11,16 @@ import { CompiledRule } from './rule.ts';
 /** Where an MQTT topic is stored. */
 export interface Mapped {
   readonly rule: CompiledRule | undefined;
-  /** Undefined when the rule makes no legal name of this topic. */
+  /** Undefined if the rule produces an invalid Kafka topic name. */
   readonly kafkaTopic: string | undefined;
-  /** The record's key by who publishes. */
+  /** Returns the record key for a publisher. */
   keyOf(clientId: string): string;
 }
 
-interface KnownKey {
+interface CachedKey {
   readonly key: Buffer;
   readonly seed: number;
-  /** Undefined = no rule tells. */
+  /** Undefined if no rule maps the key. */
   readonly topic: Buffer | undefined;
 }
 
@@ -32,37 +31,31 @@ export class Mappings {
   #rules: readonly CompiledRule[];
   #version = 0;
   readonly #listeners: (() => void)[] = [];
-  readonly #knownKeys = new ByteKeyedCache<KnownKey>(SLOTS, KEY_BYTES_MAX);
+  readonly #keyCache = new ByteKeyedCache<CachedKey>(SLOTS, KEY_BYTES_MAX);
   #seed = 0;
 
-  /** @param rules checked: those with problems throw. */
+  /** @throws TypeError if a rule cannot be parsed. */
   constructor(rules: readonly MappingRule[] = []) {
     this.#rules = rules.map((rule) => new CompiledRule(rule));
   }
 
-  /** In the order in which they count. */
   get rules(): readonly CompiledRule[] {
     return this.#rules;
   }
 
-  /** Counts the replacements. */
+  /** Incremented each time the rules are replaced. */
   get version(): number {
     return this.#version;
   }
 
-  /**
-   * Other rules from now on. What is published, delivered and found on the way back follows them at once, and so does how
-   * far partitions are read.
-   * @param rules checked: those with problems throw, and nothing changes.
-   */
+  /** Replaces the rules with immediate effect. If a rule cannot be parsed, throws and changes nothing. */
   replace(rules: readonly MappingRule[]): void {
     this.#rules = rules.map((rule) => new CompiledRule(rule));
     this.#version++;
-    this.#knownKeys.clear();
+    this.#keyCache.clear();
     for (const listener of this.#listeners) listener();
   }
 
-  /** Called when the rules have been replaced, by who remembers what they said. */
   onReplaced(listener: () => void): void {
     this.#listeners.push(listener);
   }
@@ -85,43 +78,45 @@ export class Mappings {
     };
   }
 
-  /** The MQTT topic of a record by its key (−1, −1 = null); undefined when no rule tells. */
-  mqttTopicOf(way: WayBack, bytes: Buffer, keyStart: number, keyEnd: number): Buffer | undefined {
-    // An even seed is a key, an odd one null: an empty key is another.
-    const seed = keyEnd < 0 ? way.seed + 1 : way.seed;
+  /** Reverse-maps a record key (bounds −1 for null) to its MQTT topic. Returns undefined if no rule applies. */
+  mqttTopicOf(reverse: WayBack, bytes: Buffer, keyStart: number, keyEnd: number): Buffer | undefined {
+    // Null keys use the odd seed, to distinguish them from empty keys.
+    const seed = keyEnd < 0 ? reverse.seed + 1 : reverse.seed;
     const start = Math.max(keyStart, 0);
     const end = Math.max(keyEnd, 0);
-    const known = this.#knownKeys.get(bytes, start, end, seed);
-    if (known !== undefined) return known.topic;
+    const cached = this.#keyCache.get(bytes, start, end, seed);
+    if (cached !== undefined) return cached.topic;
     const key = Buffer.from(bytes.subarray(start, end));
-    const topic = this.#readTopic(way, keyEnd < 0 ? undefined : key);
-    this.#knownKeys.set({ key, seed, topic });
+    const topic = this.#readTopic(reverse, keyEnd < 0 ? undefined : key);
+    this.#keyCache.set({ key, seed, topic });
     return topic;
   }
 
   nameOf(kafkaTopic: string): KafkaTopicName {
-    return new NameUnderRules(kafkaTopic, this);
+    return new MappedTopicName(kafkaTopic, this);
   }
 
-  /** Of the followers of a Kafka topic: what the first rule says that may store there. */
+  /** The read limit for a Kafka topic, from the isolation level of the first rule that can map to it. */
   visibilityOf(kafkaTopic: string): 'lastStable' | 'highWatermark' {
-    const rule = this.#rules.find((each) => each.readKafkaTopic(kafkaTopic) !== undefined);
+    const rule = this.#rules.find((candidate) => candidate.readKafkaTopic(kafkaTopic) !== undefined);
     return rule?.rule.isolation === 'read_uncommitted' ? 'highWatermark' : 'lastStable';
   }
 
-  /** Whether history of what this filter matches may be asked for: not if a rule forbids it for some of it. */
+  /** Returns false if the filter overlaps any rule that disables replay. */
   allowsReplay(filter: string): boolean {
     if (this.#rules.length === 0) return true;
-    // A `{` in a filter is a character like others.
+    // Braces are ordinary characters in a subscription filter.
     const pattern = parsePattern(filter.replaceAll(/[{}]/g, '_'));
     if (typeof pattern === 'string') return true;
-    return !this.#rules.some(({ rule, pattern: own }) => !rule.replay && intersects(own, pattern));
+    return !this.#rules.some(
+      ({ rule, pattern: rulePattern }) => !rule.replay && intersects(rulePattern, pattern),
+    );
   }
 
   wayBackOf(kafkaTopic: string): WayBack | undefined {
     const candidates = this.#rules.flatMap((rule) => {
-      const ofTopic = rule.hasWayBack ? rule.readKafkaTopic(kafkaTopic) : undefined;
-      return ofTopic === undefined ? [] : [{ rule, ofTopic }];
+      const topicCaptures = rule.hasWayBack ? rule.readKafkaTopic(kafkaTopic) : undefined;
+      return topicCaptures === undefined ? [] : [{ rule, ofTopic: topicCaptures }];
     });
     if (candidates.length === 0) return undefined;
     this.#seed += 2;
@@ -137,11 +132,11 @@ export class Mappings {
     return undefined;
   }
 
-  /** One that leads to a topic which is stored here by this very rule: there and back is where one began. */
+  /** Accepts a candidate only if it round-trips: the same rule must map it to the same Kafka topic. */
   #readTopic({ candidates, kafkaTopic }: WayBack, key: Buffer | undefined): Buffer | undefined {
     const text = key?.toString('utf8');
-    for (const { rule, ofTopic } of candidates) {
-      const mqttTopic = rule.readMqttTopic(ofTopic, text);
+    for (const { rule, ofTopic: topicCaptures } of candidates) {
+      const mqttTopic = rule.readMqttTopic(topicCaptures, text);
       if (mqttTopic === undefined) continue;
       const mapped = this.map(mqttTopic);
       if (mapped.rule === rule && mapped.kafkaTopic === kafkaTopic) return Buffer.from(mqttTopic);
@@ -150,14 +145,14 @@ export class Mappings {
   }
 }
 
-/** Kept by those who read a topic, for as long as they do: its rules are looked up again when there are others. */
-class NameUnderRules implements KafkaTopicName {
+/** A long-lived handle that refreshes its reverse mapping when the rules change. */
+class MappedTopicName implements KafkaTopicName {
   readonly bytes: Buffer;
   readonly keyPrefix: Buffer;
   readonly #kafkaTopic: string;
   readonly #mappings: Mappings;
   #version: number;
-  #wayBack: WayBack | undefined;
+  #reverseMapping: WayBack | undefined;
 
   constructor(kafkaTopic: string, mappings: Mappings) {
     this.bytes = Buffer.from(kafkaTopic);
@@ -165,17 +160,16 @@ class NameUnderRules implements KafkaTopicName {
     this.#kafkaTopic = kafkaTopic;
     this.#mappings = mappings;
     this.#version = mappings.version;
-    this.#wayBack = mappings.wayBackOf(kafkaTopic);
+    this.#reverseMapping = mappings.wayBackOf(kafkaTopic);
   }
 
   get wayBack(): WayBack | undefined {
     if (this.#version !== this.#mappings.version) {
       this.#version = this.#mappings.version;
-      this.#wayBack = this.#mappings.wayBackOf(this.#kafkaTopic);
+      this.#reverseMapping = this.#mappings.wayBackOf(this.#kafkaTopic);
     }
-    return this.#wayBack;
+    return this.#reverseMapping;
   }
 }
 
-/** Where there are no rules. */
 export const NO_MAPPINGS = new Mappings();

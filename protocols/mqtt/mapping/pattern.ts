@@ -1,5 +1,5 @@
-// What a mapping rule matches: a topic filter (section 4.7) whose levels may be named, `plant/{site}/+/telemetry/#`.
-// Levels are compared one behind another, so matching is linear and needs no stack.
+// The `match` pattern of a mapping rule: a topic filter (section 4.7) with named captures, such as
+// `plant/{site}/+/telemetry/#`. Matching takes linear time.
 import { isTopicFilter } from '../topic-filter.ts';
 
 export type PatternLevel =
@@ -9,18 +9,17 @@ export type PatternLevel =
 
 export interface Pattern {
   readonly levels: readonly PatternLevel[];
-  /** Ends in `#`: any further levels, and none. */
+  /** The pattern ends in `#`, which matches zero or more levels. */
   readonly isOpen: boolean;
   readonly names: ReadonlySet<string>;
 }
 
 export type Captures = ReadonlyMap<string, string>;
 
-/** Of captures; what templates have besides is theirs. */
 export const CAPTURE_NAME = /^[A-Za-z][A-Za-z0-9_]*$/;
 const RESERVED_NAMES: readonly string[] = ['mqttTopic', 'clientId'];
 
-/** A text says what is wrong. */
+/** Returns the pattern, or an error message. */
 export function parsePattern(filter: string): Pattern | string {
   const texts = filter.split('/');
   const names = new Set<string>();
@@ -32,10 +31,10 @@ export function parsePattern(filter: string): Pattern | string {
     }
     const name = /^\{(.*)\}$/.exec(text)?.[1];
     if (name === undefined || !CAPTURE_NAME.test(name)) {
-      return `"${text}" is no capture: {name} fills a level, and a name is letters, digits and _`;
+      return `invalid capture "${text}": {name} must occupy a whole level and use only letters, digits and _`;
     }
-    if (RESERVED_NAMES.includes(name)) return `{${name}} has a meaning of its own in templates`;
-    if (names.has(name)) return `{${name}} stands twice`;
+    if (RESERVED_NAMES.includes(name)) return `{${name}} is reserved for templates`;
+    if (names.has(name)) return `duplicate capture {${name}}`;
     names.add(name);
     levels.push({ kind: 'any', name });
   }
@@ -43,12 +42,12 @@ export function parsePattern(filter: string): Pattern | string {
   if (isOpen) levels.pop();
   const plain = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
   if (!isTopicFilter([...plain, ...(isOpen ? ['#'] : [])].join('/'))) {
-    return '+ and # fill a level, and # is the last';
+    return '+ and # must each occupy a whole level, and # must be last';
   }
   return { levels, isOpen, names };
 }
 
-/** @param topic the levels of a topic name. Undefined when it does not match. */
+/** Matches the levels of a topic name. Returns the captures, or undefined if it does not match. */
 export function matchPattern(pattern: Pattern, topic: readonly string[]): Captures | undefined {
   const { levels, isOpen } = pattern;
   if (topic.length < levels.length || (!isOpen && topic.length > levels.length)) return undefined;
@@ -66,7 +65,7 @@ export function matchPattern(pattern: Pattern, topic: readonly string[]): Captur
 
 const NO_CAPTURES: Captures = new Map();
 
-/** The one topic name that has these captures; undefined when the pattern leaves something open. */
+/** Rebuilds a topic name from captures. Returns undefined if they do not determine every level. */
 export function topicOfCaptures(pattern: Pattern, captures: Captures): string | undefined {
   if (pattern.isOpen) return undefined;
   const texts: string[] = [];
@@ -95,9 +94,10 @@ export function intersects(left: Pattern, right: Pattern): boolean {
   if (!right.isOpen && left.levels.length > right.levels.length) return false;
   const common = Math.min(left.levels.length, right.levels.length);
   for (let depth = 0; depth < common; depth++) {
-    const one = left.levels[depth]!;
-    const other = right.levels[depth]!;
-    if (one.kind === 'literal' && other.kind === 'literal' && one.text !== other.text) return false;
+    const leftLevel = left.levels[depth]!;
+    const rightLevel = right.levels[depth]!;
+    if (leftLevel.kind === 'literal' && rightLevel.kind === 'literal' && leftLevel.text !== rightLevel.text)
+      return false;
   }
   return true;
 }

@@ -1,12 +1,11 @@
-// Which Kafka topics hold messages that a filter matches: the way from a topic to its log, asked for all topics of a filter
-// at once. Only for those who ask; the front end itself looks at every record.
+// Finds the Kafka topics that can hold messages matching a filter. Used by the admin API, not by delivery.
 import { kafkaTopicOf } from '../records/record-mapping.ts';
 import type { Pattern, PatternLevel } from './pattern.ts';
 import { covers, intersects } from './pattern.ts';
 import type { CompiledRule } from './rule.ts';
 import { unescapeTopicPart } from './topic-escape.ts';
 
-/** Rules, by their position, through which a Kafka topic has such messages; −1 = without a rule. */
+/** Returns the indexes of the rules that map matching messages to `kafkaTopic`; −1 stands for the default mapping. */
 export function rulesReaching(
   filter: Pattern,
   kafkaTopic: string,
@@ -15,10 +14,10 @@ export function rulesReaching(
   const found: number[] = [];
   for (const [index, rule] of rules.entries()) {
     if (rule.rule.direction === 'in') continue;
-    const ofRule = patternIn(rule, kafkaTopic);
-    if (ofRule === undefined || !intersects(ofRule, filter)) continue;
-    // An earlier rule takes all of them.
-    const narrower = covers(ofRule, filter) ? filter : ofRule;
+    const rulePattern = patternIn(rule, kafkaTopic);
+    if (rulePattern === undefined || !intersects(rulePattern, filter)) continue;
+    // Skip the rule if an earlier one shadows it for this filter.
+    const narrower = covers(rulePattern, filter) ? filter : rulePattern;
     if (!rules.slice(0, index).some((earlier) => covers(earlier.pattern, narrower))) found.push(index);
   }
   if (patternsWithoutRule(kafkaTopic).some((pattern) => reachesWithoutRule(pattern, filter, rules))) {
@@ -27,7 +26,7 @@ export function rulesReaching(
   return found;
 }
 
-/** The MQTT topics that a rule stores in a Kafka topic; undefined = none. */
+/** Returns the pattern of MQTT topics that a rule maps to `kafkaTopic`, if any. */
 function patternIn(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
   const captures = rule.readKafkaTopic(kafkaTopic);
   if (captures === undefined) return undefined;
@@ -50,7 +49,7 @@ function reachesWithoutRule(pattern: Pattern, filter: Pattern, rules: readonly C
   return !rules.some((rule) => covers(rule.pattern, narrower));
 }
 
-/** What goes to a Kafka topic by its first level that is not empty; one empty level in front stands for any number. */
+/** The default mapping uses the first non-empty level. One leading empty level here represents any number of them. */
 function patternsWithoutRule(kafkaTopic: string): Pattern[] {
   const firstLevels = new Set([kafkaTopic, unescapeTopicPart(kafkaTopic) ?? kafkaTopic]);
   return [...firstLevels]
@@ -71,7 +70,7 @@ function exactPattern(topic: string): Pattern {
   return { levels, isOpen: false, names: NO_NAMES };
 }
 
-/** A filter of a subscription, well-formed, in which `{` is a character like others. */
+/** Converts a valid subscription filter to a pattern. Braces are ordinary characters. */
 export function filterPattern(filter: string): Pattern {
   const texts = filter.split('/');
   const isOpen = texts.at(-1) === '#';

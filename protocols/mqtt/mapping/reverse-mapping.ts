@@ -1,20 +1,19 @@
-// What is known of a Kafka topic before any of its records is looked at: how the MQTT topics begin that it may hold, and
-// which mapping rules may say which one a record has.
+// Types for mapping a Kafka record back to an MQTT topic.
 import type { Captures } from './pattern.ts';
 import type { CompiledRule } from './rule.ts';
 
-/** What is the same for all records of one Kafka topic. */
+/** Precomputed data for all records of one Kafka topic. */
 export interface KafkaTopicName {
   readonly bytes: Buffer;
-  /** The name and a slash: how a key starts that is a topic below it. */
+  /** `<name>/`. A key with this prefix is used as the MQTT topic. */
   readonly keyPrefix: Buffer;
-  /** Undefined when no rule has to do with the topic; another when there are other rules. */
+  /** Undefined if no rule applies to the topic. Changes when the rules are replaced. */
   readonly wayBack: WayBack | undefined;
 }
 
-/** What the rules say of records that do not name their MQTT topic themselves. */
+/** The candidate rules for records that do not carry their MQTT topic. */
 export interface WayBack {
-  /** Tells the keys of this topic from those of others. */
+  /** Distinguishes this topic's entries in the key cache. */
   readonly seed: number;
   readonly kafkaTopic: string;
   readonly candidates: readonly { readonly rule: CompiledRule; readonly ofTopic: Captures }[];

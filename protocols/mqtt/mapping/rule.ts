@@ -1,4 +1,4 @@
-// One mapping rule: as the configuration gives it, what can be wrong with it by itself, and made ready for use.
+// Definition, validation and compilation of a single mapping rule.
 import type { QoS } from '../packets/publish.ts';
 import { isReservedTopic, kafkaTopicOf, withinNameLimit } from '../records/record-mapping.ts';
 import type { Captures, Pattern } from './pattern.ts';
@@ -8,25 +8,25 @@ import { fillTemplate, namesOf, parseTemplate, readTemplate } from './template.t
 import { dottedName, escapeTopicPart, topicOfDottedName, unescapeTopicPart } from './topic-escape.ts';
 
 export interface MappingRule {
-  /** A topic filter whose levels may be named. */
+  /** A topic filter with optional `{name}` captures. */
   readonly match: string;
-  /** `dotted`: `a/b/c` is `a.b.c` one to one; then there is no `topic`. */
+  /** `dotted` maps `a/b/c` to `a.b.c`. Mutually exclusive with `topic`. */
   readonly preset?: 'dotted';
-  /** Template of the Kafka topic; absent = as without a rule. */
+  /** Kafka topic template. If absent, the default mapping applies. */
   readonly topic?: string;
-  /** Template of the key. */
+  /** Record key template. */
   readonly key: string;
-  /** Of records that MQTT did not write. */
+  /** QoS of records that were not published over MQTT. */
   readonly qos: QoS;
-  /** `ignore`: a publish is taken as not retained. */
+  /** `ignore` clears the RETAIN flag of publishes. */
   readonly retain: 'store' | 'ignore';
-  /** `in`: from MQTT alone, nothing is delivered. `out`: to MQTT alone, publishes are refused. */
+  /** `in` accepts publishes but delivers nothing. `out` delivers but rejects publishes. */
   readonly direction: 'both' | 'in' | 'out';
   /** Whether records of open and aborted transactions are delivered. */
   readonly isolation: 'read_committed' | 'read_uncommitted';
-  /** Whether history may be asked for. */
+  /** Whether subscribers may request a replay. */
   readonly replay: boolean;
-  /** Where the configuration says so, `file:line`: for those who ask. */
+  /** Location in the configuration, as `file:line`. */
   readonly declaredAt?: string;
 }
 
@@ -36,60 +36,60 @@ export interface RuleProblem {
   readonly hint?: string;
 }
 
-/** Names that every key template may use. */
-const OF_PUBLISH = { TOPIC: 'mqttTopic', CLIENT_ID: 'clientId' } as const;
+/** Variables available in every key template. */
+const BUILT_IN = { TOPIC: 'mqttTopic', CLIENT_ID: 'clientId' } as const;
 
 export class CompiledRule {
   readonly rule: MappingRule;
   readonly pattern: Pattern;
-  /** Undefined with a preset, and where the topic is as without a rule. */
+  /** Undefined for a preset or the default mapping. */
   readonly topicTemplate: Template | undefined;
   readonly keyTemplate: Template;
-  /** Whether the key differs from client to client. */
+  /** Whether the key includes the client ID. */
   readonly keyNamesClient: boolean;
 
-  /** @param rule without problems, see {@link ruleProblems}. */
+  /** @param rule must have passed {@link ruleProblems}. */
   constructor(rule: MappingRule) {
     this.rule = rule;
-    this.pattern = sound(parsePattern(rule.match));
-    this.topicTemplate = rule.topic === undefined ? undefined : sound(parseTemplate(rule.topic));
-    this.keyTemplate = sound(parseTemplate(rule.key));
-    this.keyNamesClient = namesOf(this.keyTemplate).includes(OF_PUBLISH.CLIENT_ID);
+    this.pattern = expectValid(parsePattern(rule.match));
+    this.topicTemplate = rule.topic === undefined ? undefined : expectValid(parseTemplate(rule.topic));
+    this.keyTemplate = expectValid(parseTemplate(rule.key));
+    this.keyNamesClient = namesOf(this.keyTemplate).includes(BUILT_IN.CLIENT_ID);
   }
 
-  /** Undefined when the rule is not for this topic. */
+  /** Returns undefined if the rule does not match the topic. */
   captures(topicLevels: readonly string[]): Captures | undefined {
     return matchPattern(this.pattern, topicLevels);
   }
 
-  /** Undefined when the name that comes out is illegal. */
+  /** Returns undefined if the resulting name is invalid. */
   kafkaTopicOf(mqttTopic: string, captures: Captures): string | undefined {
     const name = this.#kafkaName(mqttTopic, captures);
-    const isLegal = name !== '' && name !== '.' && name !== '..' && !name.startsWith('__');
-    return isLegal ? withinNameLimit(name, mqttTopic) : undefined;
+    const isValid = name !== '' && name !== '.' && name !== '..' && !name.startsWith('__');
+    return isValid ? withinNameLimit(name, mqttTopic) : undefined;
   }
 
   #kafkaName(mqttTopic: string, captures: Captures): string {
     if (this.rule.preset === 'dotted') return dottedName(mqttTopic);
     if (this.topicTemplate === undefined) return kafkaTopicOf(mqttTopic);
     return fillTemplate(this.topicTemplate, (name, next) => {
-      const value = name === OF_PUBLISH.TOPIC ? mqttTopic : (captures.get(name) ?? '');
-      return escapeTopicPart(value, endOfValue(next));
+      const value = name === BUILT_IN.TOPIC ? mqttTopic : (captures.get(name) ?? '');
+      return escapeTopicPart(value, delimiterOf(next));
     });
   }
 
   keyOf(mqttTopic: string, captures: Captures, clientId: string): string {
     return fillTemplate(this.keyTemplate, (name) => {
-      if (name === OF_PUBLISH.TOPIC) return mqttTopic;
-      return name === OF_PUBLISH.CLIENT_ID ? clientId : (captures.get(name) ?? '');
+      if (name === BUILT_IN.TOPIC) return mqttTopic;
+      return name === BUILT_IN.CLIENT_ID ? clientId : (captures.get(name) ?? '');
     });
   }
 
-  /** What a Kafka topic's name says of the MQTT topics that are stored there; undefined = it is not this rule's. */
+  /** Extracts captures from a Kafka topic name. Returns undefined if this rule cannot produce the name. */
   readKafkaTopic(name: string): Captures | undefined {
     if (this.rule.preset === 'dotted') {
       const topic = topicOfDottedName(name);
-      return topic === undefined ? undefined : new Map([[OF_PUBLISH.TOPIC as string, topic]]);
+      return topic === undefined ? undefined : new Map([[BUILT_IN.TOPIC as string, topic]]);
     }
     if (this.topicTemplate === undefined) {
       const only = this.defaultTopic;
@@ -106,62 +106,59 @@ export class CompiledRule {
     return captures;
   }
 
-  /** Without preset and template: the one topic that the first level goes to, if the rule names it. */
+  /** The Kafka topic under the default mapping, if the pattern's first non-empty level is a literal. */
   get defaultTopic(): string | undefined {
     const first = this.pattern.levels.find((level) => level.kind === 'any' || level.text !== '');
     return first?.kind === 'literal' ? kafkaTopicOf(first.text) : undefined;
   }
 
-  /**
-   * The MQTT topic that topic and key tell together; to be taken for true only if it is stored in that topic.
-   * @param key undefined = null, or none that could be read as text.
-   */
-  readMqttTopic(ofTopic: Captures, key: string | undefined): string | undefined {
-    const ofKey = key === undefined ? undefined : readTemplate(this.keyTemplate, key);
-    const whole = ofTopic.get(OF_PUBLISH.TOPIC) ?? ofKey?.get(OF_PUBLISH.TOPIC);
+  /** Rebuilds the MQTT topic from the Kafka topic's captures and the key. The caller must check that it round-trips. */
+  readMqttTopic(topicCaptures: Captures, key: string | undefined): string | undefined {
+    const keyCaptures = key === undefined ? undefined : readTemplate(this.keyTemplate, key);
+    const whole = topicCaptures.get(BUILT_IN.TOPIC) ?? keyCaptures?.get(BUILT_IN.TOPIC);
     if (whole !== undefined) return whole;
-    for (const [name, value] of ofKey ?? []) {
-      if (ofTopic.has(name) && ofTopic.get(name) !== value) return undefined;
+    for (const [name, value] of keyCaptures ?? []) {
+      if (topicCaptures.has(name) && topicCaptures.get(name) !== value) return undefined;
     }
-    return topicOfCaptures(this.pattern, new Map([...ofTopic, ...(ofKey ?? [])]));
+    return topicOfCaptures(this.pattern, new Map([...topicCaptures, ...(keyCaptures ?? [])]));
   }
 
-  /** Whether topic and key can tell the MQTT topic at all. */
+  /** Whether the Kafka topic and key together determine the MQTT topic. */
   get hasWayBack(): boolean {
     if (this.rule.direction === 'in') return false;
     if (this.rule.preset === 'dotted') return true;
-    const told = new Set([...namesOf(this.topicTemplate ?? []), ...namesOf(this.keyTemplate)]);
-    if (told.has(OF_PUBLISH.TOPIC)) return true;
+    const variables = new Set([...namesOf(this.topicTemplate ?? []), ...namesOf(this.keyTemplate)]);
+    if (variables.has(BUILT_IN.TOPIC)) return true;
     const { pattern } = this;
     return (
       !pattern.isOpen &&
-      pattern.levels.every((level) => level.kind === 'literal' || told.has(level.name ?? ''))
+      pattern.levels.every((level) => level.kind === 'literal' || variables.has(level.name ?? ''))
     );
   }
 }
 
 const NO_CAPTURES: Captures = new Map();
 
-function sound<T>(parsed: T | string): T {
-  if (typeof parsed === 'string') throw new TypeError(`a mapping rule that was not checked: ${parsed}`);
+function expectValid<T>(parsed: T | string): T {
+  if (typeof parsed === 'string') throw new TypeError(`Invalid mapping rule: ${parsed}`);
   return parsed;
 }
 
 /**
- * The character that is escaped within a value, so that it ends where the literal behind it begins. Those that escapes
- * are made of cannot be: see {@link ruleProblems}.
+ * Returns the first character of the following literal, which is escaped inside the value so that it can delimit it.
+ * Characters used in escape sequences cannot be delimiters; see {@link separatorProblems}.
  */
-function endOfValue(next: string): string {
+function delimiterOf(next: string): string {
   return /^[.\-A-Zg-z]/.test(next) ? next.charAt(0) : '';
 }
 
-/** Everything about the rule that makes no sense by itself. */
+/** Validates a rule in isolation. */
 export function ruleProblems(rule: MappingRule): RuleProblem[] {
   const pattern = parsePattern(rule.match);
   if (typeof pattern === 'string') return [{ key: 'match', message: pattern }];
   const first = pattern.levels[0];
   if (first?.kind === 'literal' && isReservedTopic(rule.match)) {
-    return [{ key: 'match', message: `nobody publishes to "${first.text}"`, hint: "it is the hub's own" }];
+    return [{ key: 'match', message: `"${first.text}" is reserved`, hint: 'clients cannot publish to it' }];
   }
   return [...presetProblems(rule), ...topicProblems(rule, pattern), ...keyProblems(rule, pattern)];
 }
@@ -170,8 +167,8 @@ function* presetProblems(rule: MappingRule): Generator<RuleProblem> {
   if (rule.preset === undefined || rule.topic === undefined) return;
   yield {
     key: 'topic',
-    message: `the preset "${rule.preset}" names the topic`,
-    hint: 'leave one of them out',
+    message: `cannot be combined with preset "${rule.preset}"`,
+    hint: 'remove topic or preset',
   };
 }
 
@@ -182,17 +179,17 @@ function* topicProblems(rule: MappingRule, pattern: Pattern): Generator<RuleProb
     yield { key: 'topic', message: template };
     return;
   }
-  yield* unknownNames('topic', template, pattern, [OF_PUBLISH.TOPIC]);
+  yield* unknownNames('topic', template, pattern, [BUILT_IN.TOPIC]);
   const literals = template.flatMap((part) => (part.kind === 'text' ? [part.text] : [])).join('');
   const sample = fillTemplate(template, () => 'x');
   if (!/^[A-Za-z0-9._-]*$/.test(literals) || sample === '' || sample === '.' || sample === '..') {
-    yield { key: 'topic', message: `"${rule.topic}" makes no legal topic name`, hint: 'A-Z a-z 0-9 . _ -' };
+    yield { key: 'topic', message: `"${rule.topic}" is not a valid topic name`, hint: 'A-Z a-z 0-9 . _ -' };
   } else if (literals.length > NAME_LENGTH_MAX) {
-    yield { key: 'topic', message: `is longer than the ${NAME_LENGTH_MAX} characters of a topic name` };
+    yield { key: 'topic', message: `exceeds the topic name limit of ${NAME_LENGTH_MAX} characters` };
   } else if (sample.startsWith('__')) {
     yield {
       key: 'topic',
-      message: "names that begin with __ are the hub's own",
+      message: 'names starting with __ are reserved',
       hint: 'choose another name',
     };
   }
@@ -201,17 +198,17 @@ function* topicProblems(rule: MappingRule, pattern: Pattern): Generator<RuleProb
 
 const NAME_LENGTH_MAX = 249;
 
-/** Two values with nothing between them that could tell where the first ends. The last value ends where the name does. */
+/** Reports variables that are not followed by a usable delimiter. The last variable needs none. */
 function* separatorProblems(template: Template): Generator<RuleProblem> {
   for (const [index, part] of template.entries()) {
     const next = template[index + 1];
     if (part.kind === 'text' || next === undefined) continue;
     const isLast = next.kind === 'text' && index + 2 === template.length;
-    if (isLast || (next.kind === 'text' && endOfValue(next.text) !== '')) continue;
+    if (isLast || (next.kind === 'text' && delimiterOf(next.text) !== '')) continue;
     yield {
       key: 'topic',
-      message: `where {${part.name}} ends cannot be told on the way back`,
-      hint: 'put . or - behind it, or say direction = "in"',
+      message: `{${part.name}} needs a delimiter for reverse mapping`,
+      hint: 'add . or - after it, or set direction = "in"',
     };
   }
 }
@@ -219,7 +216,7 @@ function* separatorProblems(template: Template): Generator<RuleProblem> {
 function* keyProblems(rule: MappingRule, pattern: Pattern): Generator<RuleProblem> {
   const template = parseTemplate(rule.key);
   if (typeof template === 'string') yield { key: 'key', message: template };
-  else yield* unknownNames('key', template, pattern, [OF_PUBLISH.TOPIC, OF_PUBLISH.CLIENT_ID]);
+  else yield* unknownNames('key', template, pattern, [BUILT_IN.TOPIC, BUILT_IN.CLIENT_ID]);
 }
 
 function* unknownNames(
@@ -231,13 +228,13 @@ function* unknownNames(
   const known = [...pattern.names, ...others];
   for (const name of namesOf(template)) {
     if (known.includes(name)) continue;
-    const isClient = name === OF_PUBLISH.CLIENT_ID;
+    const isClient = name === BUILT_IN.CLIENT_ID;
     yield {
       key,
-      message: isClient ? '{clientId} may stand in key alone' : `{${name}} is no capture of match`,
+      message: isClient ? '{clientId} is allowed only in key' : `{${name}} is not captured by match`,
       hint: isClient
-        ? 'an MQTT topic has one Kafka topic, whoever publishes'
-        : `known here: ${known.map((each) => `{${each}}`).join(', ')}`,
+        ? 'an MQTT topic must map to the same Kafka topic for every publisher'
+        : `available: ${known.map((variable) => `{${variable}}`).join(', ')}`,
     };
   }
 }

@@ -1,5 +1,5 @@
-// What a mapping rule makes of a topic: text with `{name}` in it, filled in on the way to Kafka and read back on the way
-// from it. Reading back looks for each literal once, from the left: it is linear whatever a key holds.
+// Topic and key templates with `{name}` variables. They are filled on publish and parsed for reverse mapping. Parsing
+// never backtracks, so it takes linear time for any key.
 import type { Captures } from './pattern.ts';
 import { CAPTURE_NAME } from './pattern.ts';
 
@@ -9,20 +9,20 @@ export type TemplatePart =
 
 export type Template = readonly TemplatePart[];
 
-/** A text says what is wrong. */
+/** Returns the template, or an error message. */
 export function parseTemplate(text: string): Template | string {
   const parts: TemplatePart[] = [];
   let at = 0;
   while (at < text.length) {
     const open = text.indexOf('{', at);
     const literal = open < 0 ? text.slice(at) : text.slice(at, open);
-    if (literal.includes('}')) return 'a } has no {';
+    if (literal.includes('}')) return 'unmatched }';
     if (literal !== '') parts.push({ kind: 'text', text: literal });
     if (open < 0) break;
     const close = text.indexOf('}', open);
-    if (close < 0) return 'a { has no }';
+    if (close < 0) return 'unmatched {';
     const name = text.slice(open + 1, close);
-    if (!CAPTURE_NAME.test(name)) return `{${name}} is no name`;
+    if (!CAPTURE_NAME.test(name)) return `invalid variable name {${name}}`;
     parts.push({ kind: 'value', name });
     at = close + 1;
   }
@@ -33,7 +33,7 @@ export function namesOf(template: Template): readonly string[] {
   return template.flatMap((part) => (part.kind === 'value' ? [part.name] : []));
 }
 
-/** @param value gives the text for a name, and is told the literal that follows it. */
+/** @param value returns a variable's text, given its name and the literal that follows it. */
 export function fillTemplate(template: Template, value: (name: string, next: string) => string): string {
   let filled = '';
   template.forEach((part, index) => {
@@ -42,7 +42,7 @@ export function fillTemplate(template: Template, value: (name: string, next: str
   return filled;
 }
 
-/** What a filled template was filled with; a value ends where the literal behind it first stands. */
+/** Extracts the variables from a filled template. A value ends at the first occurrence of the next literal. */
 export function readTemplate(template: Template, filled: string): Captures | undefined {
   const captures = new Map<string, string>();
   let at = 0;
@@ -67,7 +67,7 @@ export function readTemplate(template: Template, filled: string): Captures | und
 function valueEnd(template: Template, index: number, filled: string, at: number): number {
   if (index === template.length - 1) return filled.length;
   const next = textAt(template, index + 1);
-  // Two values side by side cannot be told apart: the first gets nothing.
+  // Adjacent variables are ambiguous, so the first is empty.
   if (next === '') return at;
   return index === template.length - 2 ? filled.length - next.length : filled.indexOf(next, at);
 }

@@ -1,20 +1,20 @@
-// Any text as part of a Kafka topic's name, and back. What is not `[A-Za-z0-9.-]` becomes `_` and two hex digits, byte by
-// byte; `_` itself stays where it does not look like the beginning of such an escape.
+// Reversible escaping for Kafka topic names. Each byte outside `[A-Za-z0-9.-]` becomes `_` and two hex digits. An
+// underscore is escaped only if it would look like an escape sequence.
 
-const KEPT = /^[A-Za-z0-9.-]$/;
+const SAFE_CHARACTER = /^[A-Za-z0-9.-]$/;
 const ESCAPED = /_[0-9a-f]{2}/y;
 
-/** @param also one more character that is escaped: the one that ends the value in its template. */
-export function escapeTopicPart(text: string, also = ''): string {
+/** @param delimiter an additional character to escape. */
+export function escapeTopicPart(text: string, delimiter = ''): string {
   let escaped = '';
   const bytes = Buffer.from(text);
   for (let at = 0; at < bytes.length; at++) {
     const character = String.fromCharCode(bytes[at]!);
-    const keeps =
+    const isSafe =
       character === '_'
         ? !/^[0-9a-f]{2}/.test(bytes.toString('latin1', at + 1, at + 3))
-        : KEPT.test(character);
-    escaped += keeps && character !== also ? character : escapeOf(bytes[at]!);
+        : SAFE_CHARACTER.test(character);
+    escaped += isSafe && character !== delimiter ? character : escapeOf(bytes[at]!);
   }
   return escaped;
 }
@@ -39,12 +39,12 @@ export function unescapeTopicPart(escaped: string): string | undefined {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(bytes));
   } catch {
-    // A name that nobody escaped: Kafka's own.
+    // The name only looks escaped; a Kafka client chose it.
     return undefined;
   }
 }
 
-/** `a/b/c` as `a.b.c`: the levels one by one, the name as a whole where it would be `.` or `..`. */
+/** Converts `a/b/c` to `a.b.c`. The separators are escaped if the result would be `.` or `..`. */
 export function dottedName(topic: string): string {
   const name = topic
     .split('/')
@@ -53,7 +53,7 @@ export function dottedName(topic: string): string {
   return name === '.' || name === '..' ? name.replaceAll('.', '_2f') : name;
 }
 
-/** Undefined when the name is no topic's. */
+/** Reverses {@link dottedName}. Returns undefined for invalid escapes. */
 export function topicOfDottedName(name: string): string | undefined {
   const levels = name.split('.').map(unescapeTopicPart);
   return levels.includes(undefined) ? undefined : levels.join('/');

@@ -1,5 +1,4 @@
-// A message on its way into what waits for a client's socket: its head is written there, and its payload copied behind it,
-// or, where it is large, left where it lies.
+// Writes an outgoing PUBLISH, with its per-client properties, to a client's output.
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import { NOTHING_OWN, OwnProperties } from '../packets/own-properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
@@ -8,52 +7,52 @@ import type { MessageView } from '../records/message-view.ts';
 import type { Output } from './output.ts';
 import { TopicAliases } from './topic-aliases.ts';
 
-/** User property of the next message: so many offsets of the log were skipped, by retention or a limit of the queue. */
+/** User property that reports how many offsets were skipped because of retention or a queue limit. */
 const SKIPPED_PROPERTY = 'polylog.skipped';
 
-/** Used for one packet after another. */
-const OWN = new OwnProperties();
+/** Reused across packets. */
+const SCRATCH = new OwnProperties();
 
 export class OwnPart {
-  /** Offsets that its client has not been told of. */
+  /** Skipped offsets not yet reported to the client. */
   skipped = 0;
   readonly #version: Version;
   readonly #aliases: TopicAliases | undefined;
 
-  /** @param topicAliasMaximum of the client; 0 below version 5. */
+  /** @param topicAliasMaximum the client's Topic Alias Maximum; 0 in MQTT 3. */
   constructor(version: Version, topicAliasMaximum: number) {
     this.#version = version;
     this.#aliases = topicAliasMaximum > 0 ? new TopicAliases(topicAliasMaximum) : undefined;
   }
 
-  /** To be used at once; {@link noteSent} when its packet is on its way. */
+  /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   propertiesOf(message: MessageView): OwnProperties {
     if (this.#aliases === undefined && (this.skipped === 0 || this.#version < 5)) return NOTHING_OWN;
-    OWN.clear();
+    SCRATCH.clear();
     if (this.#aliases !== undefined) {
-      const known = this.#aliases.known(topicOf(message));
-      const alias = known || this.#aliases.next;
-      if (alias > 0) OWN.topicAlias(alias, known > 0);
+      const existing = this.#aliases.known(topicKey(message));
+      const alias = existing || this.#aliases.next;
+      if (alias > 0) SCRATCH.topicAlias(alias, existing > 0);
     }
-    if (this.skipped > 0) OWN.userProperty(SKIPPED_PROPERTY, String(this.skipped));
-    return OWN;
+    if (this.skipped > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skipped));
+    return SCRATCH;
   }
 
-  noteSent(message: MessageView, own: OwnProperties): void {
+  noteSent(message: MessageView, perClient: OwnProperties): void {
     this.skipped = 0;
-    if (this.#aliases === undefined || own.hidesTopic || this.#aliases.next === 0) return;
-    this.#aliases.give(topicOf(message));
+    if (this.#aliases === undefined || perClient.hidesTopic || this.#aliases.next === 0) return;
+    this.#aliases.give(topicKey(message));
   }
 }
 
-/** Any string that tells topics apart. */
-function topicOf({ topic }: MessageView): string {
+/** A unique map key for the topic. It is not decoded as UTF-8. */
+function topicKey({ topic }: MessageView): string {
   return topic.toString('latin1', 2);
 }
 
 /**
- * Arguments one by one: an object of them would be made for each message.
- * @param length the packet's remaining length, see `publishRemainingLength`
+ * Copies small payloads and references large ones. Positional arguments avoid an allocation per message.
+ * @param length the packet's Remaining Length
  * @param packetId 0 at QoS 0
  */
 export function writeMessage(
@@ -65,7 +64,7 @@ export function writeMessage(
   retain: boolean,
   packetId: number,
   identifiers: readonly number[],
-  own: OwnProperties,
+  perClient: OwnProperties,
 ): void {
   const { payload, payloadStart, payloadEnd } = message;
   const payloadLength = payloadEnd - payloadStart;
@@ -81,7 +80,7 @@ export function writeMessage(
     version,
     packetId,
     identifiers,
-    own,
+    perClient,
   );
   if (isLarge) {
     output.commit(at - start);

@@ -1,22 +1,21 @@
-// What waits to be written to one client's socket. Packets are written one behind another into a buffer, and all that
-// a turn of the event loop made goes out as one write. A message that many receive is referenced, not copied, as long as
-// it is alone.
+// Output buffering for one client. Packets produced in one event-loop iteration are coalesced into one write. A packet
+// shared by many clients is referenced instead of copied if nothing else is pending.
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 
-/** Smallest first: a client that gets a few packets takes no more; the large ones are kept for reuse. */
+/** Buffer size classes. The two larger ones are pooled. */
 const BUFFER_BYTES = [1024, 16 * 1024, 64 * 1024] as const;
 const LARGEST = BUFFER_BYTES[2];
 
 /**
- * Behind what leaves, a large buffer has room for a part of the range that payloads come from: what follows there is then
- * a move within one buffer, which takes no object.
+ * A large buffer ends with a window that mirrors part of the source range. Payloads can then be copied with
+ * `copyWithin`, which allocates no subarray.
  */
 const WINDOW_BYTES = 16 * 1024;
 const LARGE_BUFFER_BYTES = LARGEST + WINDOW_BYTES;
-/** Of one payload: beyond it the copy itself is what costs. */
+/** Larger payloads bypass the window, because the copy costs more than the allocation. */
 const WINDOWED_BYTES_MAX = 1024;
 
-/** Buffers between two uses, shared by the connections of a front end. */
+/** A buffer pool shared by all connections. */
 export class OutputBuffers {
   readonly #medium: Buffer[] = [];
   readonly #large: Buffer[] = [];
@@ -28,19 +27,19 @@ export class OutputBuffers {
     return Buffer.allocUnsafeSlow(bytes);
   }
 
-  /** Only once the socket is done with it. */
+  /** Call only after the socket has finished writing the buffer. */
   giveBack(buffer: Buffer): void {
     if (buffer.length === BUFFER_BYTES[1] && this.#medium.length < 256) this.#medium.push(buffer);
     else if (buffer.length === LARGE_BUFFER_BYTES && this.#large.length < 64) this.#large.push(buffer);
   }
 }
 
-/** A payload, and where it lies among others. */
+/** A payload and the record range that contains it. */
 export interface PayloadPlace {
   readonly payload: Buffer;
   readonly payloadStart: number;
   readonly payloadEnd: number;
-  /** Of the range that it is a part of: below `rangeEnd`, bytes under the same number are the same. Above 0. */
+  /** A positive range ID. Equal IDs guarantee equal bytes below `rangeEnd`. */
   readonly rangeNumber: number;
   readonly rangeBytes: Buffer;
   readonly rangeEnd: number;
@@ -54,13 +53,13 @@ export interface Sink {
   uncork(): void;
 }
 
-/** Flushes, once in a turn of the event loop, each output that was written to. */
+/** Flushes each pending output once per event-loop iteration. */
 export class FlushQueue {
   readonly #schedule: (flush: () => void) => void;
   #waiting: Output[] = [];
   #scheduled = false;
 
-  /** @param schedule runs a function at the end of the current turn. */
+  /** @param schedule runs a function at the end of the current iteration. */
   constructor(schedule: (flush: () => void) => void) {
     this.#schedule = schedule;
   }
@@ -86,21 +85,21 @@ export class Output {
   readonly #queue: FlushQueue;
   #queued = false;
   #closed = false;
-  /** Where the next packet goes; valid after `reserve` until `commit`. */
+  /** The buffer for the next packet; valid between `reserve` and `commit`. */
   bytes: Buffer = EMPTY;
   #at = 0;
-  /** What left last took a large buffer: so will, probably, what comes next. */
+  /** The last flush needed a large buffer, so the next one probably will too. */
   #isBusy = false;
-  /** What `bytes` may hold. */
+  /** Usable length of `bytes`, excluding the window. */
   #capacity = 0;
-  /** Which range the window is of, and which part of it; 0 = of none. */
+  /** ID of the range mirrored in the window; 0 if none. */
   #windowRange = 0;
   #windowStart = 0;
   #windowEnd = 0;
-  /** Full pieces in front of `bytes`, and those of them that go back to the pool. */
-  #pieces: Buffer[] = [];
-  #pieceBytes = 0;
-  /** One packet that others share, as long as nothing else was written. */
+  /** Completed chunks that precede `bytes`. */
+  #chunks: Buffer[] = [];
+  #chunkBytes = 0;
+  /** A shared packet, held by reference while it is the only pending output. */
   #shared: Buffer | undefined;
   /** Pool buffers handed to the socket, in the order of its writes; undefined = not from the pool. */
   readonly #inSocket: (Buffer | undefined)[] = [];
@@ -111,40 +110,40 @@ export class Output {
     this.#queue = queue;
   }
 
-  /** Bytes that have not left for the kernel. */
+  /** Bytes not yet passed to the kernel. */
   get pendingBytes(): number {
-    return this.#at + this.#pieceBytes + (this.#shared?.length ?? 0) + this.#sink.writableLength;
+    return this.#at + this.#chunkBytes + (this.#shared?.length ?? 0) + this.#sink.writableLength;
   }
 
-  /** Makes room for a packet of so many bytes; returns where in `bytes` it begins. */
+  /** Reserves space for a packet and returns its position in `bytes`. */
   reserve(length: number): number {
     if (this.#shared !== undefined) this.#copyShared(length);
-    if (this.#at + length > this.#capacity) this.#makeRoom(length);
+    if (this.#at + length > this.#capacity) this.#grow(length);
     return this.#at;
   }
 
-  /** The packet is written. */
+  /** Marks `length` reserved bytes as written. */
   commit(length: number): void {
     this.#at += length;
-    if (this.#at + this.#pieceBytes >= LARGEST) this.flush();
+    if (this.#at + this.#chunkBytes >= LARGEST) this.flush();
     else this.#enqueue();
   }
 
-  /** Copies a payload to `at` in `bytes`, where the room that was reserved for it begins. */
-  copy(place: PayloadPlace, at: number): void {
-    const { payload, payloadStart, payloadEnd } = place;
+  /** Copies a payload into reserved space at `at`. */
+  copy(slice: PayloadPlace, at: number): void {
+    const { payload, payloadStart, payloadEnd } = slice;
     const length = payloadEnd - payloadStart;
     const isSmall = length >= LOOP_BYTES_MAX && length <= WINDOWED_BYTES_MAX;
-    const isInRange = payload === place.rangeBytes && payloadEnd <= place.rangeEnd;
+    const isInRange = payload === slice.rangeBytes && payloadEnd <= slice.rangeEnd;
     if (!isSmall || !isInRange || this.bytes.length !== LARGE_BUFFER_BYTES) {
       copyBytes(payload, payloadStart, payloadEnd, this.bytes, at);
       return;
     }
-    const isThere =
-      place.rangeNumber === this.#windowRange &&
+    const isInWindow =
+      slice.rangeNumber === this.#windowRange &&
       payloadStart >= this.#windowStart &&
       payloadEnd <= this.#windowEnd;
-    if (!isThere) this.#moveWindow(place);
+    if (!isInWindow) this.#moveWindow(slice);
     const from = LARGEST + payloadStart - this.#windowStart;
     copyWithin.call(this.bytes, at, from, from + length);
   }
@@ -156,17 +155,17 @@ export class Output {
     this.bytes.set(payload.subarray(payloadStart, this.#windowEnd), LARGEST);
   }
 
-  /** A whole packet, copied. */
+  /** Copies a complete packet. */
   write(packet: Buffer): void {
     const at = this.reserve(packet.length);
     copyBytes(packet, 0, packet.length, this.bytes, at);
     this.commit(packet.length);
   }
 
-  /** A whole packet that nobody changes any more: referenced if nothing else waits, or if it is large. */
+  /** Writes an immutable packet, by reference if it is large or nothing else is pending. */
   writeShared(packet: Buffer): void {
     if (this.#closed) return;
-    if (this.#at === 0 && this.#pieces.length === 0 && this.#shared === undefined) {
+    if (this.#at === 0 && this.#chunks.length === 0 && this.#shared === undefined) {
       this.#shared = packet;
       this.#enqueue();
     } else if (packet.length > COPY_BYTES_MAX) {
@@ -176,19 +175,18 @@ export class Output {
     }
   }
 
-  /** Bytes behind those written so far, from where they are. */
+  /** Appends bytes without copying them. */
   writeReference(bytes: Buffer): void {
     if (this.#closed) return;
     if (this.#shared !== undefined) this.#copyShared(0);
-    this.#endPiece();
-    this.#pieces.push(bytes);
-    this.#pieceBytes += bytes.length;
+    this.#finishChunk();
+    this.#chunks.push(bytes);
+    this.#chunkBytes += bytes.length;
     this.#inSocket.push(undefined);
-    if (this.#pieceBytes >= LARGEST) this.flush();
+    if (this.#chunkBytes >= LARGEST) this.flush();
     else this.#enqueue();
   }
 
-  /** Hands everything to the socket. */
   flush(): void {
     this.#queued = false;
     if (this.#closed) {
@@ -202,24 +200,24 @@ export class Output {
       this.#sink.write(shared, this.#written);
       return;
     }
-    this.#isBusy = this.#at + this.#pieceBytes > BUFFER_BYTES[1];
-    this.#endPiece();
-    const pieces = this.#pieces;
-    if (pieces.length === 0) return;
-    this.#pieces = [];
-    this.#pieceBytes = 0;
-    if (pieces.length > 1) this.#sink.cork();
-    for (const piece of pieces) this.#sink.write(piece, this.#written);
-    if (pieces.length > 1) this.#sink.uncork();
+    this.#isBusy = this.#at + this.#chunkBytes > BUFFER_BYTES[1];
+    this.#finishChunk();
+    const chunks = this.#chunks;
+    if (chunks.length === 0) return;
+    this.#chunks = [];
+    this.#chunkBytes = 0;
+    if (chunks.length > 1) this.#sink.cork();
+    for (const chunk of chunks) this.#sink.write(chunk, this.#written);
+    if (chunks.length > 1) this.#sink.uncork();
   }
 
-  /** Nothing is written any more; what waits is dropped. */
+  /** Discards pending and future output. */
   close(): void {
     this.#closed = true;
     this.#use(EMPTY);
     this.#at = 0;
-    this.#pieces = [];
-    this.#pieceBytes = 0;
+    this.#chunks = [];
+    this.#chunkBytes = 0;
     this.#shared = undefined;
   }
 
@@ -229,15 +227,15 @@ export class Output {
     this.#queue.add(this);
   }
 
-  #makeRoom(length: number): void {
+  #grow(length: number): void {
     const isLargest = this.bytes.length >= LARGEST;
-    const wanted = isLargest ? length : Math.max(length, this.#isBusy ? LARGEST : this.#at + length);
-    if (isLargest || wanted > LARGEST) {
-      this.#endPiece();
-      this.#use(this.#buffers.take(Math.max(length, this.#pieces.length > 0 ? LARGEST : 0)));
+    const needed = isLargest ? length : Math.max(length, this.#isBusy ? LARGEST : this.#at + length);
+    if (isLargest || needed > LARGEST) {
+      this.#finishChunk();
+      this.#use(this.#buffers.take(Math.max(length, this.#chunks.length > 0 ? LARGEST : 0)));
       return;
     }
-    const grown = this.#buffers.take(wanted);
+    const grown = this.#buffers.take(needed);
     this.bytes.copy(grown, 0, 0, this.#at);
     this.#buffers.giveBack(this.bytes);
     this.#use(grown);
@@ -249,11 +247,10 @@ export class Output {
     this.#windowRange = 0;
   }
 
-  /** What was written so far becomes a piece of its own. */
-  #endPiece(): void {
+  #finishChunk(): void {
     if (this.#at > 0) {
-      this.#pieces.push(this.bytes.subarray(0, this.#at));
-      this.#pieceBytes += this.#at;
+      this.#chunks.push(this.bytes.subarray(0, this.#at));
+      this.#chunkBytes += this.#at;
       this.#inSocket.push(this.bytes);
     }
     this.#use(EMPTY);
@@ -261,7 +258,7 @@ export class Output {
   }
 
   #copyShared(following: number): void {
-    const shared = this.#shared as Buffer; // the caller has seen it
+    const shared = this.#shared as Buffer; // checked by the caller
     this.#shared = undefined;
     if (shared.length > COPY_BYTES_MAX) {
       this.writeReference(shared);
@@ -272,7 +269,7 @@ export class Output {
     this.#at = shared.length;
   }
 
-  /** Writes complete in their order. After an error the kernel may still hold the buffer: it is not reused. */
+  /** Writes complete in order. After an error the kernel may still hold the buffer, so it is not reused. */
   #written = (error?: Error | null): void => {
     const buffer = this.#inSocket.shift();
     if (buffer && !error) this.#buffers.giveBack(buffer);
@@ -281,5 +278,4 @@ export class Output {
 
 const EMPTY = Buffer.alloc(0);
 
-/** Looked up once. */
 const { copyWithin } = Uint8Array.prototype;

@@ -1,7 +1,6 @@
-// Aliases that stand for topic names on their way to one client (section 3.3.2.3.4): the first topics that it gets have
-// one each, for as long as the connection lasts.
+// Outbound topic aliases (section 3.3.2.3.4). The first topics sent to a client keep theirs for the whole connection.
 
-/** What a client may make us remember, whatever larger number it allows. */
+/** Caps the client's Topic Alias Maximum, to bound memory. */
 const ALIASES_MAX = 256;
 
 export class TopicAliases {
@@ -18,12 +17,12 @@ export class TopicAliases {
     return this.#aliases.get(topic) ?? 0;
   }
 
-  /** An alias that a topic may be given; 0 when there is none left. */
+  /** The next free alias; 0 if none is left. */
   get next(): number {
     return this.#aliases.size < this.#aliasesMax ? this.#aliases.size + 1 : 0;
   }
 
-  /** The client is told: the packet with both goes out. */
+  /** Call when the packet that establishes the alias is sent. */
   give(topic: string): void {
     this.#aliases.set(topic, this.next);
   }

@@ -17,7 +17,7 @@ export interface AcknowledgementFields {
   reasonCode: number;
 }
 
-/** Tables 3-4 and 3-5; 0x10 is the server's alone to say. */
+/** Tables 3-4 and 3-5, without 0x10, which only servers send. */
 const PUBLISH_REASONS = new Set([0x00, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99]);
 /** Tables 3-6 and 3-7. */
 const RELEASE_REASONS = new Set([0x00, 0x92]);
@@ -31,10 +31,10 @@ export function readAcknowledgement(
   version: Version,
 ): void {
   const length = end - start;
-  if (length < 2 || (version < 5 && length > 2)) throw malformed('An acknowledgement of the wrong length');
+  if (length < 2 || (version < 5 && length > 2)) throw malformed('Invalid acknowledgement length');
   fields.packetId = (bytes[start]! << 8) | bytes[start + 1]!;
   fields.reasonCode = REASON.SUCCESS;
-  if (fields.packetId === 0) throw protocolError('An acknowledgement of packet identifier 0');
+  if (fields.packetId === 0) throw protocolError('Acknowledgement has packet identifier 0');
   if (length > 2) readReason(fields, type, bytes, start + 2, end);
 }
 
@@ -55,19 +55,18 @@ function readReason(
     cursor.open(bytes, reader.at, propertiesEnd, PLACE.ACKNOWLEDGEMENT);
     while (cursor.next());
     reader.at = propertiesEnd;
-    reader.expectEnd('An acknowledgement');
+    reader.expectEnd('Acknowledgement');
   }
   if (!allowed.has(fields.reasonCode)) {
-    throw protocolError(`An acknowledgement may not say 0x${fields.reasonCode.toString(16)}`);
+    throw protocolError(`Invalid acknowledgement reason code 0x${fields.reasonCode.toString(16)}`);
   }
 }
 
-/** Bytes that {@link writeAcknowledgement} takes. */
 export function acknowledgementLength(reasonCode: number, version: Version): number {
   return reasonCode === REASON.SUCCESS || version < 5 ? 4 : 5;
 }
 
-/** A reason code is left out when it is 0x00 (section 3.4.2.1), and below version 5 there is none. */
+/** Omits the reason code if it is 0x00 (section 3.4.2.1), and always in MQTT 3. */
 export function writeAcknowledgement(
   target: Uint8Array,
   at: number,

@@ -1,12 +1,12 @@
-// CONNACK, SUBACK, UNSUBACK and DISCONNECT from the server (sections 3.2, 3.9, 3.11, 3.14), encoded by mqtt-packet:
-// they come once per connection or subscription, so its objects cost nothing that counts.
+// Encodes infrequent packets with mqtt-packet: CONNACK, SUBACK, UNSUBACK and DISCONNECT (sections 3.2, 3.9, 3.11,
+// 3.14).
 import mqttPacket from 'mqtt-packet';
 import type { Version } from './publish.ts';
 
-// By default it keeps a buffer for each of the 65,536 numbers of two bytes, from the first packet on.
+// By default mqtt-packet allocates a buffer for each of the 65,536 two-byte integers.
 mqttPacket.writeToStream.cacheNumbers = false;
 
-/** What CONNACK may tell a v5 client (section 3.2.2.3); an absent one means the protocol's own default. */
+/** CONNACK properties (section 3.2.2.3). Absent ones take the protocol default. */
 export interface ConnackProperties {
   readonly sessionExpiryInterval?: number;
   readonly receiveMaximum?: number;
@@ -20,7 +20,7 @@ export interface ConnackProperties {
   readonly responseInformation?: string;
 }
 
-/** @param code a reason code in version 5, a return code below it. */
+/** @param code an MQTT 5 reason code or an MQTT 3 return code. */
 export function encodeConnack(
   version: Version,
   code: number,
@@ -34,10 +34,7 @@ export function encodeConnack(
   return mqttPacket.generate(packet, { protocolVersion: version });
 }
 
-/**
- * @param codes one per filter asked for, in its order [MQTT-3.8.4-6].
- * @param reasonString of version 5, for people
- */
+/** @param codes one per requested filter, in order [MQTT-3.8.4-6]. */
 export function encodeSuback(
   version: Version,
   packetId: number,
@@ -51,7 +48,7 @@ export function encodeSuback(
   );
 }
 
-/** Below version 5 there are no codes (3.1.1 section 3.11.3). */
+/** MQTT 3 omits the codes (3.1.1 section 3.11.3). */
 export function encodeUnsuback(version: Version, packetId: number, codes: readonly number[]): Buffer {
   return mqttPacket.generate(
     { cmd: 'unsuback', messageId: packetId, granted: [...codes] },
@@ -59,7 +56,7 @@ export function encodeUnsuback(version: Version, packetId: number, codes: readon
   );
 }
 
-/** PUBACK or PUBREC of version 5 that says why (sections 3.4.2.2.2 and 3.5.2.2.2). */
+/** Encodes an MQTT 5 PUBACK or PUBREC with a reason string (sections 3.4.2.2.2 and 3.5.2.2.2). */
 export function encodeRefusedPublish(
   cmd: 'puback' | 'pubrec',
   messageId: number,
@@ -72,11 +69,11 @@ export function encodeRefusedPublish(
   );
 }
 
-/** Only a v5 client can be told why (section 3.14). */
+/** Servers send DISCONNECT only in MQTT 5 (section 3.14). */
 export function encodeDisconnect(reasonCode: number, reasonString?: string): Buffer {
   const properties = reasonString === undefined ? {} : { reasonString };
   return mqttPacket.generate({ cmd: 'disconnect', reasonCode, properties }, { protocolVersion: 5 });
 }
 
-/** The whole of PINGRESP (section 3.13). */
+/** Section 3.13. */
 export const PINGRESP = Buffer.from([0xd0, 0x00]);

@@ -11,7 +11,7 @@ import type { QoS, Version } from './publish.ts';
 
 export interface ConnectPacket {
   readonly version: Version;
-  /** Clean Session of 3.1.1, Clean Start of 5. */
+  /** Clean Session in MQTT 3, Clean Start in MQTT 5. */
   readonly clean: boolean;
   readonly keepAliveSeconds: number;
   readonly clientId: string;
@@ -19,18 +19,18 @@ export interface ConnectPacket {
   readonly userName: string | undefined;
   readonly password: Buffer | undefined;
   readonly sessionExpirySeconds: number;
-  /** Absent = 65,535 (section 3.1.2.11.3). */
+  /** Defaults to 65,535 (section 3.1.2.11.3). */
   readonly receiveMaximum: number;
-  /** Absent = what the protocol can say. */
+  /** Maximum Packet Size; unlimited by default. */
   readonly packetBytesMax: number;
   readonly topicAliasMaximum: number;
-  /** Reason strings and user properties of packets other than PUBLISH, CONNACK and DISCONNECT (section 3.1.2.11.7). */
+  /** Request Problem Information (section 3.1.2.11.7). */
   readonly wantsProblemInformation: boolean;
   readonly wantsResponseInformation: boolean;
   readonly authenticationMethod: string | undefined;
 }
 
-/** A will keeps its bytes: the packet's own are let go. The properties' positions are indices into `bytes`. */
+/** A will, copied out of the input buffer. Positions in `properties` refer to `bytes`. */
 export interface WillPacket {
   readonly topic: string;
   readonly payload: Buffer;
@@ -40,14 +40,14 @@ export interface WillPacket {
   readonly properties: MessageProperties;
 }
 
-/** CONNECT of a protocol that is not served: answered in the form that every version can read. */
+/** An unsupported protocol level. The CONNACK uses the format that every version can read. */
 export class UnsupportedVersion extends MqttError {
   constructor(message: string) {
     super('unsupported-version', REASON.PROTOCOL_ERROR, message);
   }
 }
 
-/** What is known of a CONNECT by the time something in it is found to be wrong: how to answer. */
+/** The fields needed to encode an error CONNACK if parsing fails partway. */
 export interface ConnectProgress {
   version: Version | undefined;
   packetBytesMax: number;
@@ -55,7 +55,7 @@ export interface ConnectProgress {
 
 const FLAG = { RESERVED: 1, CLEAN: 2, WILL: 4, WILL_RETAIN: 32, PASSWORD: 64, USER_NAME: 128 } as const;
 
-/** @param progress is told what an answer depends on, as soon as it is read. */
+/** @param progress is updated as soon as its fields have been read. */
 export function readConnect(
   bytes: Buffer,
   start: number,
@@ -85,37 +85,37 @@ function present(reader: PacketReader, flags: number, flag: number, version: Ver
   return (flags & flag) !== 0 && !(version === 3 && reader.remaining === 0);
 }
 
-/** [MQTT-3.1.2-1], [MQTT-3.1.2-2]; 3.1 called itself MQIsdp. */
+/** [MQTT-3.1.2-1], [MQTT-3.1.2-2]. MQIsdp is the protocol name of MQTT 3.1. */
 function readVersion(reader: PacketReader, progress: ConnectProgress): Version {
   const name = reader.string('Protocol Name', 'allowed');
   const level = reader.byte('Protocol Level');
   if (name !== 'MQTT' && name !== 'MQIsdp') {
-    // At the level of MQTT 5 it is told so; below, it may be no protocol that reads an answer of ours [MQTT-3.1.2-1].
+    // Only level 5 gets a CONNACK; other peers may not understand one [MQTT-3.1.2-1].
     if (level === 5) progress.version = 5;
     throw new MqttError(
       'protocol-name',
       REASON.UNSUPPORTED_PROTOCOL_VERSION,
-      'CONNECT of a protocol that is not MQTT',
+      'Protocol Name must be MQTT or MQIsdp',
     );
   }
   if (name === 'MQTT' && (level === 4 || level === 5)) return level;
   if (name === 'MQIsdp' && level === 3) return level;
-  throw new UnsupportedVersion(`protocol ${name} level ${level}`);
+  throw new UnsupportedVersion(`Unsupported protocol ${name} level ${level}`);
 }
 
 function readFlags(reader: PacketReader, version: Version): number {
   const flags = reader.byte('Connect Flags');
   // 3.1 leaves the bit unused (3.1 section 3.1).
   if (version > 3 && (flags & FLAG.RESERVED) !== 0)
-    throw malformed('CONNECT with its reserved flag [MQTT-3.1.2-3]');
+    throw malformed('CONNECT has the reserved flag set [MQTT-3.1.2-3]');
   const willQos = (flags >> 3) & 3;
   if ((flags & FLAG.WILL) === 0 && (willQos > 0 || (flags & FLAG.WILL_RETAIN) !== 0)) {
-    throw malformed('CONNECT with flags of a will and no will [MQTT-3.1.2-11] [MQTT-3.1.2-13]');
+    throw malformed('Will QoS and Will Retain require the Will Flag [MQTT-3.1.2-11] [MQTT-3.1.2-13]');
   }
-  if (willQos === 3) throw malformed('CONNECT with will QoS 3 [MQTT-3.1.2-12]');
+  if (willQos === 3) throw malformed('Invalid Will QoS 3 [MQTT-3.1.2-12]');
   const withPasswordOnly = (flags & (FLAG.USER_NAME | FLAG.PASSWORD)) === FLAG.PASSWORD;
   // MQTT 5 allows it (section 3.1.2.9).
-  if (version < 5 && withPasswordOnly) throw malformed('CONNECT with a password alone [MQTT-3.1.2-22]');
+  if (version < 5 && withPasswordOnly) throw malformed('A password requires a user name [MQTT-3.1.2-22]');
   return flags;
 }
 
@@ -127,7 +127,7 @@ function readConnectProperties(reader: PacketReader, version: Version) {
     topicAliasMaximum: 0,
     wantsProblemInformation: true,
     wantsResponseInformation: false,
-    authenticationMethod: undefined as string | undefined, // the literal alone would fix the type to undefined
+    authenticationMethod: undefined as string | undefined,
   };
   if (version < 5) return values;
   const end = reader.propertiesEnd();
@@ -150,7 +150,7 @@ function readConnectProperties(reader: PacketReader, version: Version) {
   }
   // Section 3.1.2.11.10.
   if (withAuthenticationData && values.authenticationMethod === undefined) {
-    throw protocolError('CONNECT with authentication data and no method');
+    throw protocolError('Authentication Data requires an Authentication Method');
   }
   reader.at = end;
   return values;
@@ -168,9 +168,9 @@ function readWill(reader: PacketReader, flags: number, version: Version): WillPa
   const topicStart = reader.at + 2;
   const topic = reader.string('Will Topic', 'refused');
   if (topic === '' || hasWildcard(reader.bytes, topicStart, reader.at)) {
-    throw new MqttError('topic-name', REASON.TOPIC_NAME_INVALID, 'The will topic is no topic name');
+    throw new MqttError('topic-name', REASON.TOPIC_NAME_INVALID, 'Will topic is empty or has wildcards');
   }
   const payload = reader.binary('Will Payload');
-  const qos = ((flags >> 3) & 3) as QoS; // 3 has been refused
+  const qos = ((flags >> 3) & 3) as QoS; // readFlags rejects 3
   return { topic, payload, qos, retain: (flags & FLAG.WILL_RETAIN) !== 0, bytes, properties };
 }

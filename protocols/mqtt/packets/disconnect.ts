@@ -9,7 +9,7 @@ import type { Version } from './publish.ts';
 
 export interface DisconnectPacket {
   readonly reasonCode: number;
-  /** Undefined = as CONNECT said. */
+  /** Undefined keeps the value from CONNECT. */
   readonly sessionExpirySeconds: number | undefined;
 }
 
@@ -40,9 +40,9 @@ export function readDisconnect(
     }
     reader.at = propertiesEnd;
   }
-  if (reader.remaining > 0) throw malformed('DISCONNECT with bytes behind its properties');
+  if (reader.remaining > 0) throw malformed('DISCONNECT has trailing bytes');
   if (!CLIENT_REASONS.has(reasonCode)) {
-    throw protocolError(`A client may not disconnect with 0x${reasonCode.toString(16)}`);
+    throw protocolError(`Invalid DISCONNECT reason code 0x${reasonCode.toString(16)}`);
   }
   return { reasonCode, sessionExpirySeconds };
 }

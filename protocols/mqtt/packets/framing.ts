@@ -1,11 +1,9 @@
-// Where packets begin and end in a stream of bytes (section 2.1). Pure: no sockets, no copies; a length is
-// judged against the limit before anybody waits for what it announces.
+// Packet framing (section 2.1). The declared length is checked against the limit before the body is buffered.
 
 export const FRAME = {
-  /** The bytes end before the packet does; nothing is wrong yet. */
   NEED_MORE: 0,
   COMPLETE: 1,
-  /** A remaining length of more than four bytes, or longer than it needs to be [MQTT-1.5.5-1]. */
+  /** Remaining Length exceeds four bytes or is not minimally encoded [MQTT-1.5.5-1]. */
   MALFORMED: 2,
   TOO_LARGE: 3,
 } as const;
@@ -18,7 +16,7 @@ export interface FrameBounds {
   bodyEnd: number;
 }
 
-/** Control packet types (table 2-1), the upper half of a packet's first byte. */
+/** Control packet types (table 2-1): the high four bits of the first byte. */
 export const PACKET_TYPE = {
   CONNECT: 1,
   CONNACK: 2,
@@ -70,9 +68,8 @@ export function findFrame(
 }
 
 /**
- * Whether the flags in a first byte are those that its type demands [MQTT-2.1.3-1]; PUBLISH says its own. In 3.1 other
- * packets too are sent again with DUP, and bits that have no meaning are not looked at (3.1 section 2.1).
- * @param version of the protocol: 3 is 3.1, 4 is 3.1.1.
+ * Validates the fixed header flags [MQTT-2.1.3-1]; those of PUBLISH are checked by its decoder. MQTT 3.1 (version 3)
+ * allows DUP on other packets and ignores unused bits (3.1 section 2.1).
  */
 export function flagsAreLegal(firstByte: number, version: 3 | 4 | 5): boolean {
   if (version === 3) return true;

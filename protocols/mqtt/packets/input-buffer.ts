@@ -1,59 +1,58 @@
-// The bytes a connection has received and not yet understood. One packet may come in many pieces; they are
-// joined only as far as they have arrived, so a length that is announced costs nothing until it is sent.
+// A connection's unparsed input. It grows with the bytes received, never with a declared packet length.
 
 export class InputBuffer {
   /**
-   * What is unread lies between `start` and `end`, its end; the reader moves `start` on. These bytes never change: what
-   * comes next is another buffer, though it may share their memory.
+   * Unread input is `bytes[start, end)`; the reader advances `start`. These bytes are never overwritten: appending
+   * creates a new view, which may share their memory.
    */
   bytes: Buffer = EMPTY;
   start = 0;
   end = 0;
-  /** Begins with `bytes`, and has room behind them; undefined when they are not ours. */
-  #room: Buffer | undefined;
+  /** The allocation that `bytes` is a prefix of; undefined if there is no spare capacity to append to. */
+  #backing: Buffer | undefined;
 
   get length(): number {
     return this.end - this.start;
   }
 
-  /** Appends a piece. It is taken over as it is when nothing is unread. */
-  push(piece: Buffer): void {
+  /** Appends a chunk, without copying if nothing is unread. */
+  push(chunk: Buffer): void {
     const unread = this.end - this.start;
     if (unread === 0) {
-      this.bytes = piece;
+      this.bytes = chunk;
       this.start = 0;
-      this.end = piece.length;
-      this.#room = undefined;
+      this.end = chunk.length;
+      this.#backing = undefined;
       return;
     }
-    const room = this.#roomFor(piece.length);
-    piece.copy(room, this.end);
-    this.end += piece.length;
-    this.bytes = room.subarray(0, this.end);
+    const backing = this.#ensureCapacity(chunk.length);
+    chunk.copy(backing, this.end);
+    this.end += chunk.length;
+    this.bytes = backing.subarray(0, this.end);
   }
 
-  /** Twice what is needed, so that a packet of many pieces is copied a bounded number of times over. */
-  #roomFor(length: number): Buffer {
-    if (this.#room !== undefined && this.end + length <= this.#room.length) return this.#room;
+  /** Grows by doubling, to amortise copying. */
+  #ensureCapacity(length: number): Buffer {
+    if (this.#backing !== undefined && this.end + length <= this.#backing.length) return this.#backing;
     const grown = Buffer.allocUnsafe((this.length + length) * 2);
     this.bytes.copy(grown, 0, this.start, this.end);
     this.end -= this.start;
     this.start = 0;
-    this.#room = grown;
+    this.#backing = grown;
     return grown;
   }
 
-  /** Lets go of memory that only holds what has been read: an idle connection keeps its unread bytes alone. */
+  /** Releases consumed memory, so that an idle connection holds little more than its unread bytes. */
   release(): void {
     const unread = this.end - this.start;
     if (unread === 0) {
       this.bytes = EMPTY;
-    } else if (unread < (this.#room ?? this.bytes).length / 2) {
+    } else if (unread < (this.#backing ?? this.bytes).length / 2) {
       this.bytes = Buffer.from(this.bytes.subarray(this.start, this.end));
     } else {
       return;
     }
-    this.#room = undefined;
+    this.#backing = undefined;
     this.start = 0;
     this.end = unread;
   }
