@@ -133,8 +133,7 @@ export class Connection implements Client {
       clock: this.context.hub.clock,
       keepAliveMs,
       isReading: () => this.#isReading(),
-      onSilent: () =>
-        this.#fail(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
+      onSilent: () => this.fail(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
     });
   }
 
@@ -153,12 +152,8 @@ export class Connection implements Client {
     return this.#state === 'awaiting-connect';
   }
 
-  fail(error: unknown): void {
-    this.#fail(error);
-  }
-
   takeOver(): void {
-    this.#fail(
+    this.fail(
       new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
     );
   }
@@ -197,7 +192,7 @@ export class Connection implements Client {
     try {
       while (this.#isReading() && this.#next());
     } catch (error) {
-      this.#fail(error);
+      this.fail(error);
     }
     this.session?.pieceEnded(this.context.hub.clock);
     this.#reading = false;
@@ -297,7 +292,7 @@ export class Connection implements Client {
       this.#read();
     };
     handled.then(proceed, (error: unknown) => {
-      this.#fail(error);
+      this.fail(error);
       proceed();
     });
   }
@@ -308,7 +303,7 @@ export class Connection implements Client {
       else if (this.#state === 'connected') this.#read();
     },
     onUnanswerable: (reasonCode: number, message: string) =>
-      this.#fail(new MqttError('refused', reasonCode, message)),
+      this.fail(new MqttError('refused', reasonCode, message)),
     onRefused: (reasonCode: number, message: string) =>
       this.context.hub.log.warn('mqtt-publish-refused', { ...this.#logFields(), reasonCode, message }),
   };
@@ -318,7 +313,7 @@ export class Connection implements Client {
   }
 
   /** Closes after an error. Only a connected MQTT 5 client is sent DISCONNECT [MQTT-4.13.1-1]. */
-  #fail(error: unknown): void {
+  fail(error: unknown): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
     const isMqttError = error instanceof MqttError;
     const reasonCode = isMqttError ? error.reasonCode : REASON.UNSPECIFIED_ERROR;

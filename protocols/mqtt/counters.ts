@@ -2,89 +2,58 @@
 
 const PACKET_TYPES = 16;
 
-export interface MqttCounters {
-  /** Complete packets received, indexed by packet type. */
-  readonly received: Float64Array;
-  bytesReceived: number;
-  publishesReceived: number;
-  /** Payload bytes of accepted publishes. */
-  publishBytesReceived: number;
-  publishesRefused: number;
-  /** Records from other protocols that were not retained because of a limit. */
-  retainedRefused: number;
-  /** PUBLISH packets sent, one per receiving client. */
-  messagesDelivered: number;
-  /** Packets sent other than PUBLISH, indexed by packet type. */
-  readonly sent: Float64Array;
-  /** QoS 0 messages for a client that reads too slowly. */
-  droppedSlow: number;
-  /** Larger than the client's Maximum Packet Size [MQTT-3.1.2-25]. */
-  droppedTooLarge: number;
-  /** Messages past their Message Expiry Interval. */
-  droppedExpired: number;
-  /** Records deleted by retention before a slow client or the dispatcher read them. */
-  droppedRetention: number;
-  /** Offsets skipped because a session exceeded its queue limit. */
-  droppedQueueLimit: number;
-  /** QoS 0 messages published while the client was offline. */
-  droppedOffline: number;
-  /** Records skipped after an internal or disk error. */
-  droppedFault: number;
-  sessionsExpired: number;
-  /** Transport connections, whether or not CONNECT succeeded. */
-  socketsOpened: number;
-  connectionsAccepted: number;
-  /** The total for all reasons, including those counted separately below. */
-  connectionsRefused: number;
-  /** The WebSocket share of the two totals above. */
-  webSocketsAccepted: number;
-  webSocketsRefused: number;
-  connectTimeouts: number;
-  addressLimitRefused: number;
-  connectRateRefused: number;
-  packetsTooLarge: number;
-  /** Topic names and filters over the length, level or wildcard limit. */
-  topicsRefused: number;
-  /** Filters rejected in SUBACK. */
-  subscriptionsRefused: number;
-  userPropertiesRefused: number;
-  /** Times a client was throttled by the publish rate limit. */
-  publishRateWaits: number;
-  /** Operations denied by a hook. */
-  hookRefusals: number;
-}
+export type MqttCounters = ReturnType<typeof newCounters>;
 
-export function newCounters(): MqttCounters {
+export function newCounters() {
   return {
+    /** Complete packets received, indexed by packet type. */
     received: new Float64Array(PACKET_TYPES),
     bytesReceived: 0,
     publishesReceived: 0,
+    /** Payload bytes of accepted publishes. */
     publishBytesReceived: 0,
     publishesRefused: 0,
+    /** Records from other protocols that were not retained because of a limit. */
     retainedRefused: 0,
+    /** PUBLISH packets sent, one per receiving client. */
     messagesDelivered: 0,
+    /** Packets sent other than PUBLISH, indexed by packet type. */
     sent: new Float64Array(PACKET_TYPES),
+    /** QoS 0 messages for a client that reads too slowly. */
     droppedSlow: 0,
+    /** Larger than the client's Maximum Packet Size [MQTT-3.1.2-25]. */
     droppedTooLarge: 0,
+    /** Messages past their Message Expiry Interval. */
     droppedExpired: 0,
+    /** Records deleted by retention before a slow client or the dispatcher read them. */
     droppedRetention: 0,
+    /** Offsets skipped because a session exceeded its queue limit. */
     droppedQueueLimit: 0,
+    /** QoS 0 messages published while the client was offline. */
     droppedOffline: 0,
+    /** Records skipped after an internal or disk error. */
     droppedFault: 0,
     sessionsExpired: 0,
+    /** Transport connections, whether or not CONNECT succeeded. */
     socketsOpened: 0,
     connectionsAccepted: 0,
+    /** The total for all reasons, including those counted separately below. */
     connectionsRefused: 0,
+    /** The WebSocket share of the two totals above. */
     webSocketsAccepted: 0,
     webSocketsRefused: 0,
     connectTimeouts: 0,
     addressLimitRefused: 0,
     connectRateRefused: 0,
     packetsTooLarge: 0,
+    /** Topic names and filters over the length, level or wildcard limit. */
     topicsRefused: 0,
+    /** Filters rejected in SUBACK. */
     subscriptionsRefused: 0,
     userPropertiesRefused: 0,
+    /** Times a client was throttled by the publish rate limit. */
     publishRateWaits: 0,
+    /** Operations denied by a hook. */
     hookRefusals: 0,
   };
 }

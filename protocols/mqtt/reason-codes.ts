@@ -1,5 +1,4 @@
-// Reason codes of MQTT 5 (section 2.4) and the return codes of CONNACK in 3.1 and 3.1.1, and the one table from
-// what the hub refuses to what a client is told.
+// MQTT 5 reason codes (section 2.4), MQTT 3 return codes, and the mapping from hub errors to reason codes.
 import type { Refusal, TopicErrorCode } from '../port/index.ts';
 
 export const REASON = {
@@ -46,13 +45,10 @@ export const CONNACK_3 = {
 /** SUBACK's one failure code in 3.1.1 (section 3.9.3); 3.1 has none. */
 export const SUBACK_FAILURE_3 = 0x80;
 
-/** From 0x80 on a reason code says that something failed (section 2.4). */
+/** Section 2.4. */
 export const isFailure = (reasonCode: number): boolean => reasonCode >= 0x80;
 
-/**
- * What a PUBLISH is answered with when the log does not take it: reason codes that PUBACK and PUBREC may carry
- * (tables 3-4 and 3-5). A 3.1.1 client cannot be told and is disconnected instead [MQTT-3.3.5-2].
- */
+/** PUBACK and PUBREC reason codes (tables 3-4 and 3-5) by hub error. MQTT 3 disconnects instead [MQTT-3.3.5-2]. */
 export const REFUSAL_REASON: Readonly<Record<Refusal | TopicErrorCode, number>> = {
   'not-leader': REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   'fenced-epoch': REASON.IMPLEMENTATION_SPECIFIC_ERROR,

@@ -1,5 +1,5 @@
-// Where a subscription begins that asks for history: the user property `polylog.from` of SUBSCRIBE, or below version 5 a
-// filter `$replay/<from>/<filter>`. `earliest`, an offset, a time in milliseconds or as ISO 8601, or how long ago.
+// Replay start positions, given by the SUBSCRIBE user property `polylog.from` or a `$replay/<from>/<filter>` filter.
+// The start is `earliest`, `latest`, an offset, a timestamp (epoch milliseconds or ISO 8601) or a duration before now.
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { Hub, Partition } from '../port/index.ts';
 import { parseTimeSpec } from '../time-spec.ts';
@@ -7,16 +7,15 @@ import { parseTimeSpec } from '../time-spec.ts';
 export const FROM_PROPERTY = 'polylog.from';
 const FILTER_PREFIX = '$replay/';
 
-/** A number from here on is a time, below it an offset: 2001-09-09 in milliseconds. */
+/** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps; smaller ones are offsets. */
 const TIME_MIN = 1_000_000_000_000;
-/** Partitions that are searched for a time at once. */
-const SEARCHES = 16;
+const CONCURRENT_LOOKUPS_MAX = 16;
 
 export type ReplayStart =
   | { readonly offset: number | 'latest'; readonly timeMs?: undefined }
   | { readonly timeMs: number; readonly offset?: undefined; readonly isLocal?: true };
 
-/** Undefined when it says nothing of that. */
+/** Returns undefined if the text is not a valid start. */
 export function parseReplayStart(text: string, nowMs: number): ReplayStart | undefined {
   if (/^\d{1,15}$/.test(text)) {
     const number = Number(text);
@@ -28,7 +27,7 @@ export function parseReplayStart(text: string, nowMs: number): ReplayStart | und
   return time.isLocal ? { timeMs: time.timestampMs, isLocal: true } : { timeMs: time.timestampMs };
 }
 
-/** A filter without what it says of history. */
+/** Splits off the `$replay/<from>/` prefix, if any. */
 export function splitReplayFilter(filter: string): {
   readonly filter: string;
   readonly from: string | undefined;
@@ -39,7 +38,7 @@ export function splitReplayFilter(filter: string): {
   return { filter: filter.slice(end + 1), from: filter.slice(FILTER_PREFIX.length, end) };
 }
 
-/** The first offset in each partition that the hub has now; rejects when a log cannot be read. */
+/** Resolves the start to an offset in every partition. Rejects if a log cannot be read. */
 export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<Partition, number>> {
   if (start.timeMs !== undefined && start.isLocal) {
     hub.log.warn('mqtt-replay-zone-assumed', { readAs: new Date(start.timeMs).toISOString() });
@@ -48,7 +47,7 @@ export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<P
     .list()
     .filter(({ internal }) => !internal)
     .flatMap((topic) => topic.partitions);
-  const entries = await mapConcurrently(partitions, SEARCHES, async (partition) => {
+  const entries = await mapConcurrently(partitions, CONCURRENT_LOOKUPS_MAX, async (partition) => {
     return [partition, Math.max(await offsetIn(partition, start), partition.logStartOffset)] as const;
   });
   return new Map(entries);

@@ -1,5 +1,4 @@
-// What topic names and topic filters may look like (section 4.7). Both come here as strings that are well-formed
-// UTF-8 already; see packets/utf8.ts.
+// Syntax of topic names and filters (section 4.7). The strings have already been validated by packets/utf8.ts.
 import { MqttError } from './errors.ts';
 import { REASON } from './reason-codes.ts';
 
@@ -12,7 +11,6 @@ export function levelCount(topic: string): number {
   return count;
 }
 
-/** Of a filter whose wildcards stand where they may. */
 export function wildcardCount(filter: string): number {
   let count = 0;
   for (let at = 0; at < filter.length; at++) {
@@ -22,12 +20,12 @@ export function wildcardCount(filter: string): number {
   return count;
 }
 
-/** A topic name without wildcards that is not empty [MQTT-3.3.2-2] [MQTT-4.7.3-1]. */
+/** A topic name is non-empty and has no wildcards [MQTT-3.3.2-2] [MQTT-4.7.3-1]. */
 export function isTopicName(topic: string): boolean {
   return topic !== '' && !topic.includes('+') && !topic.includes('#');
 }
 
-/** `+` and `#` fill a level, and `#` is the last [MQTT-4.7.1-1] [MQTT-4.7.1-2]. */
+/** `+` and `#` must each occupy a whole level, and `#` must be last [MQTT-4.7.1-1] [MQTT-4.7.1-2]. */
 export function isTopicFilter(filter: string): boolean {
   for (let at = 0; at < filter.length; at++) {
     const character = filter.charCodeAt(at);
@@ -43,12 +41,12 @@ export function isShared(filter: string): boolean {
   return filter.startsWith(SHARE_PREFIX);
 }
 
-/** Of a shared filter, what topics are held against. */
+/** Strips the `$share/<name>/` prefix. */
 export function sharedFilterOf(filter: string): string {
   return filter.slice(filter.indexOf('/', SHARE_PREFIX.length) + 1);
 }
 
-/** A share name has at least one character and neither `/`, `+` nor `#`, and a filter follows [MQTT-4.8.2-1] [MQTT-4.8.2-2]. */
+/** Requires a non-empty share name without wildcards, followed by a filter [MQTT-4.8.2-1] [MQTT-4.8.2-2]. */
 export function isSharedFilter(filter: string): boolean {
   const nameEnd = filter.indexOf('/', SHARE_PREFIX.length);
   if (nameEnd <= SHARE_PREFIX.length) return false;
@@ -56,10 +54,14 @@ export function isSharedFilter(filter: string): boolean {
   return isTopicName(name) && isTopicFilter(filter.slice(nameEnd + 1));
 }
 
-/** Ends the connection: a filter that breaks its own grammar is more than a subscription refused (section 4.13). */
+/** Throws on invalid syntax, which closes the connection instead of failing one subscription (section 4.13). */
 export function checkTopicFilter(filter: string): void {
   if (isShared(filter) ? isSharedFilter(filter) : isTopicFilter(filter)) return;
-  throw new MqttError('topic-filter', REASON.TOPIC_FILTER_INVALID, 'A topic filter with misplaced wildcards');
+  throw new MqttError(
+    'topic-filter',
+    REASON.TOPIC_FILTER_INVALID,
+    'Invalid topic filter: misplaced wildcard or invalid share name',
+  );
 }
 
 const PLUS = 0x2b;

@@ -30,11 +30,8 @@ export interface CatchUpOptions {
 
 export class CatchUp implements Lag {
   readonly #session: Session;
-  readonly #hub: Hub;
+  readonly #options: CatchUpOptions;
   readonly #reader: RecordReader;
-  readonly #counters: MqttCounters;
-  readonly #mappings: Mappings;
-  readonly #tailBytesMax: number;
   readonly #limits: LagLimits | undefined;
   /** Next offset to send for each lagging partition. The first entry is being read. */
   readonly #offsets = new Map<LogSource, number>();
@@ -51,11 +48,8 @@ export class CatchUp implements Lag {
 
   constructor(session: Session, options: CatchUpOptions) {
     this.#session = session;
-    this.#hub = options.hub;
+    this.#options = options;
     this.#reader = options.reader;
-    this.#counters = options.counters;
-    this.#mappings = options.mappings;
-    this.#tailBytesMax = options.followBytesMax;
     this.#limits = options.limits;
   }
 
@@ -118,7 +112,7 @@ export class CatchUp implements Lag {
     try {
       await limits.apply(this.#session);
     } catch (error) {
-      this.#hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
+      this.#options.hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
     }
     this.#isPaused = false;
     // A replay may have started a tailer during the await.
@@ -139,10 +133,10 @@ export class CatchUp implements Lag {
         this.#goLive(source);
         continue;
       }
-      this.#tailer = this.#hub.follow(source.partition, {
+      this.#tailer = this.#options.hub.follow(source.partition, {
         fromOffset,
-        maxBytes: this.#tailBytesMax,
-        visibility: this.#mappings.visibilityOf(source.partition.topic),
+        maxBytes: this.#options.followBytesMax,
+        visibility: this.#options.mappings.visibilityOf(source.partition.topic),
         onRange: (range) => {
           this.#send(source, range);
           this.#reader.close(range);
@@ -208,16 +202,16 @@ export class CatchUp implements Lag {
       if (!delivery || !this.#session.mayRead(source.partition.topic) || !reader.read(match)) return true;
       // QoS 0 messages are not queued for offline clients.
       if (Math.min(reader.message.qos, delivery.qos) === 0 && this.#isMissed(source, reader.offset)) {
-        this.#counters.droppedOffline++;
+        this.#options.counters.droppedOffline++;
         return true;
       }
       // Other QoS 0 messages wait instead of being dropped, since they can be read from the log again.
       if (Math.min(reader.message.qos, delivery.qos) === 0 && !this.#session.hasRoom) return false;
       return reader.deliver(this.#session, delivery);
     } catch (error) {
-      this.#counters.droppedFault++;
+      this.#options.counters.droppedFault++;
       const { topic, partition } = source.partition;
-      this.#hub.log.error('mqtt-delivery-failed', { topic, partition, offset: reader.offset, error });
+      this.#options.hub.log.error('mqtt-delivery-failed', { topic, partition, offset: reader.offset, error });
       return true;
     }
   }
@@ -250,11 +244,11 @@ export class CatchUp implements Lag {
   }
 
   #skip(source: LogSource, fromOffset: number, toOffset: number): void {
-    this.#counters.droppedRetention += toOffset - fromOffset;
+    this.#options.counters.droppedRetention += toOffset - fromOffset;
     this.#session.own.skipped += toOffset - fromOffset;
     const { clientId } = this.#session;
     const { topic, partition } = source.partition;
-    this.#hub.log.warn('mqtt-client-overtaken', { clientId, topic, partition, fromOffset, toOffset });
+    this.#options.hub.log.warn('mqtt-client-overtaken', { clientId, topic, partition, fromOffset, toOffset });
     this.#offsets.set(source, Math.max(toOffset, this.#offsets.get(source) ?? 0));
     this.#session.passedOver(source);
     if (toOffset < source.position) return;

@@ -1,9 +1,9 @@
-// The properties that travel with a message: of a PUBLISH (section 3.3.2.3) and of a will (section 3.1.3.2). Read to
-// positions, so that a publish is written to the log from the packet's own bytes.
+// Properties of a PUBLISH (section 3.3.2.3) or a will (section 3.1.3.2). They are decoded as byte positions, so that
+// the record can be written straight from the packet.
 import { protocolError } from '../errors.ts';
 import { PROPERTY, PropertyCursor } from './properties.ts';
 
-/** −1 stands for absent, in positions and numbers alike. Reused from packet to packet. */
+/** Absent values and positions are −1. Reused across packets. */
 export class MessageProperties {
   payloadFormat = -1;
   expirySeconds = -1;
@@ -16,7 +16,7 @@ export class MessageProperties {
   correlationDataStart = -1;
   correlationDataEnd = -1;
   userPropertyCount = 0;
-  /** Of names and values. */
+  /** Total bytes of user property names and values. */
   userPropertyBytes = 0;
   /** Name start, name end, value start, value end of each user property, in order. */
   readonly userProperties: number[] = [];
@@ -39,7 +39,7 @@ export class MessageProperties {
     this.userProperties.length = 0;
   }
 
-  /** Whether there is anything beside user properties. */
+  /** Whether any property other than user properties must be stored with the message. */
   get hasMore(): boolean {
     return (
       this.payloadFormat >= 0 ||
@@ -50,17 +50,17 @@ export class MessageProperties {
     );
   }
 
-  /** @param place PLACE.PUBLISH or PLACE.WILL. */
-  read(bytes: Buffer, start: number, end: number, place: number): void {
+  /** @param scope PROPERTY_SCOPE.PUBLISH or PROPERTY_SCOPE.WILL. */
+  read(bytes: Buffer, start: number, end: number, scope: number): void {
     this.clear();
     if (start === end) return;
     const cursor = this.#cursor;
-    cursor.open(bytes, start, end, place);
-    while (cursor.next()) this.#take(bytes, cursor);
+    cursor.open(bytes, start, end, scope);
+    while (cursor.next()) this.#readProperty(bytes, cursor);
     cursor.close();
   }
 
-  #take(bytes: Buffer, cursor: PropertyCursor): void {
+  #readProperty(bytes: Buffer, cursor: PropertyCursor): void {
     const { valueStart, valueEnd } = cursor;
     switch (cursor.id) {
       case PROPERTY.PAYLOAD_FORMAT_INDICATOR:
@@ -80,9 +80,9 @@ export class MessageProperties {
         this.contentTypeEnd = valueEnd;
         break;
       case PROPERTY.RESPONSE_TOPIC:
-        if (valueStart === valueEnd) throw protocolError('An empty response topic [MQTT-4.7.3-1]');
+        if (valueStart === valueEnd) throw protocolError('Response Topic must not be empty [MQTT-4.7.3-1]');
         if (hasWildcard(bytes, valueStart, valueEnd)) {
-          throw protocolError('The response topic holds a wildcard [MQTT-3.3.2-14]');
+          throw protocolError('Response Topic must not contain wildcards [MQTT-3.3.2-14]');
         }
         this.responseTopicStart = valueStart;
         this.responseTopicEnd = valueEnd;

@@ -1,11 +1,12 @@
-// What a PUBLISH has for one client alone: a topic alias (section 3.3.2.3.4), and user properties of the server's own.
+// PUBLISH properties specific to one recipient: its topic alias (section 3.3.2.3.4) and broker-generated user
+// properties.
 import { PROPERTY } from './properties.ts';
 
 export class OwnProperties {
-  /** From 0 to `length`; without the length of the whole block. */
+  /** The encoded properties are `bytes[0, length)`, without the Property Length prefix. */
   bytes: Buffer = Buffer.alloc(64);
   length = 0;
-  /** The client knows the topic by its alias: the name is left out. */
+  /** The client already has the alias, so the topic name is omitted. */
   hidesTopic = false;
 
   clear(): void {
@@ -15,13 +16,13 @@ export class OwnProperties {
 
   topicAlias(alias: number, isKnown: boolean): void {
     this.hidesTopic = isKnown;
-    this.#room(3);
+    this.#reserve(3);
     this.bytes[this.length++] = PROPERTY.TOPIC_ALIAS;
     this.length = this.bytes.writeUInt16BE(alias, this.length);
   }
 
   userProperty(name: string, value: string): void {
-    this.#room(5 + Buffer.byteLength(name) + Buffer.byteLength(value));
+    this.#reserve(5 + Buffer.byteLength(name) + Buffer.byteLength(value));
     this.bytes[this.length++] = PROPERTY.USER_PROPERTY;
     this.#string(name);
     this.#string(value);
@@ -33,11 +34,10 @@ export class OwnProperties {
     this.length += 2 + written;
   }
 
-  #room(bytes: number): void {
+  #reserve(bytes: number): void {
     if (this.length + bytes <= this.bytes.length) return;
     this.bytes = Buffer.concat([this.bytes], (this.length + bytes) * 2);
   }
 }
 
-/** Of most packets. */
 export const NOTHING_OWN = new OwnProperties();

@@ -1,5 +1,5 @@
-// Reads the fields of one packet's body in order (section 1.5). It never looks past the packet's own end, and
-// every field that does not fit is a malformed packet.
+// Reads the fields of a packet body in order (section 1.5). A field that extends past the end makes the packet
+// malformed.
 import { malformed } from '../errors.ts';
 import type { ControlCharacters } from './utf8.ts';
 import { isMqttUtf8 } from './utf8.ts';
@@ -38,10 +38,10 @@ export class PacketReader {
       value |= (byte & 0x7f) << shift;
       if (byte >= 0x80) continue;
       // [MQTT-1.5.5-1]
-      if (byte === 0 && shift > 0) throw malformed(`${field} takes more bytes than it needs`);
+      if (byte === 0 && shift > 0) throw malformed(`${field} is not minimally encoded`);
       return value;
     }
-    throw malformed(`${field} takes more than four bytes`);
+    throw malformed(`${field} is longer than four bytes`);
   }
 
   string(field: string, controls: ControlCharacters): string {
@@ -50,12 +50,12 @@ export class PacketReader {
     const start = this.at;
     this.at += length;
     if (!isMqttUtf8(this.bytes, start, this.at, controls)) {
-      throw malformed(`${field} is not a string of MQTT`);
+      throw malformed(`${field} is not a valid MQTT UTF-8 string`);
     }
     return this.bytes.toString('utf8', start, this.at);
   }
 
-  /** A copy: what it is read from is reused or let go. */
+  /** Returns a copy, so that the input buffer can be released. */
   binary(field: string): Buffer {
     const length = this.twoByteInteger(field);
     this.#need(length, field);
@@ -63,7 +63,7 @@ export class PacketReader {
     return Buffer.from(this.bytes.subarray(this.at - length, this.at));
   }
 
-  /** Where a property block ends; the reader stands at its beginning. */
+  /** Reads Property Length and returns the end position of the property block. */
   propertiesEnd(): number {
     const length = this.variableByteInteger('Property Length');
     this.#need(length, 'Properties');
@@ -71,10 +71,10 @@ export class PacketReader {
   }
 
   expectEnd(packet: string): void {
-    if (this.at !== this.end) throw malformed(`${packet} has ${this.end - this.at} bytes too many`);
+    if (this.at !== this.end) throw malformed(`${packet} has ${this.end - this.at} trailing bytes`);
   }
 
   #need(count: number, field: string): void {
-    if (this.at + count > this.end) throw malformed(`The packet ends within ${field}`);
+    if (this.at + count > this.end) throw malformed(`Packet is truncated in ${field}`);
   }
 }

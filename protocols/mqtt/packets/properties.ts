@@ -1,5 +1,4 @@
-// Properties of MQTT 5 (section 2.2.2): one table of what each is, where it may stand and what it may hold, and a
-// cursor that steps through a property block and checks all of it.
+// MQTT 5 properties (section 2.2.2): their types and constraints, and a validating cursor over a property block.
 import type { MqttError } from '../errors.ts';
 import { malformed, protocolError } from '../errors.ts';
 import { isMqttUtf8 } from './utf8.ts';
@@ -34,7 +33,7 @@ export const PROPERTY = {
   SHARED_SUBSCRIPTION_AVAILABLE: 0x2a,
 } as const;
 
-/** Packets of a client that carry properties, as bits. WILL stands for the will's block inside CONNECT. */
+/** Bit flags for the client packets that carry properties. WILL is the will's property block in CONNECT. */
 export const PLACE = {
   CONNECT: 1,
   WILL: 2,
@@ -51,11 +50,11 @@ type PropertyType = 'byte' | 'two-byte' | 'four-byte' | 'variable' | 'string' | 
 interface PropertyRule {
   readonly name: string;
   readonly type: PropertyType;
-  /** Bits of {@link PLACE}. */
+  /** The {@link PROPERTY_SCOPE} flags of the packets in which a client may send the property. */
   readonly places: number;
-  /** Where only a server says it; what a packet cannot have at all is another fault (section 2.2.2.2). */
+  /** Packets in which only a server may send it. That is a protocol error, not a malformed packet (section 2.2.2.2). */
   readonly serverPlaces?: number;
-  /** Bounds of a number; what lies outside is a protocol error. */
+  /** Valid range of a numeric value. */
   readonly lowest?: number;
   readonly highest?: number;
 }
@@ -63,7 +62,7 @@ interface PropertyRule {
 const { CONNECT, WILL, PUBLISH, ACKNOWLEDGEMENT, SUBSCRIBE, UNSUBSCRIBE, DISCONNECT, AUTH } = PLACE;
 const EVERYWHERE = CONNECT | WILL | PUBLISH | ACKNOWLEDGEMENT | SUBSCRIBE | UNSUBSCRIBE | DISCONNECT | AUTH;
 
-/** Table 2-4; the bounds are those of each property's own section. */
+/** Table 2-4, with the ranges from each property's section. */
 export const PROPERTY_RULES: ReadonlyMap<number, PropertyRule> = new Map<number, PropertyRule>([
   [0x01, { name: 'Payload Format Indicator', type: 'byte', places: PUBLISH | WILL, highest: 1 }],
   [0x02, { name: 'Message Expiry Interval', type: 'four-byte', places: PUBLISH | WILL }],
@@ -105,39 +104,38 @@ export const PROPERTY_RULES: ReadonlyMap<number, PropertyRule> = new Map<number,
 ]);
 
 /**
- * Stands on one property at a time; positions are indices into the bytes it was opened on. A property that is
- * unknown, cut short or not one of its packet's is malformed (section 2.2.2.2); one that is a server's to say, stands
- * there twice or holds a value outside its bounds is a protocol error.
+ * Iterates over a property block. An unknown, truncated or misplaced property makes the packet malformed (section
+ * 2.2.2.2). A server-only, duplicate or out-of-range property is a protocol error.
  */
 export class PropertyCursor {
   id = 0;
-  /** Of a number. */
+  /** The value of a numeric property. */
   number = 0;
-  /** Of a string, binary data, or the value of a pair. */
+  /** Bounds of a string, of binary data, or of a user property's value. */
   valueStart = 0;
   valueEnd = 0;
-  /** Of a pair's name. */
+  /** Bounds of a user property's name. */
   nameStart = 0;
   nameEnd = 0;
 
   #bytes: Buffer = EMPTY;
   #at = 0;
   #end = 0;
-  #place = 0;
-  /** Bit per identifier seen; there are 42. */
+  #scope = 0;
+  /** Bit set of the identifiers seen so far. The highest identifier is 42. */
   #seenLow = 0;
   #seenHigh = 0;
 
-  open(bytes: Buffer, start: number, end: number, place: number): void {
+  open(bytes: Buffer, start: number, end: number, scope: number): void {
     this.#bytes = bytes;
     this.#at = start;
     this.#end = end;
-    this.#place = place;
+    this.#scope = scope;
     this.#seenLow = 0;
     this.#seenHigh = 0;
   }
 
-  /** Lets go of the bytes. */
+  /** Releases the input buffer. */
   close(): void {
     this.#bytes = EMPTY;
   }
@@ -146,16 +144,17 @@ export class PropertyCursor {
     if (this.#at >= this.#end) return false;
     this.id = this.#variable('Property Identifier');
     const rule = PROPERTY_RULES.get(this.id);
-    if (!rule) throw malformed(`There is no property 0x${this.id.toString(16)}`);
+    if (!rule) throw malformed(`Unknown property 0x${this.id.toString(16)}`);
     this.#readValue(rule);
-    if ((rule.places & this.#place) === 0) throw this.#misplaced(rule);
-    if (this.id !== PROPERTY.USER_PROPERTY) this.#mark(rule);
+    if ((rule.places & this.#scope) === 0) throw this.#misplaced(rule);
+    if (this.id !== PROPERTY.USER_PROPERTY) this.#markSeen(rule);
     return true;
   }
 
-  #misplaced({ name, serverPlaces = 0 }: PropertyRule): MqttError {
-    if ((serverPlaces & this.#place) !== 0) return protocolError(`${name} is the server's to say here`);
-    return malformed(`${name} may not stand here`);
+  #misplaced({ name, serverPlaces: serverScopes = 0 }: PropertyRule): MqttError {
+    if ((serverScopes & this.#scope) !== 0)
+      return protocolError(`Only a server may send ${name} in this packet`);
+    return malformed(`${name} is not allowed in this packet`);
   }
 
   #readValue(rule: PropertyRule): void {
@@ -192,16 +191,16 @@ export class PropertyCursor {
     }
   }
 
-  #mark(rule: PropertyRule): void {
+  #markSeen(rule: PropertyRule): void {
     const bit = 1 << (this.id & 31);
     const seen = this.id < 32 ? this.#seenLow : this.#seenHigh;
-    if ((seen & bit) !== 0) throw protocolError(`${rule.name} stands twice`);
+    if ((seen & bit) !== 0) throw protocolError(`Duplicate property ${rule.name}`);
     if (this.id < 32) this.#seenLow |= bit;
     else this.#seenHigh |= bit;
   }
 
   #integer(count: number, name: string): number {
-    if (this.#at + count > this.#end) throw malformed(`The properties end within ${name}`);
+    if (this.#at + count > this.#end) throw malformed(`Properties are truncated in ${name}`);
     let value = 0;
     for (const end = this.#at + count; this.#at < end; this.#at++)
       value = value * 256 + this.#bytes[this.#at]!;
@@ -214,20 +213,20 @@ export class PropertyCursor {
       const byte = this.#integer(1, name);
       value |= (byte & 0x7f) << shift;
       if (byte >= 0x80) continue;
-      if (byte === 0 && shift > 0) throw malformed(`${name} takes more bytes than it needs`);
+      if (byte === 0 && shift > 0) throw malformed(`${name} is not minimally encoded`);
       return value;
     }
-    throw malformed(`${name} takes more than four bytes`);
+    throw malformed(`${name} is longer than four bytes`);
   }
 
   #slice(name: string, isString: boolean): void {
     const length = this.#integer(2, name);
-    if (this.#at + length > this.#end) throw malformed(`The properties end within ${name}`);
+    if (this.#at + length > this.#end) throw malformed(`Properties are truncated in ${name}`);
     this.valueStart = this.#at;
     this.#at += length;
     this.valueEnd = this.#at;
     if (isString && !isMqttUtf8(this.#bytes, this.valueStart, this.valueEnd)) {
-      throw malformed(`${name} is not a string of MQTT`);
+      throw malformed(`${name} is not a valid MQTT UTF-8 string`);
     }
   }
 }

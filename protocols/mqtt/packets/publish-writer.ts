@@ -1,16 +1,15 @@
-// PUBLISH to a client (section 3.3), written straight into where it leaves from. Its parts are positions in the log's own
-// bytes; only what differs from client to client is put in between.
+// Encodes an outgoing PUBLISH (section 3.3) directly from the log's bytes into the output buffer.
 import { copyBytes } from '../copy-bytes.ts';
 import type { OwnProperties } from './own-properties.ts';
 import { PROPERTY } from './properties.ts';
 import type { QoS, Version } from './publish.ts';
 import { variableByteIntegerLength, writeVariableByteInteger } from './publish.ts';
 
-/** What is the same for every client that a message goes to. */
+/** The parts of a PUBLISH that are the same for every recipient. */
 export interface PublishParts {
-  /** The topic name behind its two bytes of length. */
+  /** The topic name, with its two-byte length prefix. */
   readonly topic: Buffer;
-  /** Properties without their length and without subscription identifiers, from 0 to `propertiesLength`. */
+  /** Encoded properties in `[0, propertiesLength)`, without the length prefix or subscription identifiers. */
   readonly properties: Buffer;
   readonly propertiesLength: number;
   readonly payload: Buffer;
@@ -18,29 +17,25 @@ export interface PublishParts {
   readonly payloadEnd: number;
 }
 
-/** Of the remaining length (section 2.1.4), payload included. */
+/** Computes Remaining Length (section 2.1.4). */
 export function publishRemainingLength(
   parts: PublishParts,
   version: Version,
   qos: QoS,
   identifiers: readonly number[],
-  own: OwnProperties,
+  perClient: OwnProperties,
 ): number {
-  const topicLength = own.hidesTopic ? NO_TOPIC.length : parts.topic.length;
+  const topicLength = perClient.hidesTopic ? NO_TOPIC.length : parts.topic.length;
   let length = topicLength + parts.payloadEnd - parts.payloadStart;
   if (qos > 0) length += 2;
   if (version === 5) {
-    const properties = parts.propertiesLength + own.length + identifiersLength(identifiers);
+    const properties = parts.propertiesLength + perClient.length + identifiersLength(identifiers);
     length += variableByteIntegerLength(properties) + properties;
   }
   return length;
 }
 
-/**
- * Writes all but the payload.
- * @param packetId 0 at QoS 0
- * @returns the position behind it.
- */
+/** Writes everything before the payload and returns the payload's position. `packetId` is 0 at QoS 0. */
 export function writePublishHead(
   target: Buffer,
   start: number,
@@ -50,18 +45,18 @@ export function writePublishHead(
   version: Version,
   packetId: number,
   identifiers: readonly number[],
-  own: OwnProperties,
+  perClient: OwnProperties,
 ): number {
   target[start] = firstByte;
   let at = writeVariableByteInteger(target, start + 1, remainingLength);
-  const topic = own.hidesTopic ? NO_TOPIC : parts.topic;
+  const topic = perClient.hidesTopic ? NO_TOPIC : parts.topic;
   copyBytes(topic, 0, topic.length, target, at);
   at += topic.length;
   if (packetId > 0) {
     target[at++] = packetId >> 8;
     target[at++] = packetId & 0xff;
   }
-  return version === 5 ? writeProperties(target, at, parts, identifiers, own) : at;
+  return version === 5 ? writeProperties(target, at, parts, identifiers, perClient) : at;
 }
 
 function writeProperties(
@@ -69,16 +64,20 @@ function writeProperties(
   start: number,
   parts: PublishParts,
   identifiers: readonly number[],
-  own: OwnProperties,
+  perClient: OwnProperties,
 ): number {
   const length = parts.propertiesLength;
-  let at = writeVariableByteInteger(target, start, length + own.length + identifiersLength(identifiers));
+  let at = writeVariableByteInteger(
+    target,
+    start,
+    length + perClient.length + identifiersLength(identifiers),
+  );
   for (let index = 0; index < identifiers.length; index++) {
     target[at++] = PROPERTY.SUBSCRIPTION_IDENTIFIER;
     at = writeVariableByteInteger(target, at, identifiers[index]!);
   }
-  if (own.length > 0) copyBytes(own.bytes, 0, own.length, target, at);
-  at += own.length;
+  if (perClient.length > 0) copyBytes(perClient.bytes, 0, perClient.length, target, at);
+  at += perClient.length;
   if (length > 0) copyBytes(parts.properties, 0, length, target, at);
   return at + length;
 }
@@ -91,7 +90,7 @@ function identifiersLength(identifiers: readonly number[]): number {
   return length;
 }
 
-/** A topic name of no bytes, behind its length. */
+/** An encoded empty topic name. */
 const NO_TOPIC = Buffer.alloc(2);
 
 export const DUP = 0x08;
@@ -100,12 +99,12 @@ export function firstByteOf(qos: QoS, retain: boolean): number {
   return 0x30 | (qos << 1) | (retain ? 1 : 0);
 }
 
-/** A packet of so much remaining length, with its fixed header. */
+/** Total packet size, including the fixed header. */
 export function packetLength(remainingLength: number): number {
   return 1 + variableByteIntegerLength(remainingLength) + remainingLength;
 }
 
-/** The whole packet in bytes of its own. */
+/** Encodes a complete packet into a new buffer. */
 export function encodePublish(
   firstByte: number,
   parts: PublishParts,
@@ -113,7 +112,7 @@ export function encodePublish(
   version: Version,
   packetId: number,
   identifiers: readonly number[],
-  own: OwnProperties,
+  perClient: OwnProperties,
 ): Buffer {
   const { payload, payloadStart, payloadEnd } = parts;
   const packet = Buffer.allocUnsafe(packetLength(remainingLength));
@@ -126,7 +125,7 @@ export function encodePublish(
     version,
     packetId,
     identifiers,
-    own,
+    perClient,
   );
   copyBytes(payload, payloadStart, payloadEnd, packet, at);
   return packet;

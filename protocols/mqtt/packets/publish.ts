@@ -1,5 +1,4 @@
-// PUBLISH (section 3.3), the hot packet: read to positions without making an object, written straight into a
-// connection's output.
+// PUBLISH (section 3.3). This is the hot path, so decoding records byte positions and allocates nothing.
 //
 //   byte 1   0011 DUP QoS QoS RETAIN
 //   topic name (string) | packet identifier (QoS 1 and 2) | properties (v5) | payload (the rest)
@@ -8,7 +7,7 @@ import { malformed, protocolError } from '../errors.ts';
 export type Version = 3 | 4 | 5;
 export type QoS = 0 | 1 | 2;
 
-/** Where the parts of a PUBLISH lie in the bytes it was read from. Reused from packet to packet. */
+/** Field positions of a decoded PUBLISH. Reused across packets. */
 export interface PublishBounds {
   qos: QoS;
   retain: boolean;
@@ -16,7 +15,7 @@ export interface PublishBounds {
   topicEnd: number;
   /** 0 at QoS 0. */
   packetId: number;
-  /** Of the property block without its length; equal when there is none. */
+  /** Bounds of the property block, excluding its length prefix. */
   propertiesStart: number;
   propertiesEnd: number;
   payloadStart: number;
@@ -37,10 +36,7 @@ export function publishBounds(): PublishBounds {
   };
 }
 
-/**
- * Reads the layout. What the topic name and the properties hold is not looked at: a topic name is judged when it is
- * first seen, see routes.ts, the properties by {@link MessageProperties}.
- */
+/** Decodes only the layout. The topic is validated in routes.ts and the properties by {@link MessageProperties}. */
 export function readPublish(
   bounds: PublishBounds,
   firstByte: number,
@@ -50,21 +46,22 @@ export function readPublish(
   version: Version,
 ): void {
   const qos = (firstByte >> 1) & 3;
-  if (qos === 3) throw malformed('PUBLISH with QoS 3 [MQTT-3.3.1-4]');
-  if (qos === 0 && (firstByte & 8) !== 0) throw malformed('PUBLISH at QoS 0 with DUP [MQTT-3.3.1-2]');
-  bounds.qos = qos as QoS; // 3 has been refused
+  if (qos === 3) throw malformed('PUBLISH has invalid QoS 3 [MQTT-3.3.1-4]');
+  if (qos === 0 && (firstByte & 8) !== 0) throw malformed('DUP must not be set at QoS 0 [MQTT-3.3.1-2]');
+  bounds.qos = qos as QoS;
   bounds.retain = (firstByte & 1) !== 0;
   let at = start + 2;
-  if (at > end) throw malformed('PUBLISH ends within its topic name');
+  if (at > end) throw malformed('PUBLISH is truncated in Topic Name');
   bounds.topicStart = at;
   at += (bytes[start]! << 8) | bytes[start + 1]!;
-  if (at > end) throw malformed('PUBLISH ends within its topic name');
+  if (at > end) throw malformed('PUBLISH is truncated in Topic Name');
   bounds.topicEnd = at;
   bounds.packetId = 0;
   if (qos > 0) {
-    if (at + 2 > end) throw malformed('PUBLISH ends within its packet identifier');
+    if (at + 2 > end) throw malformed('PUBLISH is truncated in Packet Identifier');
     bounds.packetId = (bytes[at]! << 8) | bytes[at + 1]!;
-    if (bounds.packetId === 0) throw protocolError('PUBLISH with packet identifier 0 [MQTT-2.2.1-3]');
+    if (bounds.packetId === 0)
+      throw protocolError('PUBLISH requires a non-zero packet identifier [MQTT-2.2.1-3]');
     at += 2;
   }
   bounds.propertiesStart = at;
@@ -78,29 +75,29 @@ function readPropertyBounds(bounds: PublishBounds, bytes: Uint8Array, start: num
   let at = start;
   let length = 0;
   for (let shift = 0; ; shift += 7) {
-    if (at >= end) throw malformed('PUBLISH ends within its property length');
+    if (at >= end) throw malformed('PUBLISH is truncated in Property Length');
     const byte = bytes[at++]!;
     length |= (byte & 0x7f) << shift;
     if (byte < 0x80) {
-      if (byte === 0 && shift > 0) throw malformed('Property Length takes more bytes than it needs');
+      if (byte === 0 && shift > 0) throw malformed('Property Length is not minimally encoded');
       break;
     }
-    if (shift === 21) throw malformed('Property Length takes more than four bytes');
+    if (shift === 21) throw malformed('Property Length is longer than four bytes');
   }
-  if (at + length > end) throw malformed('PUBLISH ends within its properties');
+  if (at + length > end) throw malformed('PUBLISH is truncated in Properties');
   bounds.propertiesStart = at;
   bounds.propertiesEnd = at + length;
   return at + length;
 }
 
-/** Bytes that a variable byte integer takes (section 1.5.5). */
+/** Encoded size of a variable byte integer (section 1.5.5). */
 export function variableByteIntegerLength(value: number): number {
   if (value < 0x80) return 1;
   if (value < 0x4000) return 2;
   return value < 0x20_0000 ? 3 : 4;
 }
 
-/** @returns the position behind it. */
+/** Returns the position after the integer. */
 export function writeVariableByteInteger(target: Uint8Array, start: number, value: number): number {
   let at = start;
   let rest = value;
@@ -112,5 +109,5 @@ export function writeVariableByteInteger(target: Uint8Array, start: number, valu
   return at;
 }
 
-/** Largest remaining length that four bytes can say (section 2.1.4). */
+/** Section 2.1.4. */
 export const REMAINING_LENGTH_MAX = 268_435_455;

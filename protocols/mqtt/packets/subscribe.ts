@@ -9,14 +9,14 @@ import type { QoS, Version } from './publish.ts';
 
 export interface SubscribePacket {
   readonly packetId: number;
-  /** 0 = none was given; the protocol has no 0 (section 3.8.2.1.2). */
+  /** Subscription Identifier, or 0 if absent (section 3.8.2.1.2). */
   readonly identifier: number;
-  /** From where on history is asked for; undefined = it is not. See replay.ts. */
+  /** The requested replay start, if any; see replay.ts. */
   readonly from: string | undefined;
   readonly requests: readonly SubscriptionRequest[];
 }
 
-/** What options mean is in section 3.8.3.1; below version 5 all but the QoS are as if not set. */
+/** A filter and its subscription options (section 3.8.3.1). MQTT 3 has only the QoS option. */
 export interface SubscriptionRequest {
   readonly filter: string;
   readonly qos: QoS;
@@ -28,11 +28,12 @@ export interface SubscriptionRequest {
 export function readSubscribe(bytes: Buffer, start: number, end: number, version: Version): SubscribePacket {
   const reader = new PacketReader(bytes, start, end);
   const packetId = reader.twoByteInteger('Packet Identifier');
-  if (packetId === 0) throw protocolError('SUBSCRIBE with packet identifier 0 [MQTT-2.2.1-3]');
+  if (packetId === 0) throw protocolError('SUBSCRIBE requires a non-zero packet identifier [MQTT-2.2.1-3]');
   const { identifier, from } = version === 5 ? readSubscribeProperties(reader) : NO_PROPERTIES;
   const requests: SubscriptionRequest[] = [];
   while (reader.remaining > 0) requests.push(readRequest(reader, version));
-  if (requests.length === 0) throw protocolError('SUBSCRIBE without a topic filter [MQTT-3.8.3-2]');
+  if (requests.length === 0)
+    throw protocolError('SUBSCRIBE requires at least one topic filter [MQTT-3.8.3-2]');
   return { packetId, identifier, from, requests };
 }
 
@@ -47,14 +48,13 @@ function readSubscribeProperties(reader: PacketReader): SubscribeProperties {
   cursor.open(reader.bytes, reader.at, end, PLACE.SUBSCRIBE);
   while (cursor.next()) {
     if (cursor.id === PROPERTY.SUBSCRIPTION_IDENTIFIER) identifier = cursor.number;
-    else if (cursor.id === PROPERTY.USER_PROPERTY) from ??= readFrom(reader.bytes, cursor);
+    else if (cursor.id === PROPERTY.USER_PROPERTY) from ??= readReplayStart(reader.bytes, cursor);
   }
   reader.at = end;
   return { identifier, from };
 }
 
-/** The first counts. */
-function readFrom(
+function readReplayStart(
   bytes: Buffer,
   { nameStart, nameEnd, valueStart, valueEnd }: PropertyCursor,
 ): string | undefined {
@@ -64,23 +64,23 @@ function readFrom(
 
 function readRequest(reader: PacketReader, version: Version): SubscriptionRequest {
   const filter = reader.string('Topic Filter', 'refused');
-  if (filter === '') throw malformed('SUBSCRIBE with an empty topic filter [MQTT-4.7.3-1]');
+  if (filter === '') throw malformed('SUBSCRIBE has an empty topic filter [MQTT-4.7.3-1]');
   const options = reader.byte('Subscription Options');
   const qos = options & 3;
   const retainHandling = (options >> 4) & 3;
-  // [MQTT-3.8.3-5]; in 3.1.1 six bits are reserved [MQTT-3.8.3-4], in 3.1 they are not looked at.
+  // [MQTT-3.8.3-5]. MQTT 3.1.1 reserves six bits [MQTT-3.8.3-4]; 3.1 ignores them.
   const reserved = version === 5 ? 0xc0 : version === 4 ? 0xfc : 0;
-  if ((options & reserved) !== 0) throw malformed('SUBSCRIBE with reserved options');
-  if (qos === 3) throw protocolError('SUBSCRIBE with QoS 3 (section 3.8.3.1)');
+  if ((options & reserved) !== 0) throw malformed('SUBSCRIBE has reserved option bits set');
+  if (qos === 3) throw protocolError('SUBSCRIBE has invalid QoS 3 (section 3.8.3.1)');
   if (version < 5) {
     return { filter, qos: qos as QoS, noLocal: false, retainAsPublished: false, retainHandling: 0 };
   }
-  if (retainHandling === 3) throw protocolError('SUBSCRIBE with retain handling 3 (section 3.8.3.1)');
+  if (retainHandling === 3) throw protocolError('SUBSCRIBE has invalid Retain Handling 3 (section 3.8.3.1)');
   return {
     filter,
-    qos: qos as QoS, // 3 has been refused
+    qos: qos as QoS,
     noLocal: (options & 4) !== 0,
     retainAsPublished: (options & 8) !== 0,
-    retainHandling: retainHandling as 0 | 1 | 2, // 3 has been refused
+    retainHandling: retainHandling as 0 | 1 | 2,
   };
 }

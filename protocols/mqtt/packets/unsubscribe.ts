@@ -19,7 +19,7 @@ export function readUnsubscribe(
 ): UnsubscribePacket {
   const reader = new PacketReader(bytes, start, end);
   const packetId = reader.twoByteInteger('Packet Identifier');
-  if (packetId === 0) throw protocolError('UNSUBSCRIBE with packet identifier 0 [MQTT-2.2.1-3]');
+  if (packetId === 0) throw protocolError('UNSUBSCRIBE requires a non-zero packet identifier [MQTT-2.2.1-3]');
   if (version === 5) {
     const propertiesEnd = reader.propertiesEnd();
     const cursor = new PropertyCursor();
@@ -30,9 +30,10 @@ export function readUnsubscribe(
   const filters: string[] = [];
   while (reader.remaining > 0) {
     const filter = reader.string('Topic Filter', 'refused');
-    if (filter === '') throw malformed('UNSUBSCRIBE with an empty topic filter [MQTT-4.7.3-1]');
+    if (filter === '') throw malformed('UNSUBSCRIBE has an empty topic filter [MQTT-4.7.3-1]');
     filters.push(filter);
   }
-  if (filters.length === 0) throw protocolError('UNSUBSCRIBE without a topic filter [MQTT-3.10.3-2]');
+  if (filters.length === 0)
+    throw protocolError('UNSUBSCRIBE requires at least one topic filter [MQTT-3.10.3-2]');
   return { packetId, filters };
 }

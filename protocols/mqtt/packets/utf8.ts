@@ -1,12 +1,10 @@
-// MQTT's UTF-8 strings (section 1.5.4): well-formed, no surrogates [MQTT-1.5.4-1], no U+0000 [MQTT-1.5.4-2].
-// Node's own decoder replaces what is ill-formed instead of saying so.
+// Validates MQTT UTF-8 strings (section 1.5.4): well-formed, no surrogates [MQTT-1.5.4-1], no U+0000 [MQTT-1.5.4-2].
+// Node's decoder would silently replace invalid sequences.
 
-/** Names and identifiers end up in logs, consoles and file lists; free text may hold a line break. */
+/** Control characters are rejected in names and IDs, which appear in logs and terminals, but allowed in free text. */
 export type ControlCharacters = 'allowed' | 'refused';
 
-/**
- * @param controls whether U+0001–U+001F and U+007F–U+009F pass; a receiver may refuse them (section 1.5.4).
- */
+/** @param controls applies to U+0001–U+001F and U+007F–U+009F, which a receiver may reject (section 1.5.4). */
 export function isMqttUtf8(
   bytes: Uint8Array,
   start: number,
@@ -14,11 +12,11 @@ export function isMqttUtf8(
   controls: ControlCharacters = 'allowed',
 ): boolean {
   const lowest = controls === 'allowed' ? 0x01 : 0x20;
-  const delete_ = controls === 'allowed' ? 0x80 : 0x7f;
+  const asciiEnd = controls === 'allowed' ? 0x80 : 0x7f;
   let at = start;
   while (at < end) {
     const byte = bytes[at]!;
-    if (byte < delete_) {
+    if (byte < asciiEnd) {
       if (byte < lowest) return false;
       at++;
       continue;
@@ -32,7 +30,7 @@ export function isMqttUtf8(
   return true;
 }
 
-/** Bytes of the multi-byte sequence at `at`, 0 when it is none (Unicode 15, table 3-7). */
+/** Length of the multi-byte sequence at `at`, or 0 if it is invalid (Unicode 15, table 3-7). */
 function sequenceLength(bytes: Uint8Array, at: number, end: number): number {
   const first = bytes[at]!;
   if (first >= 0xc2 && first <= 0xdf) return continues(bytes, at + 1, 1, end, 0x80, 0xbf) ? 2 : 0;
@@ -51,7 +49,7 @@ function sequenceLength(bytes: Uint8Array, at: number, end: number): number {
   return 0;
 }
 
-/** `count` continuation bytes from `at`, the first of them between `low` and `high`. */
+/** Checks for `count` continuation bytes at `at`, the first of them between `low` and `high`. */
 function continues(
   bytes: Uint8Array,
   at: number,

@@ -1,22 +1,21 @@
-// The sessions that outlive their connections and are connected: what has changed of them and need not be on disk at once is
-// written now and then.
+// Periodically flushes the non-urgent state changes of connected persistent sessions.
 import type { Clock, Timer } from '../../port/index.ts';
 import type { Place } from '../state-records/log-positions.ts';
 import type { DurableSession } from './durable-session.ts';
 
-/** Cursors and acknowledgements of QoS 1 are written this often: after a crash their messages come again. */
-const TOUCHED_INTERVAL_MS = 1000;
-/** All cursors of a connected session are written when that was so long ago and they have moved … */
+/** Flush interval for cursors and QoS 1 acknowledgements. After a crash, unflushed ones cause redelivery. */
+const FLUSH_INTERVAL_MS = 1000;
+/** Age at which a session's full set of cursors is rewritten, if any have moved. */
 const REFRESH_AGE_MS = 60_000;
-/** … so many sessions each time, so that those of very many partitions are no load: 1 MB for 10,000 partitions. */
+/** Refreshes are rate-limited to REFRESHES_MAX per interval: about 1 MB with 10,000 partitions. */
 const REFRESH_INTERVAL_MS = 1000;
 const REFRESHES_MAX = 20;
 
 export class ConnectedSessions {
   readonly #clock: Clock;
   readonly #sessions = new Set<DurableSession>();
-  readonly #touched = new Set<DurableSession>();
-  #touchedTimer: Timer | undefined;
+  readonly #dirty = new Set<DurableSession>();
+  #flushTimer: Timer | undefined;
   #refreshTimer: Timer | undefined;
 
   constructor(clock: Clock) {
@@ -30,29 +29,29 @@ export class ConnectedSessions {
 
   delete(durable: DurableSession): void {
     this.#sessions.delete(durable);
-    this.#touched.delete(durable);
+    this.#dirty.delete(durable);
   }
 
   touch(durable: DurableSession): void {
-    this.#touched.add(durable);
-    this.#touchedTimer ??= this.#clock.setTimer(TOUCHED_INTERVAL_MS, () => {
-      this.#touchedTimer = undefined;
-      for (const touched of this.#touched) void touched.flush(); // never rejects
-      this.#touched.clear();
+    this.#dirty.add(durable);
+    this.#flushTimer ??= this.#clock.setTimer(FLUSH_INTERVAL_MS, () => {
+      this.#flushTimer = undefined;
+      for (const dirty of this.#dirty) void dirty.flush(); // never rejects
+      this.#dirty.clear();
     });
   }
 
-  /** Of each, what it has received; see qos2-recovery.ts. */
+  /** Writes every session's inbound QoS 2 state; see qos2-recovery.ts. */
   writeReceived(): Promise<(readonly Place[] | undefined)[]> {
     return Promise.all([...this.#sessions].map((session) => session.writeReceived()));
   }
 
   close(): void {
-    this.#touchedTimer?.cancel();
+    this.#flushTimer?.cancel();
     this.#refreshTimer?.cancel();
   }
 
-  /** Sessions that are sent little do not fall behind in what is written of them, a few at a time. */
+  /** Keeps the stored cursors of mostly idle sessions up to date. */
   #refresh(): void {
     this.#refreshTimer = undefined;
     let count = 0;
@@ -60,7 +59,7 @@ export class ConnectedSessions {
       if (count === REFRESHES_MAX) break;
       if (!durable.refresh(REFRESH_AGE_MS)) continue;
       count++;
-      // Its turn comes again behind all others.
+      // Move it to the back of the round-robin order.
       this.#sessions.delete(durable);
       this.#sessions.add(durable);
     }

@@ -1,6 +1,5 @@
-// What a session that outlives its connection adds to one that does not, while its client is connected: it says what has to
-// be on disk, writes it, and holds packets back that may not go out before. All that one turn has changed is one write,
-// and one write is under way at a time; packets keep their order.
+// Persists a connected session. It tracks state changes and holds back packets, in order, until the state they depend
+// on is on disk. Changes are batched, with one write in flight at a time.
 import type { Partition, Refused } from '../../port/index.ts';
 import type { SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
@@ -13,17 +12,17 @@ import type { ReceivedPublishes } from './received-publishes.ts';
 import type { SessionChanges } from './session-store.ts';
 import type { SubscriptionChunks } from './subscription-chunks.ts';
 
-/** What a durable session is told about the live one; all of it as it is now. */
+/** Read access to the current in-memory session. */
 export interface LiveState {
   isSubscribed(): boolean;
-  /** As far as there are such. */
+  /** Skips filters that are no longer subscribed. */
   subscriptions(filters: readonly string[]): StoredSubscription[];
-  /** Packet identifiers on their way, in the order of first sending, and what they wait for. */
+  /** In-flight packet IDs and their expected acknowledgements, in original send order. */
   awaited(): Iterable<readonly [packetId: number, awaited: StoredExchange['awaited']]>;
   lastPacketId(): number;
 }
 
-type SentPlace = Place & Pick<StoredExchange, 'retain'>;
+type SentPosition = Place & Pick<StoredExchange, 'retain'>;
 
 export interface DurableSessionOptions {
   readonly clientId: string;
@@ -33,21 +32,21 @@ export interface DurableSessionOptions {
   readonly received: ReceivedPublishes;
   readonly cursors: CursorChanges;
   readonly subscriptions: SubscriptionChunks;
-  /** Milliseconds from an arbitrary start. */
+  /** Monotonic time in milliseconds. */
   now(): number;
-  /** Of an earlier connection. */
+  /** In-flight messages from the previous connection. */
   readonly exchanges: readonly StoredExchange[];
   readonly live: LiveState;
   write(changes: SessionChanges): Promise<undefined | Refused>;
-  /** Where the search for QoS 2 publishes begins after a crash. */
-  searchedFrom(place: Place): number;
+  /** The offset at which the QoS 2 recovery scan of a partition would start. */
+  searchedFrom(position: Place): number;
   /** Sends a packet that was held. */
   send(packet: Buffer): void;
-  /** What was held may have made room. */
+  /** Called after held packets have been released. */
   onWritten(): void;
-  /** What has changed could not be written: the connection cannot go on. */
+  /** Called when a write fails. The connection must be closed. */
   onUnstorable(refused: Refused): void;
-  /** Something has changed that need not be written at once. */
+  /** Called for a change that can wait for the periodic flush. */
   onTouched(session: DurableSession): void;
 }
 
@@ -57,17 +56,17 @@ export class DurableSession implements SessionPersistence {
   expirySeconds: number;
   will: StoredWill | undefined;
   readonly #options: DurableSessionOptions;
-  /** Where the messages on their way to the client are in the log. */
-  readonly #places = new Map<number, SentPlace>();
+  /** Log positions of in-flight messages, by packet ID. */
+  readonly #positions = new Map<number, SentPosition>();
   #held: Buffer[] = [];
   #heldBytes = 0;
-  /** All cursors are to be written, see cursor-changes.ts. */
-  #isComplete = false;
+  /** The next write must include all cursors; see cursor-changes.ts. */
+  #writeAllCursors = false;
   #deliveryChanged = false;
   #receivedChanged = false;
   #scheduled = false;
   #writing = false;
-  #underWay: Promise<unknown> = Promise.resolve();
+  #pendingWrite: Promise<unknown> = Promise.resolve();
   #isWritingBase = false;
   #closed = false;
 
@@ -78,7 +77,7 @@ export class DurableSession implements SessionPersistence {
     this.will = options.will;
     this.received = options.received;
     for (const { packetId, topicId, partition, offset, retain } of options.exchanges) {
-      this.#places.set(packetId, { topicId, partition, offset, retain });
+      this.#positions.set(packetId, { topicId, partition, offset, retain });
     }
   }
 
@@ -86,12 +85,12 @@ export class DurableSession implements SessionPersistence {
     return this.#options.clientId;
   }
 
-  /** What is being written of it is on disk, or never will be: only then is it known what there is to be removed. */
+  /** The write in flight. Await it before deleting the session, so that the index lists all of its records. */
   get underWay(): Promise<unknown> {
-    return this.#underWay;
+    return this.#pendingWrite;
   }
 
-  /** Whether packets wait: then those that follow have to wait behind them. */
+  /** While true, later packets must also be held, to preserve order. */
   get isHolding(): boolean {
     return this.#held.length > 0;
   }
@@ -100,44 +99,44 @@ export class DurableSession implements SessionPersistence {
     return this.#heldBytes;
   }
 
-  /** The packet goes out when everything that has changed until now is on disk. */
+  /** Sends the packet once all changes so far are on disk. */
   hold(packet: Buffer): void {
     this.#held.push(packet);
     this.#heldBytes += packet.length;
     this.#schedule();
   }
 
-  /** A message has got a packet identifier. */
-  sent(packetId: number, place: Place, retain: boolean, source: LogSource | undefined): void {
-    this.#places.set(packetId, { ...place, retain });
+  /** Records a new in-flight message. */
+  sent(packetId: number, position: Place, retain: boolean, source: LogSource | undefined): void {
+    this.#positions.set(packetId, { ...position, retain });
     if (source !== undefined) this.#options.cursors.moved(source);
-    this.#touch();
+    this.#markDirty();
   }
 
-  /** An exchange has got further. */
+  /** An in-flight QoS 2 message has advanced from PUBREC to PUBCOMP. */
   proceeded(): void {
-    this.#touch();
+    this.#markDirty();
   }
 
   freed(packetId: number): void {
-    this.#places.delete(packetId);
-    this.#touch();
+    this.#positions.delete(packetId);
+    this.#markDirty();
   }
 
-  /** Messages of the partition were passed over: they are not to be looked at again. */
+  /** The partition's cursor has advanced past skipped messages. */
   moved(source: LogSource): void {
     this.#options.cursors.moved(source);
-    this.#touch();
+    this.#markDirty();
   }
 
-  /** These are there from now on, or have other options: with them, where all partitions are. */
+  /** Records new or replaced subscriptions. All cursors are written with them. */
   subscribed(filters: readonly string[]): void {
     for (const filter of filters) this.#options.subscriptions.set(filter);
-    this.#isComplete = true;
+    this.#writeAllCursors = true;
     this.#deliveryChanged = true;
   }
 
-  /** All retained messages of a filter are on their way. */
+  /** All retained messages for the filter have been sent. */
   retainedSent(filter: string): void {
     this.subscribed([filter]);
     this.#options.onTouched(this);
@@ -145,15 +144,15 @@ export class DurableSession implements SessionPersistence {
 
   unsubscribed(filters: readonly string[]): void {
     for (const filter of filters) this.#options.subscriptions.delete(filter);
-    this.#isComplete = true;
+    this.#writeAllCursors = true;
     this.#deliveryChanged = true;
   }
 
-  /** Writes all cursors when that was not done for so long, and they have moved. @returns whether it does. */
+  /** Writes all cursors if they are older than `ageMs` and have moved. Returns whether it started a write. */
   refresh(ageMs: number): boolean {
     const { live, cursors, now } = this.#options;
     if (this.#writing || !live.isSubscribed() || !cursors.isOlderThan(now(), ageMs)) return false;
-    this.#isComplete = true;
+    this.#writeAllCursors = true;
     this.#deliveryChanged = true;
     void this.flush(); // never rejects
     return true;
@@ -163,25 +162,25 @@ export class DurableSession implements SessionPersistence {
     this.received.storing(packetId, partition, offset);
   }
 
-  /** The client has released a publish. */
+  /** The client has sent PUBREL. */
   released(packetId: number): void {
     this.received.released(packetId);
     this.#receivedChanged = true;
   }
 
-  /** Writes what has changed; resolves when it is on disk, or never will be. */
+  /** Writes pending changes, unless a write is already in flight. */
   async flush(): Promise<void> {
     if (this.#writing || this.#closed) return;
     this.#writing = true;
     const heldCount = this.#held.length;
     const written = this.#options.write(this.#takeChanges());
-    this.#underWay = written;
-    const refused = await written;
+    this.#pendingWrite = written;
+    const failure = await written;
     this.#writing = false;
     if (this.#closed) return;
-    if (refused !== undefined) {
+    if (failure !== undefined) {
       this.#options.cursors.forgetBase();
-      this.#options.onUnstorable(refused);
+      this.#options.onUnstorable(failure);
       return;
     }
     this.#isWritingBase = false;
@@ -190,14 +189,11 @@ export class DurableSession implements SessionPersistence {
     if (this.isHolding) this.#schedule();
   }
 
-  /**
-   * Writes what the client has published and not released, as it is now.
-   * @returns what of it the log may yet refuse; undefined when it could not be written.
-   */
+  /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
   async writeReceived(): Promise<readonly Place[] | undefined> {
     const unsettled = this.received.unsettled();
-    const refused = await this.#options.write({ received: this.receivedNow() });
-    return refused === undefined ? unsettled : undefined;
+    const failure = await this.#options.write({ received: this.receivedNow() });
+    return failure === undefined ? unsettled : undefined;
   }
 
   receivedNow(): StoredReceived {
@@ -205,16 +201,16 @@ export class DurableSession implements SessionPersistence {
   }
 
   /**
-   * @returns what has to be written when the connection ends; nothing is written or sent from here any more. What was
-   * received is not among it: some of it may be on its way to the log.
+   * Stops writing and sending, and returns the final changes for the caller to write. They exclude the inbound QoS 2
+   * state, because appends may still be pending.
    */
   close(disconnectedAtMs: number): SessionChanges {
     this.#closed = true;
     this.#held = [];
-    // What is being written may fail, and this may not.
+    // The base snapshot being written may fail, so the final write must not depend on it.
     if (this.#isWritingBase) this.#options.cursors.forgetBase();
     const { sessionNumber, expirySeconds, will } = this;
-    this.#isComplete = true;
+    this.#writeAllCursors = true;
     return {
       session: { sessionNumber, expirySeconds, disconnectedAtMs, will },
       ...this.#takeSubscriptions(),
@@ -222,7 +218,7 @@ export class DurableSession implements SessionPersistence {
     };
   }
 
-  #touch(): void {
+  #markDirty(): void {
     this.#deliveryChanged = true;
     this.#options.onTouched(this);
   }
@@ -260,20 +256,20 @@ export class DurableSession implements SessionPersistence {
     const { live } = this.#options;
     const { base, cursors } = this.#takeCursors();
     this.#deliveryChanged = false;
-    const exchanges: StoredExchange[] = [];
+    const inFlight: StoredExchange[] = [];
     for (const [packetId, awaited] of live.awaited()) {
-      const place = this.#places.get(packetId);
-      if (place !== undefined) exchanges.push({ ...place, packetId, awaited });
+      const position = this.#positions.get(packetId);
+      if (position !== undefined) inFlight.push({ ...position, packetId, awaited });
     }
-    const delivery: StoredDelivery = { cursors, lastPacketId: live.lastPacketId(), exchanges };
+    const delivery: StoredDelivery = { cursors, lastPacketId: live.lastPacketId(), exchanges: inFlight };
     return base === undefined ? { delivery } : { base, delivery };
   }
 
   #takeCursors(): CursorChange {
     const { live, cursors, now } = this.#options;
-    const isComplete = this.#isComplete;
-    this.#isComplete = false;
-    return live.isSubscribed() ? cursors.take(isComplete, now()) : cursors.takeNone();
+    const writeAll = this.#writeAllCursors;
+    this.#writeAllCursors = false;
+    return live.isSubscribed() ? cursors.take(writeAll, now()) : cursors.takeNone();
   }
 
   #release(count: number): void {

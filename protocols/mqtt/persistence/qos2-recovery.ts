@@ -1,7 +1,6 @@
-// After a crash, which QoS 2 publishes does the log have that no record of their session tells of? Each carries its packet
-// identifier and the number of its session, so the end of each partition is searched for them, from a position on that
-// the state table holds: below it, the sessions' own records know everything. The position of a partition is on disk
-// before the first such publish of it is, and moves on with checkpoints while there are more.
+// After a crash, finds QoS 2 publishes that reached the log but not their session's state. Each such record carries its
+// packet ID and session number, so recovery scans every partition from a stored checkpoint; session state is complete
+// below it. A partition's checkpoint is on disk before its first such publish, and advances periodically.
 import type {
   Clock,
   Hub,
@@ -27,21 +26,18 @@ const READ_BYTES = 1024 * 1024;
 export interface ReceivedTailOptions {
   readonly hub: Hub;
   readonly store: SessionStore;
-  /**
-   * Writes what the connected sessions have received, and resolves with what of it was still on its way to the log then;
-   * undefined when something could not be written.
-   */
+  /** Writes the connected sessions' QoS 2 state. Returns the positions of pending appends, or undefined on failure. */
   checkpoint(): Promise<readonly Place[] | undefined>;
 }
 
-interface Found {
+interface RecoveredPublish {
   readonly sessionNumber: number;
   readonly publish: ReceivedPublish;
 }
 
-/** What the search has found of a client, and how far it went. */
-interface Owed {
-  readonly found: readonly Found[];
+/** One client's recovered publishes, and the offsets at which the scan ended. */
+interface ScanResult {
+  readonly found: readonly RecoveredPublish[];
   readonly ends: readonly Place[];
 }
 
@@ -51,12 +47,12 @@ export class ReceivedTail {
   readonly #log: Log;
   readonly #store: SessionStore;
   readonly #checkpointSessions: ReceivedTailOptions['checkpoint'];
-  readonly #making = new Map<string, Promise<void>>();
-  /** By client: what its session's records could not be given at the start. No position moves past it. */
-  readonly #owed = new Map<string, Owed>();
+  readonly #creating = new Map<string, Promise<void>>();
+  /** Scan results not yet written to their sessions, by client ID. Checkpoints must not advance past them. */
+  readonly #unapplied = new Map<string, ScanResult>();
   readonly #stopListening: () => void;
   #timer: Timer | undefined;
-  #isMoving = false;
+  #needsCheckpoint = false;
   #closed = false;
 
   constructor(options: ReceivedTailOptions) {
@@ -66,84 +62,81 @@ export class ReceivedTail {
     this.#store = options.store;
     this.#checkpointSessions = options.checkpoint;
     this.#stopListening = options.hub.topics.onChange(({ kind, topic }) => {
-      if (kind === 'deleted') this.#forget(topic.topicId);
+      if (kind === 'deleted') this.#deleteCheckpoints(topic.topicId);
     });
   }
 
   /**
-   * To be asked before a QoS 2 publish of a durable session goes to a partition. A promise says that its position is
-   * being written; then it is asked again. Rejects with MqttError when it cannot be written.
+   * Call before appending a persistent session's QoS 2 publish. Returns a promise while the partition's first
+   * checkpoint is being written; call again once it resolves. Rejects with MqttError if the write fails.
    */
   awaitPosition(partition: Partition): undefined | Promise<void> {
-    this.#isMoving = true;
+    this.#needsCheckpoint = true;
     this.#timer ??= this.#closed
       ? undefined
-      : this.#clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#checkpointInTime());
-    if (this.#positionOf(partition) !== undefined) return undefined;
+      : this.#clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#periodicCheckpoint());
+    if (this.#checkpointOf(partition) !== undefined) return undefined;
     const { topicId } = partition;
-    let making = this.#making.get(topicId);
-    if (making === undefined) {
-      making = this.#makePositions(topicId).finally(() => this.#making.delete(topicId));
-      this.#making.set(topicId, making);
+    let creating = this.#creating.get(topicId);
+    if (creating === undefined) {
+      creating = this.#createCheckpoints(topicId).finally(() => this.#creating.delete(topicId));
+      this.#creating.set(topicId, creating);
     }
-    return making;
+    return creating;
   }
 
-  /** Below this offset the search sees nothing; infinite where the topic is gone. */
-  searchedFrom(place: Place): number {
-    const position = this.#positionOf(place);
-    if (position !== undefined) return position;
-    return this.#hub.topics.getById(place.topicId) === undefined ? Number.POSITIVE_INFINITY : 0;
+  /** The offset at which a recovery scan would start; Infinity if the topic was deleted. */
+  searchedFrom(position: Place): number {
+    const checkpoint = this.#checkpointOf(position);
+    if (checkpoint !== undefined) return checkpoint;
+    return this.#hub.topics.getById(position.topicId) === undefined ? Number.POSITIVE_INFINITY : 0;
   }
 
-  /** The session is over, and what the search has found of it: another of its client has nothing to do with it. */
+  /** Discards scan results, which must not carry over to the client's next session. */
   sessionEnded(clientId: string): void {
-    this.#owed.delete(clientId);
+    this.#unapplied.delete(clientId);
   }
 
   /**
-   * At the start, before anybody is served: finds what a crash has left, and gives it to its sessions. One that cannot be
-   * written, as on a full disk, waits for {@link give}.
+   * Scans the logs at startup and updates the sessions. A failed update, as on a full disk, is retried by {@link
+   * applyRecovered}.
    */
   async recover(): Promise<void> {
-    const found = new Map<string, Found[]>();
+    const found = new Map<string, RecoveredPublish[]>();
     const ends: Place[] = [];
-    for (const [topicId, places] of this.#store.tails()) {
+    for (const [topicId, positions] of this.#store.tails()) {
       const topic = this.#hub.topics.getById(topicId);
       if (topic === undefined) {
-        this.#forget(topicId);
+        this.#deleteCheckpoints(topicId);
         continue;
       }
-      for (const place of places) {
-        const partition = topic.partitions[place.partition];
+      for (const position of positions) {
+        const partition = topic.partitions[position.partition];
         if (partition === undefined) continue;
-        const offset = await this.#search(partition, place.offset, found);
-        ends.push({ topicId, partition: place.partition, offset });
+        const offset = await this.#scan(partition, position.offset, found);
+        ends.push({ topicId, partition: position.partition, offset });
       }
     }
-    for (const [clientId, ofClient] of found) {
-      this.#owed.set(clientId, { found: ofClient, ends });
-      const refused = await this.give(clientId);
-      if (refused === undefined) continue;
-      const { message } = refused;
-      this.#log.error('mqtt-session-incomplete', { clientId, publishes: ofClient.length, message });
+    for (const [clientId, publishes] of found) {
+      this.#unapplied.set(clientId, { found: publishes, ends });
+      const failure = await this.give(clientId);
+      if (failure === undefined) continue;
+      const { message } = failure;
+      this.#log.error('mqtt-session-incomplete', { clientId, publishes: publishes.length, message });
     }
-    await this.#move(ends, []);
+    await this.#advance(ends, []);
   }
 
-  /**
-   * To be called before a session goes on: its records say all that the log has of it when it resolves, or why they cannot.
-   * Never rejects.
-   */
+  /** Writes pending scan results to the session. Must succeed before the session resumes. Never rejects. */
   async give(clientId: string): Promise<undefined | Refused> {
-    const owed = this.#owed.get(clientId);
-    if (owed === undefined) return undefined;
-    const refused = await this.#give(clientId, owed);
-    if (refused === undefined) this.#owed.delete(clientId);
-    return refused;
+    const result = this.#unapplied.get(clientId);
+    if (result === undefined) return undefined;
+    const failure = await this.#updateSession(clientId, result);
+    if (failure === undefined) this.#unapplied.delete(clientId);
+    return failure;
   }
 
-  /** The last checkpoint, when nobody is connected any more: the next start has nothing to search. */
+  /** Writes a final checkpoint after all clients have disconnected, so that the next start scans nothing. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#stopListening();
@@ -151,82 +144,85 @@ export class ReceivedTail {
     await this.#checkpoint();
   }
 
-  /** The topic is gone, and all positions in it. */
-  #forget(topicId: string): void {
+  #deleteCheckpoints(topicId: string): void {
     if (this.#store.tailOf(topicId).length > 0) void this.#store.writeTail(topicId, []);
   }
 
-  #positionOf({ topicId, partition }: Pick<Place, 'topicId' | 'partition'>): number | undefined {
-    return this.#store.tailOf(topicId).find((place) => place.partition === partition)?.offset;
+  #checkpointOf({ topicId, partition }: Pick<Place, 'topicId' | 'partition'>): number | undefined {
+    return this.#store.tailOf(topicId).find((position) => position.partition === partition)?.offset;
   }
 
-  async #makePositions(topicId: string): Promise<void> {
+  async #createCheckpoints(topicId: string): Promise<void> {
     const partitions = this.#hub.topics.getById(topicId)?.partitions ?? [];
-    const places = partitions.map((each) => ({
+    const positions = partitions.map((handle) => ({
       topicId,
-      partition: each.partition,
-      offset: this.#positionOf(each) ?? each.highWatermark,
+      partition: handle.partition,
+      offset: this.#checkpointOf(handle) ?? handle.highWatermark,
     }));
-    const refused = await this.#store.writeTail(topicId, places);
-    if (refused !== undefined)
-      throw new MqttError('refused', REASON.IMPLEMENTATION_SPECIFIC_ERROR, refused.message);
+    const failure = await this.#store.writeTail(topicId, positions);
+    if (failure !== undefined)
+      throw new MqttError('refused', REASON.IMPLEMENTATION_SPECIFIC_ERROR, failure.message);
   }
 
-  async #checkpointInTime(): Promise<void> {
+  async #periodicCheckpoint(): Promise<void> {
     await this.#checkpoint();
     this.#timer = undefined;
   }
 
   async #checkpoint(): Promise<void> {
-    if (!this.#isMoving) return;
-    this.#isMoving = false;
-    // What is committed until now has been seen by its session, or is on its way there.
+    if (!this.#needsCheckpoint) return;
+    this.#needsCheckpoint = false;
+    // Capture the ends first: each earlier publish is then either recorded by its session or reported as pending.
     const ends: Place[] = [];
-    for (const [topicId, places] of this.#store.tails()) {
+    for (const [topicId, positions] of this.#store.tails()) {
       const partitions = this.#hub.topics.getById(topicId)?.partitions ?? [];
-      for (const { partition } of places) {
+      for (const { partition } of positions) {
         const end = partitions[partition]?.highWatermark;
         if (end !== undefined) ends.push({ topicId, partition, offset: end });
       }
     }
     const unsettled = await this.#checkpointSessions();
     if (unsettled === undefined) {
-      this.#isMoving = true;
+      this.#needsCheckpoint = true;
       return;
     }
-    await this.#move(ends, unsettled);
+    await this.#advance(ends, unsettled);
   }
 
-  /** @param unsettled what a session is not known to know: a search after a crash has to find it */
-  async #move(ends: readonly Place[], unsettled: readonly Place[]): Promise<void> {
+  /** Advances the checkpoints to `ends`, but not past `unsettled` publishes, which a scan must still find. */
+  async #advance(ends: readonly Place[], unsettled: readonly Place[]): Promise<void> {
     const byTopic = new Map<string, Place[]>();
-    for (const end of notPast([...unsettled, ...this.#owedPlaces()], ends))
+    for (const end of clampEnds([...unsettled, ...this.#unappliedPositions()], ends))
       byTopic.set(end.topicId, [...(byTopic.get(end.topicId) ?? []), end]);
-    for (const [topicId, places] of byTopic) {
+    for (const [topicId, positions] of byTopic) {
       const stored = this.#store.tailOf(topicId);
-      const isNew = places.some((place) => !stored.some((other) => samePlace(place, other)));
+      const isNew = positions.some((position) => !stored.some((other) => samePosition(position, other)));
       if (!isNew) continue;
-      const moved = new Set(places.map(({ partition }) => partition));
+      const moved = new Set(positions.map(({ partition }) => partition));
       const kept = stored.filter(({ partition }) => !moved.has(partition));
-      const refused = await this.#store.writeTail(topicId, [...kept, ...places]);
-      // The search after a crash is longer, and finds the same.
-      if (refused !== undefined)
-        this.#log.warn('mqtt-checkpoint-failed', { topicId, message: refused.message });
+      const failure = await this.#store.writeTail(topicId, [...kept, ...positions]);
+      // A stale checkpoint only makes the next scan longer.
+      if (failure !== undefined)
+        this.#log.warn('mqtt-checkpoint-failed', { topicId, message: failure.message });
     }
   }
 
-  #owedPlaces(): Place[] {
-    for (const clientId of this.#owed.keys())
-      if (!this.#mayHaveSession(clientId)) this.#owed.delete(clientId);
-    return [...this.#owed.values()].flatMap(({ found }) => found.map(({ publish }) => publish));
+  #unappliedPositions(): Place[] {
+    for (const clientId of this.#unapplied.keys())
+      if (!this.#mayHaveSession(clientId)) this.#unapplied.delete(clientId);
+    return [...this.#unapplied.values()].flatMap(({ found }) => found.map(({ publish }) => publish));
   }
 
   #mayHaveSession(clientId: string): boolean {
     return this.#store.index.has(clientId) || !this.#store.isServing(clientId);
   }
 
-  /** @returns up to where it has been searched. */
-  async #search(partition: Partition, fromOffset: number, found: Map<string, Found[]>): Promise<number> {
+  /** Returns the offset up to which the partition was scanned. */
+  async #scan(
+    partition: Partition,
+    fromOffset: number,
+    found: Map<string, RecoveredPublish[]>,
+  ): Promise<number> {
     const cursor = this.#hub.cursor();
     let offset = Math.max(fromOffset, partition.logStartOffset);
     while (offset < partition.highWatermark) {
@@ -251,7 +247,7 @@ export class ReceivedTail {
     range: RecordRange,
     { topicId, partition }: Partition,
     fromOffset: number,
-    found: Map<string, Found[]>,
+    found: Map<string, RecoveredPublish[]>,
   ): void {
     cursor.reset(range);
     while (cursor.nextBatch()) {
@@ -262,17 +258,17 @@ export class ReceivedTail {
         if (publish === undefined) continue;
         const { clientId, sessionNumber, packetId } = publish;
         if (!this.#mayHaveSession(clientId)) continue;
-        const place = { topicId, partition, offset: cursor.offset };
-        const ofClient = found.get(clientId) ?? [];
-        ofClient.push({ sessionNumber, publish: { packetId, ...place } });
-        found.set(clientId, ofClient);
+        const position = { topicId, partition, offset: cursor.offset };
+        const publishes = found.get(clientId) ?? [];
+        publishes.push({ sessionNumber, publish: { packetId, ...position } });
+        found.set(clientId, publishes);
       }
     }
   }
 
-  /** Adds to the session's records what they do not know. */
-  async #give(clientId: string, { found, ends }: Owed): Promise<undefined | Refused> {
-    if (!this.#store.isServing(clientId)) return unreadable('its part of the table is not served');
+  /** Adds the publishes that the stored session does not yet include. */
+  async #updateSession(clientId: string, { found, ends }: ScanResult): Promise<undefined | Refused> {
+    if (!this.#store.isServing(clientId)) return unreadable('its state partition is unavailable');
     let stored: StoredRecords | undefined;
     try {
       stored = await this.#store.read(clientId);
@@ -281,7 +277,7 @@ export class ReceivedTail {
     }
     if (stored === undefined) return undefined;
     const { session, received } = stored;
-    const known = new Map(received.known.map((place) => [keyOf(place), place.offset]));
+    const known = new Map(received.known.map((position) => [keyOf(position), position.offset]));
     const unknown = found.filter(
       ({ sessionNumber, publish }) =>
         sessionNumber === session.sessionNumber && publish.offset >= (known.get(keyOf(publish)) ?? 0),
@@ -295,25 +291,25 @@ export class ReceivedTail {
   }
 }
 
-/** The ends, none of them past one of the places. */
-function notPast(places: readonly Place[], ends: readonly Place[]): Place[] {
+/** Lowers each end to the smallest of `positions` in the same partition. */
+function clampEnds(positions: readonly Place[], ends: readonly Place[]): Place[] {
   const first = new Map<string, number>();
-  for (const place of places) {
-    const key = keyOf(place);
-    first.set(key, Math.min(first.get(key) ?? Number.POSITIVE_INFINITY, place.offset));
+  for (const position of positions) {
+    const key = keyOf(position);
+    first.set(key, Math.min(first.get(key) ?? Number.POSITIVE_INFINITY, position.offset));
   }
   return ends.map((end) => ({ ...end, offset: Math.min(end.offset, first.get(keyOf(end)) ?? end.offset) }));
 }
 
 function unreadable(message: string): Refused {
-  return { refused: 'storage', message: `the session cannot be read: ${message}` };
+  return { refused: 'storage', message: `Cannot read the session: ${message}` };
 }
 
-function samePlace(left: Place, right: Place): boolean {
+function samePosition(left: Place, right: Place): boolean {
   return left.topicId === right.topicId && left.partition === right.partition && left.offset === right.offset;
 }
 
-/** Undefined for a record that is no QoS 2 publish of a durable session. */
+/** Returns undefined unless the record is a QoS 2 publish from a persistent session. */
 function readPublish(
   cursor: RecordCursor,
 ): { readonly clientId: string; readonly sessionNumber: number; readonly packetId: number } | undefined {

@@ -1,6 +1,5 @@
-// Limits of what waits for a client, by age and by count: the oldest messages are skipped, counted, and the client is told
-// how much of the log that was. They are held against when a client comes back, and when one that was too slow takes
-// messages again; not while it takes none: what waits is the log's own and costs nothing until then.
+// Limits a session's backlog by age and count. The oldest messages are skipped, counted and reported to the client. The
+// limits apply when delivery resumes; until then the backlog exists only in the log and costs nothing.
 import type { Clock, Log } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
@@ -14,17 +13,16 @@ export interface QueueLimitsOptions {
   readonly log: Log;
   readonly counters: MqttCounters;
   readonly reader: RecordReader;
-  /** 0 = no limit, as below. */
+  /** 0 disables either limit. */
   readonly countMax: number;
   readonly ageMaxMs: number;
 }
 
-/** A session that goes on and on a little at a time is looked at this often. */
+/** Minimum interval between checks of one session. */
 const INTERVAL_MS = 1000;
 const READ_BYTES = 256 * 1024;
 
-/** A message that waits. */
-interface Waiting {
+interface QueuedMessage {
   readonly source: LogSource;
   readonly offset: number;
   readonly timestampMs: number;
@@ -32,9 +30,9 @@ interface Waiting {
 
 export class QueueLimits {
   readonly #options: QueueLimitsOptions;
-  /** One session is counted at a time, for that takes memory. */
+  /** Serialises backlog scans, to bound their memory. */
   #counting: Promise<void> = Promise.resolve();
-  readonly #lookedAtMs = new WeakMap<Session, number>();
+  readonly #checkedAtMs = new WeakMap<Session, number>();
 
   constructor(options: QueueLimitsOptions) {
     this.#options = options;
@@ -43,41 +41,41 @@ export class QueueLimits {
   isDue(session: Session): boolean {
     const { countMax, ageMaxMs, clock } = this.#options;
     if (countMax === 0 && ageMaxMs === 0) return false;
-    const lookedAtMs = this.#lookedAtMs.get(session);
-    return lookedAtMs === undefined || clock.monotonic() - lookedAtMs >= INTERVAL_MS;
+    const checkedAtMs = this.#checkedAtMs.get(session);
+    return checkedAtMs === undefined || clock.monotonic() - checkedAtMs >= INTERVAL_MS;
   }
 
-  /** While nothing is read for the session: before its lag starts, or before it goes on. Rejects when the log cannot be read. */
+  /** Skips messages over the limits. Call only while catch-up is paused. Rejects if the log cannot be read. */
   async apply(session: Session): Promise<void> {
     const { countMax, ageMaxMs, clock } = this.#options;
-    this.#lookedAtMs.set(session, clock.monotonic());
-    if (!waitsItself(session)) return;
+    this.#checkedAtMs.set(session, clock.monotonic());
+    if (!hasUnsharedSubscription(session)) return;
     if (ageMaxMs > 0) await this.#skipOld(session);
     if (countMax === 0 || session.closed) return;
-    const counted = this.#counting.then(() => this.#skipBeyond(session));
+    const counted = this.#counting.then(() => this.#skipExcess(session));
     this.#counting = counted.catch(() => undefined);
     await counted;
   }
 
   async #skipOld(session: Session): Promise<void> {
     const oldestMs = this.#options.clock.now() - this.#options.ageMaxMs;
-    for (const [source, offset] of behind(session)) {
+    for (const [source, offset] of laggingSources(session)) {
       const found = await source.partition.offsetForTime(oldestMs, 'highWatermark');
       if (session.closed) return;
       this.#skipTo(session, source, offset, found?.offset ?? source.position);
     }
   }
 
-  async #skipBeyond(session: Session): Promise<void> {
+  async #skipExcess(session: Session): Promise<void> {
     const { countMax } = this.#options;
-    const sources = behind(session);
+    const sources = laggingSources(session);
     const offsets = sources.reduce((sum, [source, offset]) => sum + source.position - offset, 0);
     if (offsets <= countMax) return;
-    let newest: Waiting[] = [];
+    let newest: QueuedMessage[] = [];
     for (const [source, offset] of sources) {
-      const waiting = await this.#waitingFor(session, source, offset);
+      const queued = await this.#queuedIn(session, source, offset);
       if (session.closed) return;
-      newest = [...newest, ...waiting].sort((left, right) => left.timestampMs - right.timestampMs);
+      newest = [...newest, ...queued].sort((left, right) => left.timestampMs - right.timestampMs);
       newest = newest.slice(-countMax);
     }
     const first = new Map<LogSource, number>();
@@ -87,11 +85,11 @@ export class QueueLimits {
     }
   }
 
-  /** The newest of a partition, as many as may wait in all. */
-  async #waitingFor(session: Session, source: LogSource, fromOffset: number): Promise<Waiting[]> {
+  /** Returns a partition's queued messages, keeping at least the newest `countMax`. */
+  async #queuedIn(session: Session, source: LogSource, fromOffset: number): Promise<QueuedMessage[]> {
     const { reader, countMax } = this.#options;
     const end = source.position;
-    let waiting: Waiting[] = [];
+    let queued: QueuedMessage[] = [];
     let offset = Math.max(fromOffset, source.partition.logStartOffset);
     while (offset < end && !session.closed) {
       const range = await source.partition.read({ offset, maxBytes: READ_BYTES, upTo: 'lastStable' });
@@ -100,13 +98,13 @@ export class QueueLimits {
       while (reader.next(offset) && reader.offset < end) {
         const delivery = deliveryOf(reader.match(source), session);
         if (delivery === undefined || delivery.qos === 0) continue;
-        waiting.push({ source, offset: reader.offset, timestampMs: reader.timestampMs });
+        queued.push({ source, offset: reader.offset, timestampMs: reader.timestampMs });
       }
       range.release?.();
       offset = range.nextOffset;
-      if (waiting.length > countMax * 2) waiting = waiting.slice(-countMax);
+      if (queued.length > countMax * 2) queued = queued.slice(-countMax);
     }
-    return waiting;
+    return queued;
   }
 
   #skipTo(session: Session, source: LogSource, fromOffset: number, toOffset: number): void {
@@ -125,13 +123,13 @@ export class QueueLimits {
   }
 }
 
-/** What waits for a shared subscription waits for the group. */
-function waitsItself({ subscriptions }: Session): boolean {
+/** The backlog of a shared subscription belongs to its group. */
+function hasUnsharedSubscription({ subscriptions }: Session): boolean {
   for (const filter of subscriptions.keys()) if (!isShared(filter)) return true;
   return false;
 }
 
-function behind(session: Session): (readonly [LogSource, number])[] {
+function laggingSources(session: Session): (readonly [LogSource, number])[] {
   return (session.lag?.behind() ?? []).filter(
     ([source, offset]) => !source.closed && offset < source.position,
   );

@@ -1,5 +1,4 @@
-// QoS 2 publishes of one client that it has not released, by packet identifier, and where they lie in the log: the way to
-// know them again after a crash.
+// A client's QoS 2 publishes that await PUBREL, with their log positions. Used to detect duplicates after a crash.
 import type { Partition } from '../../port/index.ts';
 import type { Place } from '../state-records/log-positions.ts';
 import { keyOf } from '../state-records/log-positions.ts';
@@ -15,14 +14,14 @@ export class ReceivedPublishes {
   constructor(stored: StoredReceived) {
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
-    for (const place of stored.known) this.#next.set(keyOf(place), place);
+    for (const position of stored.known) this.#next.set(keyOf(position), position);
   }
 
   packetIds(): IterableIterator<number> {
     return this.#publishes.keys();
   }
 
-  /** A publish is on its way to the log. */
+  /** Records an append that is not yet durable. */
   storing(packetId: number, { topicId, partition }: Partition, offset: number): void {
     this.#publishes.set(packetId, { topicId, partition, offset, isStored: false });
     const next = { topicId, partition, offset: offset + 1 };
@@ -34,7 +33,7 @@ export class ReceivedPublishes {
     if (publish !== undefined) publish.isStored = true;
   }
 
-  /** The log did not take it: what stands there one day is another record. */
+  /** The append failed, so its offset will be reused for another record. */
   refused(packetId: number): void {
     const publish = this.#publishes.get(packetId);
     if (publish === undefined) return;
@@ -49,13 +48,13 @@ export class ReceivedPublishes {
     this.#publishes.delete(packetId);
   }
 
-  /** Publishes that the log may yet refuse. */
+  /** Positions of appends that may still fail. */
   unsettled(): Place[] {
     return [...this.#publishes.values()].filter(({ isStored }) => !isStored);
   }
 
-  /** @param searchedFrom where the search after a crash begins: what is known below it need not be said. */
-  snapshot(searchedFrom: (place: Place) => number): StoredReceived {
+  /** @param scanStart the start of the recovery scan. Positions at or below it need not be stored. */
+  snapshot(scanStart: (position: Place) => number): StoredReceived {
     const known = new Map(this.#next);
     const publishes: ReceivedPublish[] = [];
     for (const [packetId, publish] of this.#publishes) {
@@ -64,14 +63,14 @@ export class ReceivedPublishes {
         publishes.push({ packetId, topicId, partition, offset });
         continue;
       }
-      // Whether it will be there is open: the search after a crash tells.
+      // The outcome is unknown, so leave this publish to the recovery scan.
       const key = keyOf(publish);
       const next = known.get(key);
       if (next === undefined || next.offset > offset) known.set(key, { topicId, partition, offset });
     }
-    for (const [key, place] of known) {
-      const from = searchedFrom(place);
-      if (place.offset <= from) known.delete(key);
+    for (const [key, position] of known) {
+      const from = scanStart(position);
+      if (position.offset <= from) known.delete(key);
       if (from === Number.POSITIVE_INFINITY) this.#next.delete(key);
     }
     return { known: [...known.values()], publishes };

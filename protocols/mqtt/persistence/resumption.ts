@@ -1,5 +1,4 @@
-// A client is back: first what was on its way when its connection ended is sent again, in the order in which it was sent
-// first (section 4.4), then what the log has had since, then what comes.
+// Resends a resumed session's in-flight messages in their original order (section 4.4), before catch-up starts.
 import type { Hub } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
@@ -14,66 +13,66 @@ export interface ResumptionOptions {
   readonly hub: Hub;
   readonly reader: RecordReader;
   readonly counters: MqttCounters;
-  sourceOf(place: Place): LogSource | undefined;
+  sourceOf(position: Place): LogSource | undefined;
 }
 
-/** The batch of one record comes back whole, however large. */
+/** A read always returns at least one whole batch. */
 const READ_BYTES = 1;
 
-/** Resolves when all of it has been sent, or the session is closed. Never rejects. */
+/** Resolves when everything has been resent or the session has closed. Never rejects. */
 export async function resendExchanges(
   session: Session,
-  exchanges: readonly StoredExchange[],
+  inFlight: readonly StoredExchange[],
   options: ResumptionOptions,
 ): Promise<void> {
-  for (const exchange of exchanges) {
-    const { packetId, awaited } = exchange;
+  for (const entry of inFlight) {
+    const { packetId, awaited } = entry;
     if (awaited === 'pubcomp') {
       if (session.exchanges.takeUp(packetId) === 'pubcomp') session.releaseAgain(packetId);
       continue;
     }
     while (!session.canTakeUp && !session.closed) await session.whenRoom();
     if (session.closed) return;
-    await resendPublish(session, exchange, options);
+    await resendPublish(session, entry, options);
     if (session.closed) return;
   }
 }
 
 async function resendPublish(
   session: Session,
-  exchange: StoredExchange,
+  entry: StoredExchange,
   { hub, reader, counters, sourceOf }: ResumptionOptions,
 ): Promise<void> {
-  const { topicId, partition, offset, packetId } = exchange;
-  const source = sourceOf(exchange);
+  const { topicId, partition, offset, packetId } = entry;
+  const source = sourceOf(entry);
   const log = hub.topics.getById(topicId)?.partitions[partition];
   const range = await log?.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
   if (session.closed || session.exchanges.takeUp(packetId) === undefined) return;
   if (range === undefined || range.refused !== undefined || source === undefined) {
-    giveUp(session, exchange, counters, hub);
+    dropLost(session, entry, counters, hub);
     return;
   }
   reader.open(range);
   if (!reader.next(offset) || reader.offset !== offset || !session.mayRead(source.partition.topic)) {
-    giveUp(session, exchange, counters, hub);
+    dropLost(session, entry, counters, hub);
   } else {
     const match = reader.match(source);
     const delivery = deliveryOf(match, session) ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
     const message = reader.readAgain(match, session.version === 5);
-    session.redeliver(message, packetId, exchange.retain, delivery);
+    session.redeliver(message, packetId, entry.retain, delivery);
   }
   range.release?.();
 }
 
-/** Retention, or a topic's end, came first. */
-function giveUp(session: Session, exchange: StoredExchange, counters: MqttCounters, hub: Hub): void {
+/** The record is no longer available, for example after retention or topic deletion. */
+function dropLost(session: Session, entry: StoredExchange, counters: MqttCounters, hub: Hub): void {
   counters.droppedRetention++;
-  hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...exchange });
+  hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...entry });
   session.own.skipped++;
-  session.abandon(exchange.packetId);
+  session.abandon(entry.packetId);
 }
 
-/** Its subscription has ended since; the exchange has not. */
+/** Delivery options for an in-flight message whose subscription has ended. */
 const WITHOUT_SUBSCRIPTION: Omit<Delivery<Session>, 'subscriber'> = {
   qos: 2,
   retainAsPublished: false,

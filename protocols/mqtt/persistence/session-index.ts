@@ -1,32 +1,29 @@
-// What memory knows of every session that outlives its connection: where its records are in the state table, when it ends,
-// and numbers for those who list sessions. What the records say is read back from the log when it is wanted.
+// In-memory index of persistent sessions: record offsets, deadlines and counts. The records are read on demand.
 import { countExchanges } from '../state-records/delivery-record.ts';
 import { decodeSession, NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { countSubscriptions, placeOfSubscriptionsKey } from '../state-records/subscription-record.ts';
 
-/** Offsets of a session's records in its partition of the table; −1 = there is none. */
+/** The `…At` fields are offsets in the session's state partition; −1 if there is no such record. */
 export interface IndexEntry {
   sessionAt: number;
   cursorsAt: number;
   deliveryAt: number;
   receivedAt: number;
   expirySeconds: number;
-  /** −1: connected, or it was when the hub ended without a word. */
+  /** −1 if the client is connected, or was connected when the hub crashed. */
   disconnectedAtMs: number;
-  /** Of the will that is still to be published; −1 = there is none. */
+  /** −1 if no will is pending. */
   willDelaySeconds: number;
-  /** In its own record, by version 1 of that. */
+  /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount: number;
-  /** Records of subscriptions: the number of each, its offset, and how many there are in it, one behind the other. */
+  /** Subscription records, as flattened triples of chunk number, offset and subscription count. */
   readonly chunks: number[];
   exchangeCount: number;
 }
 
-/** What a list of sessions shows of one. */
 export interface SessionNumbers {
   readonly expirySeconds: number;
   readonly subscriptionCount: number;
-  /** Messages on their way to the client. */
   readonly exchangeCount: number;
 }
 
@@ -57,14 +54,13 @@ export class SessionIndex {
     return (this.#entries.get(clientId)?.sessionAt ?? -1) >= 0;
   }
 
-  /** Of sessions that were removed, or whose partition could not be loaded. */
+  /** Drops entries without a session record, left by a deletion or a failed partition load. */
   forgetRemains(): void {
     for (const [clientId, { sessionAt }] of this.#entries) if (sessionAt < 0) this.#entries.delete(clientId);
   }
 
   /**
-   * When a session whose client is not connected ends, in milliseconds since the epoch. One that was connected when the
-   * hub was killed counts from the start.
+   * Expiry time of an offline session, in epoch milliseconds. If it was connected at a crash, it counts from startup.
    */
   deadlineMs(clientId: string): number {
     const entry = this.#entries.get(clientId);
@@ -73,7 +69,7 @@ export class SessionIndex {
     return fromMs + entry.expirySeconds * 1000;
   }
 
-  /** When its will is to be published, unless its client comes back or the session ends before. */
+  /** When the delayed will is due, unless the client reconnects or the session ends first. */
   willDeadlineMs(clientId: string): number {
     const entry = this.#entries.get(clientId);
     if (entry === undefined || entry.willDelaySeconds < 0) return Number.POSITIVE_INFINITY;
@@ -81,38 +77,35 @@ export class SessionIndex {
     return fromMs + entry.willDelaySeconds * 1000;
   }
 
-  /** What its records say in numbers, from memory; undefined = there is no session. */
   numbersOf(clientId: string): SessionNumbers | undefined {
     const entry = this.#entries.get(clientId);
     if (entry === undefined || entry.sessionAt < 0) return undefined;
-    const { expirySeconds, exchangeCount, chunks } = entry;
+    const { expirySeconds, exchangeCount: inFlightCount, chunks } = entry;
     let subscriptionCount = entry.inlineSubscriptionCount;
     for (let at = 2; at < chunks.length; at += CHUNK_FIELDS) subscriptionCount += chunks[at] as number;
-    return { expirySeconds, subscriptionCount, exchangeCount };
+    return { expirySeconds, subscriptionCount, exchangeCount: inFlightCount };
   }
 
-  /** It is published, whatever its record says. */
+  /** Marks the will as published, even if the stored record still contains it. */
   forgetWill(clientId: string): void {
     const entry = this.#entries.get(clientId);
     if (entry !== undefined) entry.willDelaySeconds = -1;
   }
 
-  /** The connection ended and nothing could be written: the time counts all the same. */
+  /** Starts the expiry clock when the disconnect could not be stored. */
   noteDisconnected(clientId: string, atMs: number): void {
     const entry = this.#entries.get(clientId);
     if (entry !== undefined) entry.disconnectedAtMs = atMs;
   }
 
-  // ---------------------------------------------------------------------------------- records, as they are committed
-
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {
     if (value !== null) this.#entryOf(clientId).cursorsAt = offset;
-    else this.#noRecord(clientId, 'cursorsAt');
+    else this.#clearOffset(clientId, 'cursorsAt');
   }
 
   applyReceived(clientId: string, value: Buffer | null, offset: number): void {
     if (value !== null) this.#entryOf(clientId).receivedAt = offset;
-    else this.#noRecord(clientId, 'receivedAt');
+    else this.#clearOffset(clientId, 'receivedAt');
   }
 
   applySession(clientId: string, value: Buffer | null, offset: number): void {
@@ -131,7 +124,7 @@ export class SessionIndex {
 
   applyDelivery(clientId: string, value: Buffer | null, offset: number): void {
     if (value === null) {
-      this.#noRecord(clientId, 'deliveryAt');
+      this.#clearOffset(clientId, 'deliveryAt');
       return;
     }
     const entry = this.#entryOf(clientId);
@@ -150,14 +143,14 @@ export class SessionIndex {
     else chunks.splice(at, CHUNK_FIELDS, number, offset, countSubscriptions(value));
   }
 
-  #noRecord(clientId: string, which: 'cursorsAt' | 'deliveryAt' | 'receivedAt'): void {
+  #clearOffset(clientId: string, field: 'cursorsAt' | 'deliveryAt' | 'receivedAt'): void {
     const entry = this.#entries.get(clientId);
     if (entry === undefined) return;
-    entry[which] = -1;
-    if (which === 'deliveryAt') entry.exchangeCount = 0;
+    entry[field] = -1;
+    if (field === 'deliveryAt') entry.exchangeCount = 0;
   }
 
-  /** Compaction may leave another record of a session in front of the session's own. */
+  /** Creates the entry on demand: after compaction, a session's other records may precede its session record. */
   #entryOf(clientId: string): IndexEntry {
     const existing = this.#entries.get(clientId);
     if (existing !== undefined) return existing;

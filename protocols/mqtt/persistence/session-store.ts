@@ -1,5 +1,4 @@
-// The sessions that outlive their connections, as the state table has them: what is written of one, and read back. Where a
-// session's records are, the index knows.
+// Reads and writes persistent sessions in the state table, and keeps the session index up to date.
 import type { Hub, Log, Refused, StateRecord, StateTable } from '../../port/index.ts';
 import type { StoredCursors, StoredDelivery } from '../state-records/delivery-record.ts';
 import { decodeCursors, decodeDelivery, encodeDelivery } from '../state-records/delivery-record.ts';
@@ -27,10 +26,10 @@ import {
 import { chunksOf, SessionIndex } from './session-index.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
-/** What changes of a client's records; `null` removes one, absent leaves it. */
+/** Changes to a client's records. `null` deletes a record; an absent field leaves it unchanged. */
 export interface SessionChanges {
   readonly session?: StoredSession | null;
-  /** By the number of their record; none = that is removed. */
+  /** By chunk number. An empty list deletes the chunk. */
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]>;
   readonly base?: PositionSnapshot | null;
   readonly delivery?: StoredDelivery | null;
@@ -40,13 +39,12 @@ export interface SessionChanges {
 export interface StoredRecords {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[];
-  /** Of each subscription, by its filter. */
+  /** Chunk number by filter. */
   readonly chunkOf: ReadonlyMap<string, number>;
-  /** All cursors, wherever they are written. */
+  /** Its cursors are the base merged with the overrides. */
   readonly delivery: StoredDelivery;
-  /** Undefined when there is no such record. */
   readonly base: StoredCursors | undefined;
-  /** Cursors that are not as in that. */
+  /** Cursors that differ from `base`. */
   readonly named: readonly Place[];
   readonly received: StoredReceived;
 }
@@ -54,7 +52,6 @@ export interface StoredRecords {
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, exchanges: [] };
 const NO_RECEIVED: StoredReceived = { known: [], publishes: [] };
 
-/** What a session begins with. */
 export const NOTHING_STORED: Omit<StoredRecords, 'session'> = {
   subscriptions: [],
   chunkOf: new Map(),
@@ -67,9 +64,9 @@ export const NOTHING_STORED: Omit<StoredRecords, 'session'> = {
 export class SessionStore {
   readonly index: SessionIndex;
   readonly #log: Log;
-  /** By topic id. */
-  readonly #tails = new Map<string, readonly Place[]>();
-  /** Of shared subscriptions, by their filter, until somebody has taken them. */
+  /** QoS 2 recovery checkpoints by topic ID; see qos2-recovery.ts. */
+  readonly #checkpoints = new Map<string, readonly Place[]>();
+  /** Shared group records by filter, kept until {@link takeGroups}. */
   #groups: Map<string, GroupValues> | undefined = new Map();
   #table: StateTable | undefined;
 
@@ -78,7 +75,7 @@ export class SessionStore {
     this.index = new SessionIndex(startedAtMs);
   }
 
-  /** Resolves when what there is has been replayed. */
+  /** Resolves when the state table has been replayed. */
   static async open(hub: Hub): Promise<SessionStore> {
     const store = new SessionStore(hub.log, hub.clock.now());
     store.#table = await hub.stateTable({
@@ -89,12 +86,12 @@ export class SessionStore {
     return store;
   }
 
-  /** Whether what a client identifier has can be read and written now. */
+  /** Whether the client's state partition is available. */
   isServing(clientId: string): boolean {
-    return this.#tableNow.stateOf(this.#tableNow.partitionOf(clientId)) === 'serving';
+    return this.#openTable.stateOf(this.#openTable.partitionOf(clientId)) === 'serving';
   }
 
-  /** All in one batch: resolves when it is on disk, or with why it never will be. Never rejects. */
+  /** Writes the changes as one atomic batch. Resolves once it is on disk, or with the failure. Never rejects. */
   async write(clientId: string, changes: SessionChanges): Promise<undefined | Refused> {
     const records: StateRecord[] = [];
     const add = <Value>(
@@ -113,25 +110,25 @@ export class SessionStore {
     add(RECORD_KIND.CURSORS, changes.base, (base) => base.encode());
     add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
     add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
-    return this.#tableNow.write(this.#tableNow.partitionOf(clientId), records);
+    return this.#openTable.write(this.#openTable.partitionOf(clientId), records);
   }
 
   remove(clientId: string): Promise<undefined | Refused> {
     return this.write(clientId, { session: null, ...this.removals(clientId) });
   }
 
-  /** Takes away all that is on disk of a client but the session's own record. */
+  /** Returns the changes that delete all of a client's records except the session record. */
   removals(clientId: string): SessionChanges {
     const { chunks = [], cursorsAt = -1 } = this.index.get(clientId) ?? {};
     const subscriptions = new Map(chunksOf(chunks).map(({ number }) => [number, []]));
     return { subscriptions, delivery: null, received: null, ...(cursorsAt < 0 ? {} : { base: null }) };
   }
 
-  /** Undefined when there is no session. Rejects when the log cannot be read, or a record is not understood. */
+  /** Returns undefined if there is no session. Rejects if a record cannot be read or decoded. */
   async read(clientId: string): Promise<StoredRecords | undefined> {
     const entry = this.index.get(clientId);
     if (entry === undefined) return undefined;
-    const partition = this.#tableNow.partitionOf(clientId);
+    const partition = this.#openTable.partitionOf(clientId);
     const [values, chunks] = await Promise.all([
       Promise.all(
         [entry.sessionAt, entry.cursorsAt, entry.deliveryAt, entry.receivedAt].map((offset) =>
@@ -145,20 +142,22 @@ export class SessionStore {
     const { session, subscriptions } = decodeSession(sessionValue);
     const base = cursorsValue === undefined ? undefined : decodeCursors(cursorsValue);
     const delivery = deliveryValue === undefined ? NO_DELIVERY : decodeDelivery(deliveryValue);
-    const named = delivery.cursors ?? [];
+    const overrides = delivery.cursors ?? [];
     const cursors = delivery.cursors && mergePlaces(base?.places ?? [], delivery.cursors);
     return {
       session,
-      subscriptions: subscriptions ?? chunks.flatMap(([, own]) => own),
-      chunkOf: new Map(chunks.flatMap(([number, own]) => own.map(({ filter }) => [filter, number] as const))),
+      subscriptions: subscriptions ?? chunks.flatMap(([, chunk]) => chunk),
+      chunkOf: new Map(
+        chunks.flatMap(([number, chunk]) => chunk.map(({ filter }) => [filter, number] as const)),
+      ),
       delivery: { ...delivery, cursors },
       base,
-      named,
+      named: overrides,
       received: receivedValue === undefined ? NO_RECEIVED : decodeReceived(receivedValue),
     };
   }
 
-  /** To be called before any of it is written: records of an earlier version become what they are now. Rejects as {@link read}. */
+  /** Like {@link read}, but first upgrades version 1 records. Call it before modifying a session. */
   async readForChange(clientId: string): Promise<StoredRecords | undefined> {
     const records = await this.read(clientId);
     if (records === undefined || records.chunkOf.size === records.subscriptions.length) return records;
@@ -169,8 +168,8 @@ export class SessionStore {
     const changed = [...chunks.takeChanged()].map(
       ([number, filters]) => [number, filters.flatMap((filter) => byFilter.get(filter) ?? [])] as const,
     );
-    const refused = await this.write(clientId, { session, subscriptions: new Map(changed) });
-    if (refused !== undefined) throw new Error(`${clientId} cannot be written anew: ${refused.message}`);
+    const failure = await this.write(clientId, { session, subscriptions: new Map(changed) });
+    if (failure !== undefined) throw new Error(`Cannot upgrade session "${clientId}": ${failure.message}`);
     return this.read(clientId);
   }
 
@@ -186,26 +185,22 @@ export class SessionStore {
     );
   }
 
-  // -------------------------------------------------------------------------------------- tails, see qos2-recovery.ts
-
   tailOf(topicId: string): readonly Place[] {
-    return this.#tails.get(topicId) ?? [];
+    return this.#checkpoints.get(topicId) ?? [];
   }
 
   tails(): Iterable<readonly [string, readonly Place[]]> {
-    return this.#tails;
+    return this.#checkpoints;
   }
 
-  /** Positions of all of a topic's partitions; none = the topic is gone. */
-  writeTail(topicId: string, places: readonly Place[]): Promise<undefined | Refused> {
-    const value = places.length === 0 ? null : encodePlaces(places);
+  /** Replaces a topic's checkpoints. An empty list deletes them. */
+  writeTail(topicId: string, positions: readonly Place[]): Promise<undefined | Refused> {
+    const value = positions.length === 0 ? null : encodePlaces(positions);
     const record = { key: recordKey(RECORD_KIND.TAIL, topicId), value };
-    return this.#tableNow.write(this.#tableNow.partitionOf(topicId), [record]);
+    return this.#openTable.write(this.#openTable.partitionOf(topicId), [record]);
   }
 
-  // ------------------------------------------------------------------------------ groups, see share/share-record.ts
-
-  /** As they were at the start: whoever takes them knows what becomes of them. */
+  /** Hands over the group records loaded at startup. The caller tracks later changes. */
   takeGroups(): Iterable<readonly [string, GroupValues]> {
     const groups = this.#groups ?? new Map<string, GroupValues>();
     this.#groups = undefined;
@@ -218,7 +213,7 @@ export class SessionStore {
       records.push({ key: recordKey(RECORD_KIND.SHARED_CURSORS, filter), value: cursors });
     }
     records.push({ key: recordKey(RECORD_KIND.SHARED, filter), value: group });
-    return this.#tableNow.write(this.#tableNow.partitionOf(filter), records);
+    return this.#openTable.write(this.#openTable.partitionOf(filter), records);
   }
 
   #applyGroup(filter: string, changed: Partial<GroupValues>): void {
@@ -232,16 +227,14 @@ export class SessionStore {
     else this.#groups?.set(filter, { group, cursors });
   }
 
-  // ---------------------------------------------------------------------------------------------------- private
-
-  /** Set before anybody has the store. */
-  get #tableNow(): StateTable {
+  /** `open` sets the table before it returns the store. */
+  get #openTable(): StateTable {
     return this.#table as StateTable;
   }
 
   async #value(partition: number, offset: number): Promise<Buffer | undefined> {
     if (offset < 0) return undefined;
-    const record = await this.#tableNow.read(partition, offset);
+    const record = await this.#openTable.read(partition, offset);
     return record?.value ?? undefined;
   }
 
@@ -270,8 +263,8 @@ export class SessionStore {
         this.#applyGroup(id, { cursors: value ?? undefined });
         return;
       case RECORD_KIND.TAIL:
-        if (value === null) this.#tails.delete(id);
-        else this.#tails.set(id, decodePlaces(value));
+        if (value === null) this.#checkpoints.delete(id);
+        else this.#checkpoints.set(id, decodePlaces(value));
         return;
       default:
         this.#log.debug('mqtt-session-record-unknown', { kind: key[0] });

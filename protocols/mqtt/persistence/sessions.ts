@@ -1,5 +1,5 @@
-// Sessions from one connection to the next: which client has one, what it is made of again, how it ends. What is done for
-// one client identifier is done one after another, so that a takeover finds what the connection before has left.
+// The lifecycle of persistent sessions: create, resume, detach and expire. Operations on one client ID are serialised,
+// so a takeover sees the final state of the previous connection.
 import type { Clock, Hub, Log, Refused } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
@@ -32,22 +32,21 @@ export interface SessionsOptions {
   readonly resumption: Omit<ResumptionOptions, 'sourceOf'>;
   readonly queueLimits: QueueLimits;
   readonly sessionsMax: number;
-  /** Resolves when the log has it, or never will. Never rejects. */
+  /** Resolves when the will has been stored or has failed. Never rejects. */
   publishWill(clientId: string, will: StoredWill): Promise<void>;
-  /** Its records are gone. */
+  /** Called after a session's records have been deleted. */
   onEnded(clientId: string): void;
 }
 
-/** What CONNECT makes durable. */
+/** The CONNECT fields that are stored with the session. */
 export interface SessionTerms {
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
 }
 
-/** What a session is shown by. */
 export interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
-  /** A partition that is not named is younger than the session's last connection. */
+  /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly Place[];
 }
 
@@ -58,13 +57,13 @@ export class Sessions {
   readonly #log: Log;
   readonly #store: SessionStore;
   readonly #options: SessionsOptions;
-  readonly #due: DueSessions;
-  /** What is done for a client identifier, one behind the other. */
+  readonly #timers: DueSessions;
+  /** The last queued operation per client ID. */
   readonly #work = new Map<string, Promise<void>>();
-  /** What the last connection of a client has left, on its way to the disk. */
+  /** The pending final write of each client's last connection. */
   readonly #detaching = new Map<string, Promise<void>>();
   readonly #connected: ConnectedSessions;
-  /** What some client has published is in no record of its session: only the search after a restart finds it. */
+  /** A final write failed. Only the recovery scan can find its QoS 2 state, so checkpoints must not advance. */
   #isIncomplete = false;
 
   private constructor(store: SessionStore, options: SessionsOptions) {
@@ -75,11 +74,11 @@ export class Sessions {
     this.#store = store;
     this.#options = options;
     this.#connected = new ConnectedSessions(hub.clock);
-    this.#due = new DueSessions(hub.clock, store.index, (clientId) => this.#expire(clientId));
+    this.#timers = new DueSessions(hub.clock, store.index, (clientId) => this.#expire(clientId));
     this.tail = new ReceivedTail({ hub, store, checkpoint: () => this.#checkpointReceived() });
   }
 
-  /** Resolves when the sessions of before are known, and what a crash has left is put in order. */
+  /** Loads the stored sessions and runs crash recovery. */
   static async open(options: SessionsOptions): Promise<Sessions> {
     const store = await SessionStore.open(options.hub);
     const sessions = new Sessions(store, options);
@@ -88,18 +87,17 @@ export class Sessions {
     return sessions;
   }
 
-  /** Sessions that outlive their connections, whether connected or not. */
+  /** The number of persistent sessions, connected or offline. */
   get count(): number {
     return this.#store.index.size;
   }
 
-  /** Whether another can be made. */
   get isFull(): boolean {
     const { sessionsMax } = this.#options;
     return sessionsMax > 0 && this.#store.index.size >= sessionsMax;
   }
 
-  /** Whether nothing is known of a client identifier: then nothing has to be waited for. */
+  /** True if the client ID has no stored session and no pending operation. */
   isUnknown(clientId: string): boolean {
     return !this.#store.index.has(clientId) && !this.#work.has(clientId) && !this.#detaching.has(clientId);
   }
@@ -107,8 +105,6 @@ export class Sessions {
   isServing(clientId: string): boolean {
     return this.#store.isServing(clientId);
   }
-
-  // ------------------------------------------------------------------------------------ for those who look at it
 
   clientIds(): Iterable<string> {
     return this.#store.index.clientIds();
@@ -118,25 +114,25 @@ export class Sessions {
     return this.#store.index.numbersOf(clientId);
   }
 
-  /** When the session of a client that is not connected ends; infinite = never. */
+  /** Expiry time of an offline session; Infinity if it never expires. */
   deadlineMs(clientId: string): number {
     return this.#store.index.deadlineMs(clientId);
   }
 
-  /** What is on disk of a client that is away. Rejects when the log cannot be read. */
+  /** Reads an offline session without changing it. Rejects if the log cannot be read. */
   async peek(clientId: string): Promise<SessionContents | undefined> {
     const stored = await this.#store.read(clientId);
     if (stored === undefined) return undefined;
     return { subscriptions: stored.subscriptions, cursors: stored.delivery.cursors ?? [] };
   }
 
-  /** Resolves when what is under way for the client identifier is done. */
+  /** Resolves when the client ID's pending operations have finished. */
   async settled(clientId: string): Promise<void> {
     await this.#work.get(clientId);
     await this.#detaching.get(clientId);
   }
 
-  /** Ends a session from the outside, by `disconnect` first. @returns false when there is none. */
+  /** Calls `disconnect`, then deletes the session. Returns false if there is none. */
   async terminate(clientId: string, disconnect: () => void): Promise<boolean | Refused> {
     let ended: boolean | Refused = false;
     await this.exclusively(clientId, async () => {
@@ -148,32 +144,30 @@ export class Sessions {
     return ended;
   }
 
-  // -------------------------------------------------------------------------------- from connection to connection
-
-  /** Runs when all that was begun for the client identifier before is done. */
+  /** Runs `work` after all earlier operations on the client ID. */
   exclusively(clientId: string, work: () => Promise<void>): Promise<void> {
     const before = this.#work.get(clientId) ?? Promise.resolve();
     const done = before.then(work);
-    // Who comes next does not care how it ended; who waits for `done` does.
+    // A failure reaches the caller through `done` and must not affect the next operation.
     const settled = done
       .catch(() => undefined)
       .then(() => {
         if (this.#work.get(clientId) !== settled) return;
         this.#work.delete(clientId);
-        // A client that was not let in, or not in time, has left the session as it was.
+        // Restore the timer, in case a CONNECT cancelled it and then failed.
         this.#setDeadline(clientId);
       });
     this.#work.set(clientId, settled);
     return done;
   }
 
-  /** Within {@link exclusively}: what the client's last connection has left is on disk. */
+  /** Awaits the previous connection's final write and cancels the timer. Call within {@link exclusively}. */
   async detached(clientId: string): Promise<void> {
     await this.#detaching.get(clientId);
-    this.#due.delete(clientId);
+    this.#timers.delete(clientId);
   }
 
-  /** Within {@link exclusively}: the session as it was left; undefined when there is none, or none any more. */
+  /** Loads the session, or returns undefined if it is missing or expired. Call within {@link exclusively}. */
   async load(clientId: string): Promise<StoredRecords | undefined> {
     if (!this.#store.index.has(clientId)) return undefined;
     if (this.#store.index.deadlineMs(clientId) <= this.#clock.now()) {
@@ -183,20 +177,20 @@ export class Sessions {
     return this.#store.readForChange(clientId);
   }
 
-  /** Within {@link exclusively}: the session is over, and with it a will has to wait no longer [MQTT-3.1.3-9]. */
+  /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. Call within {@link exclusively}. */
   async end(clientId: string): Promise<Refused | undefined> {
     if (this.#store.index.willDeadlineMs(clientId) < Number.POSITIVE_INFINITY) {
       await this.#publishWill(clientId);
-      // If the records cannot be removed now, it does not come again with the next attempt.
+      // If the deletion fails, the retry must not publish the will again.
       this.#store.index.forgetWill(clientId);
     }
     return this.#remove(clientId);
   }
 
   async #remove(clientId: string): Promise<Refused | undefined> {
-    const refused = await this.#store.remove(clientId);
-    if (refused !== undefined) return refused;
-    this.#due.forget(clientId);
+    const failure = await this.#store.remove(clientId);
+    if (failure !== undefined) return failure;
+    this.#timers.forget(clientId);
     this.tail.sessionEnded(clientId);
     this.#options.onEnded(clientId);
     return undefined;
@@ -210,11 +204,11 @@ export class Sessions {
     };
   }
 
-  /** @returns the session that has it; undefined when there is none, or it cannot be read. */
+  /** Returns the stored session, or undefined if it is missing or unreadable. */
   async #publishWill(clientId: string): Promise<StoredSession | undefined> {
     try {
       const session = (await this.#store.readForChange(clientId))?.session;
-      // In the log before it is out of the record: after a crash it comes twice rather than never.
+      // Publish before clearing the stored will, so that a crash can duplicate it but never lose it.
       if (session?.will !== undefined) await this.#options.publishWill(clientId, session.will);
       return session;
     } catch (error) {
@@ -223,48 +217,45 @@ export class Sessions {
     }
   }
 
-  /** Within {@link exclusively}: its client has not come back in the time that the will was to wait. */
+  /** Publishes a will whose delay has elapsed. Call within {@link exclusively}. */
   async #releaseWill(clientId: string): Promise<void> {
     const session = await this.#publishWill(clientId);
     if (session === undefined) return;
-    const refused = await this.#store.write(clientId, { session: { ...session, will: undefined } });
-    if (refused !== undefined) this.#log.error('mqtt-session-not-stored', { clientId, ...refused });
+    const failure = await this.#store.write(clientId, { session: { ...session, will: undefined } });
+    if (failure !== undefined) this.#log.error('mqtt-session-not-stored', { clientId, ...failure });
     this.#store.index.forgetWill(clientId);
   }
 
-  /**
-   * Within {@link exclusively}: makes a session, or goes on with one, on disk when it resolves.
-   * @param resumed undefined = what there was is over.
-   */
+  /** Durably creates a session, or marks `resumed` as connected. Call within {@link exclusively}. */
   async begin(
     clientId: string,
-    terms: SessionTerms,
+    settings: SessionTerms,
     resumed: StoredRecords | undefined,
   ): Promise<StoredRecords | Refused> {
     const session: StoredSession = {
       sessionNumber: resumed?.session.sessionNumber ?? this.#hub.random.below(SESSION_NUMBERS),
-      expirySeconds: terms.expirySeconds,
+      expirySeconds: settings.expirySeconds,
       disconnectedAtMs: -1,
-      will: terms.will,
+      will: settings.will,
     };
-    const refused = await this.#store.write(clientId, {
+    const failure = await this.#store.write(clientId, {
       session,
-      // Of what there was nothing may be left, also where it could not be removed when it ended.
+      // Remove any records left by a previous session whose deletion failed.
       ...(resumed === undefined ? this.#store.removals(clientId) : {}),
     });
-    if (refused !== undefined) return refused;
+    if (failure !== undefined) return failure;
     return { ...(resumed ?? NOTHING_STORED), session };
   }
 
-  /** The connection that {@link begin} was for is gone before it was answered. */
+  /** Marks the session offline when its connection closed between {@link begin} and CONNACK. */
   async leave(clientId: string, { session }: StoredRecords): Promise<void> {
-    const left = { ...session, will: undefined, disconnectedAtMs: this.#clock.now() };
-    await this.#store.write(clientId, { session: left });
+    const offline = { ...session, will: undefined, disconnectedAtMs: this.#clock.now() };
+    await this.#store.write(clientId, { session: offline });
     this.#setDeadline(clientId);
   }
 
-  /** The client is connected from now on; nothing has been sent to it but CONNACK. */
-  attach(session: Session, stored: StoredRecords, onUnstorable: (refused: Refused) => void): void {
+  /** Restores stored state into a live session. Call directly after CONNACK. */
+  attach(session: Session, stored: StoredRecords, onWriteError: (failure: Refused) => void): void {
     const { dispatchers } = this.#options;
     const { delivery, received } = stored;
     session.exchanges.restore(delivery.exchanges, delivery.lastPacketId);
@@ -286,11 +277,11 @@ export class Sessions {
       },
       now: () => this.#clock.monotonic(),
       write: (changes) => this.#store.write(session.clientId, changes),
-      searchedFrom: (place) => this.tail.searchedFrom(place),
+      searchedFrom: (position) => this.tail.searchedFrom(position),
       send: (packet) => session.release(packet),
       onWritten: () => session.drained(),
-      onUnstorable,
-      onTouched: (touched) => this.#connected.touch(touched),
+      onUnstorable: onWriteError,
+      onTouched: (dirty) => this.#connected.touch(dirty),
     });
     session.durable = durable;
     this.#connected.add(durable);
@@ -298,11 +289,11 @@ export class Sessions {
     void this.#catchUp(session, delivery.exchanges); // never rejects
   }
 
-  async #catchUp(session: Session, exchanges: StoredRecords['delivery']['exchanges']): Promise<void> {
+  async #catchUp(session: Session, inFlight: StoredRecords['delivery']['exchanges']): Promise<void> {
     const { resumption, dispatchers } = this.#options;
     try {
       const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-      await resendExchanges(session, exchanges, { ...resumption, sourceOf });
+      await resendExchanges(session, inFlight, { ...resumption, sourceOf });
       if (!session.closed) await this.#options.queueLimits.apply(session);
     } catch (error) {
       this.#log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
@@ -311,9 +302,9 @@ export class Sessions {
   }
 
   /**
-   * The connection has ended: what there is to know is written, or the session ends with it. To be called before the
-   * session is taken out of anything else.
-   * @param will resolves when the client's will is in the log; undefined = it is to be published later, or not at all
+   * Stores a session's final state when its connection closes, or deletes it if its expiry interval is 0. Call before
+   * unregistering the session elsewhere.
+   * @param will resolves when the will is in the log; undefined if it is delayed or absent
    */
   detach(session: Session, publishes: PublishFlow | undefined, will: Promise<void> | undefined): void {
     const { durable, clientId } = session;
@@ -322,17 +313,17 @@ export class Sessions {
     const atMs = this.#clock.now();
     const changes = durable.close(atMs);
     const write = async (): Promise<void> => {
-      // Whether the log has what the client sent last is known before anybody asks for it again.
+      // The outcome of the last publishes must be known before the client can resend them.
       await Promise.all([publishes?.settled(), durable.underWay]);
-      // The record of the connected session has the will: a crash before this leaves it to the next start.
+      // The stored record still contains the will, so after a crash here the next start publishes it.
       await will;
-      const refused =
+      const failure =
         durable.expirySeconds === 0
           ? await this.#remove(clientId)
           : await this.#store.write(clientId, { ...changes, received: durable.receivedNow() });
-      if (refused === undefined) return;
+      if (failure === undefined) return;
       this.#isIncomplete = true;
-      this.#log.error('mqtt-session-not-stored', { clientId, message: refused.message });
+      this.#log.error('mqtt-session-not-stored', { clientId, message: failure.message });
       this.#store.index.noteDisconnected(clientId, atMs);
     };
     const detaching = write().finally(() => {
@@ -342,9 +333,9 @@ export class Sessions {
     this.#detaching.set(clientId, detaching);
   }
 
-  /** Nobody is connected any more: all that is under way is written. */
+  /** Finishes all pending writes. Call after all clients have disconnected. */
   async close(): Promise<void> {
-    this.#due.close();
+    this.#timers.close();
     this.#connected.close();
     while (this.#detaching.size + this.#work.size > 0) {
       await Promise.all([...this.#detaching.values(), ...this.#work.values()]);
@@ -354,7 +345,7 @@ export class Sessions {
 
   #setDeadline(clientId: string): void {
     if (this.#options.clients.get(clientId)?.session?.durable !== undefined) return;
-    this.#due.set(clientId);
+    this.#timers.set(clientId);
   }
 
   #expire(clientId: string): void {
@@ -362,33 +353,33 @@ export class Sessions {
       if (!this.#store.index.has(clientId) || this.#options.clients.has(clientId)) return;
       try {
         await this.#detaching.get(clientId);
-        await this.#doWhatIsDue(clientId);
+        await this.#handleDeadline(clientId);
       } finally {
-        this.#due.tried(clientId);
+        this.#timers.tried(clientId);
       }
     });
     work.catch((error: unknown) => this.#log.error('mqtt-session-not-ended', { clientId, error }));
   }
 
-  async #doWhatIsDue(clientId: string): Promise<void> {
+  async #handleDeadline(clientId: string): Promise<void> {
     const { index } = this.#store;
     if (index.deadlineMs(clientId) > this.#clock.now()) {
       if (index.willDeadlineMs(clientId) <= this.#clock.now()) await this.#releaseWill(clientId);
       return;
     }
-    const refused = await this.end(clientId);
-    if (refused !== undefined) {
-      this.#log.error('mqtt-session-not-ended', { clientId, message: refused.message });
+    const failure = await this.end(clientId);
+    if (failure !== undefined) {
+      this.#log.error('mqtt-session-not-ended', { clientId, message: failure.message });
       return;
     }
     this.#options.resumption.counters.sessionsExpired++;
     this.#log.info('mqtt-session-expired', { clientId });
   }
 
-  /** See {@link ReceivedTail}. Undefined when something could not be written. */
+  /** See {@link Qos2Recovery}. Returns undefined if any write failed. */
   async #checkpointReceived(): Promise<readonly Place[] | undefined> {
     const written = await this.#connected.writeReceived();
-    // Of those that have left, all that is known is on its way too.
+    // Also await the final writes of sessions that have disconnected.
     await Promise.all(this.#detaching.values());
     if (this.#isIncomplete || written.includes(undefined)) return undefined;
     return written.flatMap((unsettled) => unsettled ?? []);

@@ -1,8 +1,7 @@
-// Which of a session's subscriptions share a record: a few dozen each, so that a client with ten thousand of them which makes
-// another writes some kilobytes, and not all of them again.
+// Groups a session's subscriptions into small records, so that one change rewrites a few kilobytes at most.
 import { SUBSCRIPTION_RECORDS_MAX } from '../state-records/subscription-record.ts';
 
-/** A record takes another subscription below both of these. */
+/** A chunk is full when it reaches either limit. */
 const FILTERS_MAX = 64;
 const FILTER_CHARACTERS_MAX = 8192;
 
@@ -14,17 +13,17 @@ interface Chunk {
 export class SubscriptionChunks {
   readonly #chunks = new Map<number, Chunk>();
   readonly #chunkOf = new Map<string, number>();
-  /** Those that take another, and others. */
+  /** Chunks with spare capacity. */
   readonly #open = new Set<number>();
   readonly #changed = new Set<number>();
   #next = 0;
 
-  /** @param stored filters and the records that they are in */
+  /** @param stored chunk number by filter */
   constructor(stored: ReadonlyMap<string, number>) {
     for (const [filter, number] of stored) this.#put(filter, number);
   }
 
-  /** There from now on, or with other options. */
+  /** Marks a subscription as added or replaced. */
   set(filter: string): void {
     let number = this.#chunkOf.get(filter);
     if (number === undefined) {
@@ -39,7 +38,7 @@ export class SubscriptionChunks {
     if (number === undefined) return;
     this.#chunkOf.delete(filter);
     this.#changed.add(number);
-    const chunk = this.#chunks.get(number) as Chunk; // it has the filter
+    const chunk = this.#chunks.get(number) as Chunk;
     chunk.filters.delete(filter);
     chunk.characters -= filter.length;
     this.#open.add(number);
@@ -49,7 +48,7 @@ export class SubscriptionChunks {
     return this.#changed.size > 0;
   }
 
-  /** The filters of each record that has changed since it was asked for last; none = the record goes. */
+  /** Returns the filters of each chunk changed since the last call. An empty list means the chunk is deleted. */
   takeChanged(): Map<number, readonly string[]> {
     const changed = new Map<number, readonly string[]>();
     for (const number of this.#changed) changed.set(number, [...(this.#chunks.get(number)?.filters ?? [])]);
@@ -74,7 +73,7 @@ export class SubscriptionChunks {
 
   #firstOpen(): number {
     for (const number of this.#open) return number;
-    // As many as a client has subscriptions at most, and fewer.
+    // Chunk numbers must fit in two bytes, so the last chunk takes any overflow.
     return Math.min(this.#next, SUBSCRIPTION_RECORDS_MAX - 1);
   }
 }

@@ -1,5 +1,4 @@
-// Which of many things is due next: a heap in which each knows its place, so that one whose deadline changes leaves nothing
-// behind, and one timer for all of them.
+// Many deadlines on one timer. An indexed min-heap, so that updating or deleting a deadline leaves no stale entry.
 import type { Clock, Timer } from '../../port/index.ts';
 
 interface Entry<Key> {
@@ -17,7 +16,7 @@ export class Deadlines<Key> {
   #timerMs = Number.POSITIVE_INFINITY;
   #closed = false;
 
-  /** @param onDue called once for a key whose deadline has come; it is not in here any more then. */
+  /** @param onDue called once per expired key, after the key has been removed. */
   constructor(clock: Clock, onDue: (key: Key) => void) {
     this.#clock = clock;
     this.#onDue = onDue;
@@ -34,11 +33,11 @@ export class Deadlines<Key> {
       const entry = { key, deadlineMs, place: this.#heap.length };
       this.#entries.set(key, entry);
       this.#heap.push(entry);
-      this.#rise(entry);
+      this.#siftUp(entry);
     } else {
       existing.deadlineMs = deadlineMs;
-      this.#rise(existing);
-      this.#sink(existing);
+      this.#siftUp(existing);
+      this.#siftDown(existing);
     }
     this.#arm();
   }
@@ -47,11 +46,11 @@ export class Deadlines<Key> {
     const entry = this.#entries.get(key);
     if (entry === undefined) return;
     this.#entries.delete(key);
-    const last = this.#heap.pop() as Entry<Key>; // there is one: the entry itself
+    const last = this.#heap.pop() as Entry<Key>; // the heap contains at least `entry`
     if (last === entry) return;
     this.#put(last, entry.place);
-    this.#rise(last);
-    this.#sink(last);
+    this.#siftUp(last);
+    this.#siftDown(last);
   }
 
   close(): void {
@@ -79,31 +78,31 @@ export class Deadlines<Key> {
     this.#arm();
   }
 
-  #rise(entry: Entry<Key>): void {
+  #siftUp(entry: Entry<Key>): void {
     while (entry.place > 0) {
-      const parentPlace = (entry.place - 1) >> 1;
-      const parent = this.#heap[parentPlace]!;
+      const parentIndex = (entry.place - 1) >> 1;
+      const parent = this.#heap[parentIndex]!;
       if (parent.deadlineMs <= entry.deadlineMs) return;
       this.#put(parent, entry.place);
-      this.#put(entry, parentPlace);
+      this.#put(entry, parentIndex);
     }
   }
 
-  #sink(entry: Entry<Key>): void {
+  #siftDown(entry: Entry<Key>): void {
     for (;;) {
       const left = this.#heap[entry.place * 2 + 1];
       const right = this.#heap[entry.place * 2 + 2];
       const child =
         right !== undefined && left !== undefined && right.deadlineMs < left.deadlineMs ? right : left;
       if (child === undefined || child.deadlineMs >= entry.deadlineMs) return;
-      const { place } = child;
+      const { place: index } = child;
       this.#put(child, entry.place);
-      this.#put(entry, place);
+      this.#put(entry, index);
     }
   }
 
-  #put(entry: Entry<Key>, place: number): void {
-    this.#heap[place] = entry;
-    entry.place = place;
+  #put(entry: Entry<Key>, index: number): void {
+    this.#heap[index] = entry;
+    entry.place = index;
   }
 }

@@ -1,5 +1,5 @@
-// What one client has published and the log has not yet stored: acknowledged in the order in which it came, each run of
-// publishes that share a flush by one promise, and bounded, so that a client that floods is read no faster than the disk.
+// Tracks a client's publishes until they are stored, and acknowledges them in arrival order. The queue is bounded,
+// which applies backpressure to a client that publishes faster than the disk.
 import type { Published, Refused } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
@@ -7,7 +7,7 @@ import type { QoS } from '../packets/publish.ts';
 import { isFailure, REASON, REFUSAL_REASON } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 
-/** Bytes of payload on their way to the log, of all connections together. */
+/** Payload bytes awaiting storage, across all connections. */
 export class UnstoredBytes {
   readonly #bytesMax: number;
   readonly #waiting = new Set<() => void>();
@@ -34,7 +34,7 @@ export class UnstoredBytes {
     for (const proceed of waiting) proceed();
   }
 
-  /** Calls once when there is room again. */
+  /** Calls `proceed` once, when usage falls below the limit. */
   whenRoom(proceed: () => void): void {
     this.#waiting.add(proceed);
   }
@@ -44,16 +44,15 @@ export class UnstoredBytes {
   }
 }
 
-/** Publishes that there is room for at first. */
+/** Initial capacity of the ring buffer. */
 const ENTRIES_MIN = 16;
 
-/** Publishes one behind another that share a flush. */
+/** Consecutive publishes that share a flush, and therefore a promise. */
 interface Run {
   readonly stored: Promise<Published | Refused> | undefined;
-  /** Undefined while the log has not answered. */
+  /** Undefined while the flush is pending. */
   reasonCode: number | undefined;
   message: string;
-  /** How many of the entries are of it. */
   count: number;
   bytes: number;
 }
@@ -64,26 +63,23 @@ export interface PublishFlowOptions {
   readonly unstored: UnstoredBytes;
   readonly publishesMax: number;
   readonly bytesMax: number;
-  /** Called after some were answered. */
+  /** Called after one or more publishes have completed. */
   onProgress(): void;
-  /** A publish was refused that the protocol has no answer for: the connection ends [MQTT-3.3.5-2]. */
+  /** MQTT 3 has no negative acknowledgement, so a rejected publish must close the connection [MQTT-3.3.5-2]. */
   onUnanswerable(reasonCode: number, message: string): void;
-  /** Every refusal, answered or not. */
+  /** Called for every rejection, at any QoS. */
   onRefused(reasonCode: number, message: string): void;
 }
 
 export class PublishFlow {
   readonly #options: PublishFlowOptions;
   readonly #runs: Run[] = [];
-  /**
-   * Packet identifier and QoS of each publish of all runs, as {@link entryOf} packs them: `#count` of them from `#first` on, in
-   * a ring whose length is a power of two.
-   */
+  /** Ring buffer of pending publishes, packed by {@link entryOf}. Its length is a power of two. */
   #entries = new Uint32Array(0);
   #first = 0;
   #count = 0;
   #bytes = 0;
-  #answering = false;
+  #completing = false;
   #closed = false;
   readonly #waiting: (() => void)[] = [];
 
@@ -101,13 +97,13 @@ export class PublishFlow {
     return this.#count === 0;
   }
 
-  /** Resolves when the log has answered everything. */
+  /** Resolves when no publishes are pending. */
   settled(): Promise<void> {
     if (this.isEmpty) return Promise.resolve();
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
-  /** A publish was handed to the log. */
+  /** Tracks a publish that has been appended to the log. */
   add(stored: Promise<Published | Refused>, qos: QoS, packetId: number, bytes: number): void {
     this.#push(entryOf(qos, packetId));
     this.#bytes += bytes;
@@ -119,11 +115,11 @@ export class PublishFlow {
       last.bytes += bytes;
       return;
     }
-    this.#begin(stored, bytes);
+    this.#startRun(stored, bytes);
   }
 
-  /** Apart from {@link add}, in which the closure would be prepared for each publish. */
-  #begin(stored: Promise<Published | Refused>, bytes: number): void {
+  /** Separate from {@link add}, which would otherwise allocate a closure context for every publish. */
+  #startRun(stored: Promise<Published | Refused>, bytes: number): void {
     const run: Run = { stored, reasonCode: undefined, message: '', count: 1, bytes };
     this.#runs.push(run);
     void stored.then((result) => {
@@ -133,71 +129,70 @@ export class PublishFlow {
     });
   }
 
-  /** A publish was not handed to the log; its answer waits for those before it. */
+  /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
   refuse(reasonCode: number, message: string, qos: QoS, packetId: number): void {
     this.#push(entryOf(qos, packetId));
     this.#runs.push({ stored: undefined, reasonCode, message, count: 1, bytes: 0 });
     this.#settle();
   }
 
-  /** The client sends a QoS 2 publish again: it is answered again, and not stored again [MQTT-4.3.3-10]. */
+  /** Acknowledges a duplicate QoS 2 publish without storing it again [MQTT-4.3.3-10]. */
   repeat(packetId: number): void {
     const { session } = this.#options;
     if (session.received.get(packetId) !== 'stored') return;
     session.acknowledge(ACKNOWLEDGEMENT.PUBREC, packetId, REASON.SUCCESS);
   }
 
-  /** Answers go nowhere any more; what is on its way to the log stays counted until it is there. */
+  /** Stops acknowledging. Pending bytes stay counted until their writes finish. */
   close(): void {
     this.#closed = true;
   }
 
-  /** Answers what the log has answered, up to the first that it has not. */
+  /** Acknowledges completed runs, up to the first pending one. */
   #settle(): void {
-    // Who hears of an answer may publish, and come back here: its run has its turn when this one's entries are all taken.
-    if (this.#answering || !this.#answerSettled()) return;
+    // A callback may publish and re-enter here. The outer loop then handles the new run in order.
+    if (this.#completing || !this.#completeRuns()) return;
     if (this.isEmpty) for (const resolve of this.#waiting.splice(0)) resolve();
     this.#options.onProgress();
   }
 
-  /** @returns whether there was any. */
-  #answerSettled(): boolean {
+  /** Returns whether any run was complete. */
+  #completeRuns(): boolean {
     let hasSettled = false;
-    this.#answering = true;
+    this.#completing = true;
     try {
       for (;;) {
         const run = this.#runs[0];
         if (run?.reasonCode === undefined) break;
-        // Nothing is added to it any more.
+        // Remove it first, so that a re-entrant `add` cannot extend it.
         this.#runs.shift();
         hasSettled = true;
         this.#bytes -= run.bytes;
-        this.#answer(run, run.reasonCode);
+        this.#completeRun(run, run.reasonCode);
         this.#options.unstored.remove(run.bytes);
       }
     } finally {
-      this.#answering = false;
+      this.#completing = false;
     }
     return hasSettled;
   }
 
-  #answer(run: Run, reasonCode: number): void {
+  #completeRun(run: Run, reasonCode: number): void {
     const failed = isFailure(reasonCode);
     if (failed) {
       this.#options.counters.publishesRefused += run.count;
       this.#options.onRefused(reasonCode, run.message);
     }
-    let isUnanswerable = false;
+    let isFatal = false;
     for (let left = run.count; left > 0; left--) {
       const entry = this.#shift();
       if (entry === 0) continue;
       if (entry >> 16 === 2) this.#noteReceived(entry & 0xffff, failed);
-      if (this.#closed || isUnanswerable) continue;
+      if (this.#closed || isFatal) continue;
       if (failed && this.#options.session.version < 5) {
-        isUnanswerable = true;
+        isFatal = true;
         this.#options.onUnanswerable(reasonCode, run.message);
       } else if (failed) {
-        // What entryOf has packed.
         const qos = (entry >> 16) as QoS;
         this.#options.session.refusePublish(qos, entry & 0xffff, reasonCode, run.message);
       } else {
@@ -206,7 +201,7 @@ export class PublishFlow {
     }
   }
 
-  /** A refusal ends the exchange (section 4.3.3); so does a PUBREL that came early. */
+  /** A rejection ends the QoS 2 flow (section 4.3.3). An early PUBREL may have ended it already. */
   #noteReceived(packetId: number, failed: boolean): void {
     const { received, durable } = this.#options.session;
     if (failed) {
@@ -229,7 +224,6 @@ export class PublishFlow {
     this.#count++;
   }
 
-  /** The oldest; there is one. */
   #shift(): number {
     const entry = this.#entries[this.#first]!;
     this.#first = (this.#first + 1) & (this.#entries.length - 1);
@@ -247,7 +241,7 @@ export class PublishFlow {
   }
 }
 
-/** 0 for QoS 0, which has no answer. */
+/** Packs QoS and packet ID. Returns 0 for QoS 0, which is not acknowledged. */
 function entryOf(qos: QoS, packetId: number): number {
   return qos === 0 ? 0 : (qos << 16) | packetId;
 }

@@ -1,4 +1,4 @@
-// How fast a client may publish. One that is faster is read more slowly, and told nothing: it has done nothing wrong.
+// Per-client publish rate limit. A client over the limit is throttled by pausing reads; nothing is rejected.
 
 import { TokenBucket } from '../../net/token-bucket.ts';
 import type { Clock, Hub, Timer } from '../../port/index.ts';
@@ -9,7 +9,7 @@ export interface PublishPaceOptions {
   readonly perSecond: number;
   readonly clock: Clock;
   readonly counters: MqttCounters;
-  /** The next one may come. */
+  /** Called when throttling ends. */
   onReady(): void;
 }
 
@@ -17,7 +17,7 @@ export class PublishPace {
   readonly #options: PublishPaceOptions;
   readonly #bucket: TokenBucket;
   #timer: Timer | undefined;
-  /** The publish at hand has been counted: it may be given again. */
+  /** The current publish has taken its token, so a retry does not take another. */
   #isCounted = false;
 
   constructor(options: PublishPaceOptions) {
@@ -25,7 +25,7 @@ export class PublishPace {
     this.#bucket = new TokenBucket(options.perSecond, options.clock.monotonic());
   }
 
-  /** Whether the publish at hand has to wait. */
+  /** Takes a token for the current publish. True if it has to wait for one. */
   get isTooFast(): boolean {
     if (this.#isCounted) return false;
     if (this.#timer !== undefined) return true;
@@ -41,7 +41,7 @@ export class PublishPace {
     return true;
   }
 
-  /** The publish at hand is dealt with. */
+  /** Call when the current packet has been handled. */
   next(): void {
     this.#isCounted = false;
   }
@@ -51,7 +51,7 @@ export class PublishPace {
   }
 }
 
-/** @param onReady the next one may come. Undefined where the number is not limited. */
+/** Returns undefined if the publish rate is unlimited. */
 export function publishPace(
   {
     hub,

@@ -1,5 +1,4 @@
-// Where a publish goes: from the bytes of its topic name to a partition. Seen topics are found again without decoding
-// a string; the table is bounded and shared by all connections.
+// Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
 import type { Hub, Partition, TopicView } from '../../port/index.ts';
 import { ByteKeyedCache, equal } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
@@ -13,50 +12,50 @@ import { isTopicName, levelCount } from '../topic-filter.ts';
 const SLOTS = 16_384;
 const TOPIC_BYTES_MAX = 512;
 
-/** Routes of one client whose topics have a key with its name in it, and how many it keeps. */
+/** Per-client variants of routes whose record key includes the client ID. */
 export type OwnRoutes = Map<Route, Route>;
-const OWN_ROUTES_MAX = 256;
+const CLIENT_ROUTES_MAX = 256;
 
 export class Route {
-  /** The MQTT topic as it came. */
+  /** The MQTT topic name. */
   readonly key: Buffer;
   readonly seed = 0;
   readonly kafkaTopic: string;
-  /** Why nothing can be published here, as a reason code; 0 = nothing speaks against it. */
+  /** The reason code for rejecting publishes to this topic; 0 if they are allowed. */
   readonly refusal: number;
   readonly recordKey: Buffer;
-  /** The key differs from client to client: {@link ofClient} has the route to take. */
+  /** The record key depends on the client ID, so callers must use {@link forClient}. */
   readonly namesClient: boolean;
-  /** A mapping rule says that a publish counts as not retained. */
+  /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   readonly #hub: Hub;
   readonly #mapped: Mapped;
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
 
-  constructor(hub: Hub, key: Buffer, mapped: Mapped, refusal: number, clientId?: string) {
+  constructor(hub: Hub, key: Buffer, mapped: Mapped, rejection: number, clientId?: string) {
     this.#hub = hub;
     this.#mapped = mapped;
     this.key = key;
     this.kafkaTopic = mapped.kafkaTopic ?? '';
-    this.refusal = refusal;
+    this.refusal = rejection;
     this.namesClient = clientId === undefined && mapped.rule?.keyNamesClient === true;
     this.ignoresRetain = mapped.rule?.rule.retain === 'ignore';
     const recordKey = mapped.keyOf(clientId ?? '');
     this.recordKey = recordKey === key.toString('utf8') ? key : Buffer.from(recordKey);
   }
 
-  /** The same route with the key of one client's publishes. */
-  ofClient(own: OwnRoutes, clientId: string): Route {
-    const known = own.get(this);
-    if (known !== undefined) return known;
-    if (own.size >= OWN_ROUTES_MAX) own.clear();
+  /** Returns this route with the record key for one client. */
+  ofClient(cache: OwnRoutes, clientId: string): Route {
+    const cached = cache.get(this);
+    if (cached !== undefined) return cached;
+    if (cache.size >= CLIENT_ROUTES_MAX) cache.clear();
     const route = new Route(this.#hub, this.key, this.#mapped, this.refusal, clientId);
-    own.set(this, route);
+    cache.set(this, route);
     return route;
   }
 
-  /** Undefined while the topic does not exist. One MQTT topic stays on one partition for as long as their number does. */
+  /** Returns undefined if the Kafka topic does not exist. Stable as long as the partition count is unchanged. */
   partition(): Partition | undefined {
     const topic = this.#hub.topics.get(this.kafkaTopic);
     if (topic !== this.#topic) {
@@ -66,7 +65,7 @@ export class Route {
     return this.#partition;
   }
 
-  /** The topic is gone: nothing of it is held on to. */
+  /** Drops references to a deleted topic. */
   forget(topicId: string): void {
     if (this.#topic?.topicId !== topicId) return;
     this.#topic = undefined;
@@ -86,7 +85,7 @@ export class Routes {
   readonly #limits: TopicLimits;
   readonly #mappings: Mappings;
   readonly #cache = new ByteKeyedCache<Route>(SLOTS, TOPIC_BYTES_MAX);
-  /** Found last: a client mostly publishes to the topic that it has published to before. */
+  /** The most recent route. Consecutive publishes usually have the same topic. */
   #last: Route | undefined;
 
   constructor(hub: Hub, limits: TopicLimits, mappings: Mappings) {
@@ -104,7 +103,7 @@ export class Routes {
     });
   }
 
-  /** @throws MqttError when the bytes are no topic name: the connection ends, since no client may send them. */
+  /** @throws MqttError if the bytes are not a valid topic name. */
   find(bytes: Buffer, start: number, end: number): Route {
     if (this.#last !== undefined && equal(this.#last.key, bytes, start, end)) return this.#last;
     const route = this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end);
@@ -114,35 +113,37 @@ export class Routes {
 
   #add(bytes: Buffer, start: number, end: number): Route {
     const key = Buffer.from(bytes.subarray(start, end));
-    const route = this.#make(key);
+    const route = this.#create(key);
     this.#cache.set(route);
     return route;
   }
 
-  #make(key: Buffer): Route {
-    if (!isMqttUtf8(key, 0, key.length, 'refused')) throw malformed('The topic name is not a string of MQTT');
+  #create(key: Buffer): Route {
+    if (!isMqttUtf8(key, 0, key.length, 'refused'))
+      throw malformed('Topic Name is not a valid MQTT UTF-8 string');
     const topic = key.toString('utf8');
-    // Without a topic alias an empty name stands for nothing (section 3.3.2.3.4).
-    if (topic === '') throw new MqttError('topic-name', REASON.PROTOCOL_ERROR, 'An empty topic name');
+    // An empty name is valid only with a topic alias (section 3.3.2.3.4).
+    if (topic === '')
+      throw new MqttError('topic-name', REASON.PROTOCOL_ERROR, 'Topic name must not be empty');
     if (!isTopicName(topic)) {
       throw new MqttError(
         'topic-name',
         REASON.TOPIC_NAME_INVALID,
-        'A wildcard in a topic name [MQTT-3.3.2-2]',
+        'Topic name must not contain wildcards [MQTT-3.3.2-2]',
       );
     }
     const mapped = this.#mappings.map(topic);
-    const isOpen =
+    const isAllowed =
       !isReservedTopic(topic) &&
       levelCount(topic) <= this.#limits.topicLevelsMax &&
       key.length <= this.#limits.topicBytesMax &&
       mapped.kafkaTopic !== undefined &&
       mapped.rule?.rule.direction !== 'out';
-    return new Route(this.#hub, key, mapped, isOpen ? 0 : REASON.TOPIC_NAME_INVALID);
+    return new Route(this.#hub, key, mapped, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
   }
 }
 
-/** What a connection remembers of routes. */
+/** A connection's route caches. */
 export interface RememberedRoutes {
   readonly session: { readonly clientId: string } | undefined;
   readonly attributes: Map<Route, unknown>;
@@ -150,13 +151,16 @@ export interface RememberedRoutes {
   readonly aliases: Map<number, Route>;
 }
 
-/** There are other mapping rules: topic aliases stand for the same topics, wherever those are stored now. */
-export function reroute({ session, attributes, ownRoutes, aliases }: RememberedRoutes, routes: Routes): void {
+/** Refreshes a connection's routes after the mapping rules change. Topic aliases keep their MQTT topics. */
+export function reroute(
+  { session, attributes, ownRoutes: clientRoutes, aliases }: RememberedRoutes,
+  routes: Routes,
+): void {
   attributes.clear();
-  ownRoutes.clear();
+  clientRoutes.clear();
   if (session === undefined) return;
   for (const [alias, { key }] of aliases) {
     const route = routes.find(key, 0, key.length);
-    aliases.set(alias, route.namesClient ? route.ofClient(ownRoutes, session.clientId) : route);
+    aliases.set(alias, route.namesClient ? route.ofClient(clientRoutes, session.clientId) : route);
   }
 }

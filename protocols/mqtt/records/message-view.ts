@@ -1,8 +1,5 @@
-// A record seen as an MQTT message: the way back of record-mapping.ts. What it says lies in the log's bytes; no object
-// is made per record; the properties of MQTT 5, where there are any, are encoded into a block that is used again.
-//
-// Records come from any client of any protocol, so what they hold is data: a property that MQTT could not say is
-// left out, never an error.
+// A reusable view of a record as an MQTT message, the inverse of record-mapping.ts. It points into the log's bytes and
+// allocates nothing per record. Records can come from any protocol, so a property that is invalid in MQTT is omitted.
 import type { RecordCursor } from '../../port/index.ts';
 import { copyBytes } from '../copy-bytes.ts';
 import { hasWildcard } from '../packets/message-properties.ts';
@@ -17,26 +14,26 @@ import { ATTRIBUTE, isReservedName } from './record-mapping.ts';
 const STRING_BYTES_MAX = 65_535;
 const EXPIRY_SECONDS_MAX = 0xffff_ffff;
 
-/** Of all views, so that no two ranges have one number. */
+/** Shared by all views, so that range numbers are unique. */
 let rangeCount = 0;
 
 export class MessageView implements PublishParts {
   topic: Buffer = EMPTY;
   qos: QoS = 0;
   retain = false;
-  /** Milliseconds that are left of the message's life; infinite without an expiry. */
+  /** Time until the message expires; Infinity if it does not. */
   remainingMs = Number.POSITIVE_INFINITY;
   payload: Buffer = EMPTY;
   payloadStart = 0;
   payloadEnd = 0;
-  /** More than one client gets it: a QoS 0 packet is then encoded once per form and shared. */
+  /** The message has several recipients, so its QoS 0 packet is encoded once per protocol version. */
   isShared = false;
-  /** Its bytes, or those of a message before it, are on their way to a client from where they lie. */
+  /** A payload in the current range was sent by reference, so the range's buffer cannot be reused. */
   isReferenced = false;
   rangeNumber = 0;
   rangeBytes: Buffer = EMPTY;
   rangeEnd = 0;
-  /** Position of the expiry's four bytes in {@link properties}, once they are built; −1 = there is none. */
+  /** Position of the Message Expiry Interval value in {@link properties}; −1 if absent. */
   expiryAt = -1;
   #sharedPacket3: Buffer | undefined;
   #sharedPacket5: Buffer | undefined;
@@ -45,7 +42,7 @@ export class MessageView implements PublishParts {
   #clientIdEnd = -1;
   #expirySeconds = -1;
   #payloadFormat = -1;
-  /** Where the attributes lie of what was read, if it has nothing but them; −1 = it has more. */
+  /** Position of the last record's attributes; −1 if it had headers or properties. */
   #plainStart = -1;
   /** Whether there is anything for {@link buildProperties} to do. */
   #hasProperties = false;
@@ -55,20 +52,17 @@ export class MessageView implements PublishParts {
   readonly #responseTopic = new Slice();
   readonly #correlationData = new Slice();
 
-  /**
-   * Reads what the cursor stands on; its attributes are rewound first.
-   * @param foreignQos of a record that MQTT did not write.
-   */
-  read(cursor: RecordCursor, topic: Buffer, nowMs: number, foreignQos: QoS = 1): void {
+  /** Decodes the cursor's current record. `defaultQos` applies if it was not published over MQTT. */
+  read(cursor: RecordCursor, topic: Buffer, nowMs: number, defaultQos: QoS = 1): void {
     this.topic = topic;
-    this.qos = foreignQos;
+    this.qos = defaultQos;
     this.retain = false;
     this.remainingMs = Number.POSITIVE_INFINITY;
     this.payload = cursor.bytes;
-    // A tombstone has no value; MQTT has no null.
+    // A tombstone becomes an empty payload.
     this.payloadStart = cursor.valueEnd < 0 ? 0 : cursor.valueStart;
     this.payloadEnd = Math.max(cursor.valueEnd, 0);
-    this.#forget();
+    this.#reset();
     this.#hasProperties = cursor.headerCount > 0;
     if (cursor.attributeCount > 0 || cursor.headerCount > 0) this.#readFields(cursor);
     if (this.#expirySeconds >= 0) {
@@ -78,8 +72,8 @@ export class MessageView implements PublishParts {
   }
 
   /**
-   * Reads a record that has the topic and the attributes of the one read before, and no headers. False when that one has
-   * properties or a time to live: it has to be read as any other.
+   * Fast path for a record with no headers and the same attributes as the previous one. Returns false if the previous
+   * record had properties; the caller must then use {@link read}.
    */
   readLike(cursor: RecordCursor): boolean {
     if (this.#plainStart < 0) return false;
@@ -96,7 +90,7 @@ export class MessageView implements PublishParts {
     return true;
   }
 
-  /** A message that was kept as it is here, see retained/retained-record.ts; there is nothing to build. */
+  /** Loads a retained message, whose properties are already encoded; see retained/retained-record.ts. */
   readStored(topic: Buffer, stored: StoredParts, nowMs: number): void {
     const { bytes, propertiesStart, propertiesEnd } = stored;
     this.topic = topic;
@@ -106,7 +100,7 @@ export class MessageView implements PublishParts {
     this.payloadStart = stored.payloadStart;
     this.payloadEnd = bytes.length;
     this.beginRange(bytes, bytes.length);
-    this.#forget();
+    this.#reset();
     this.#hasProperties = false;
     this.#clientIdStart = stored.clientIdStart;
     this.#clientIdEnd = stored.clientIdEnd;
@@ -120,7 +114,7 @@ export class MessageView implements PublishParts {
     this.#block.bytes.writeUInt32BE(remainingSeconds, stored.expiryAt);
   }
 
-  /** Messages that are read from now on lie in bytes that do not change below `rangeEnd` while they are. */
+  /** Starts a new range. `rangeBytes[0, rangeEnd)` must not change while its messages are read. */
   beginRange(rangeBytes: Buffer, rangeEnd: number): void {
     this.rangeNumber = ++rangeCount;
     this.rangeBytes = rangeBytes;
@@ -128,7 +122,7 @@ export class MessageView implements PublishParts {
     this.isReferenced = false;
   }
 
-  #forget(): void {
+  #reset(): void {
     this.#block.length = 0;
     this.#plainStart = -1;
     this.isShared = false;
@@ -141,12 +135,12 @@ export class MessageView implements PublishParts {
     this.#propertiesBuilt = false;
   }
 
-  /** Message Expiry Interval, from the record's time on; −1 = none. */
+  /** Message Expiry Interval, counted from the record's timestamp; −1 if absent. */
   get expirySeconds(): number {
     return this.#expirySeconds;
   }
 
-  /** Of the MQTT client that published it; undefined when none did. A view of the record. */
+  /** The publisher's client ID as a view into the record; undefined if not published over MQTT. */
   get clientId(): Buffer | undefined {
     if (this.#clientIdStart < 0) return undefined;
     return this.payload.subarray(this.#clientIdStart, this.#clientIdEnd);
@@ -156,14 +150,13 @@ export class MessageView implements PublishParts {
     return this.#block.bytes;
   }
 
-  /** Call {@link buildProperties} before a v5 packet is made of it. */
+  /** Valid after {@link buildProperties}. */
   get propertiesLength(): number {
     return this.#block.length;
   }
 
-  /** The whole PUBLISH at QoS 0, without subscription identifiers. Nobody changes it. */
+  /** The immutable QoS 0 packet, without subscription identifiers. */
   sharedPacket(version: Version): Buffer {
-    // 3.1 and 3.1.1 have one form.
     if (version === 5) {
       this.#sharedPacket5 ??= encodeShared(this, version);
       return this.#sharedPacket5;
@@ -181,15 +174,15 @@ export class MessageView implements PublishParts {
     return true;
   }
 
-  /** Encodes the properties of MQTT 5, once; the cursor stands where {@link read} left it. */
+  /** Encodes the MQTT 5 properties once. The cursor must still be on the record passed to {@link read}. */
   buildProperties(cursor: RecordCursor): void {
     if (!this.#hasProperties || this.#propertiesBuilt) return;
     this.#propertiesBuilt = true;
     const block = this.#block;
     if (this.#payloadFormat >= 0) block.byte(PROPERTY.PAYLOAD_FORMAT_INDICATOR, this.#payloadFormat);
-    // What is left, rounded up: a message that is sent has not expired (section 3.3.2.3.3).
+    // Round the remaining time up, because the message has not expired (section 3.3.2.3.3).
     if (this.#expirySeconds >= 0) {
-      // One that is sent again may be past its time: its exchange has begun.
+      // A resent in-flight message may already be past its expiry.
       const seconds = Math.max(0, Math.ceil(this.remainingMs / 1000));
       block.fourBytes(PROPERTY.MESSAGE_EXPIRY_INTERVAL, seconds);
       this.expiryAt = block.length - 4;
@@ -204,7 +197,7 @@ export class MessageView implements PublishParts {
     }
   }
 
-  /** Attributes are MQTT's own; headers of the same names are what others say, and may say of a foreign record. */
+  /** Records from MQTT carry these fields as attributes. Other records may set them with headers of the same names. */
   #readFields(cursor: RecordCursor): void {
     this.#payloadFormat = -1;
     this.#contentType.clear();
@@ -239,7 +232,7 @@ export class MessageView implements PublishParts {
     }
   }
 
-  /** A property of the message itself, from an attribute or a header. */
+  /** Reads a message property from an attribute or a header. */
   #readProperty(cursor: RecordCursor): void {
     const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
     if (itemEnd < 0 || itemEnd - itemStart > STRING_BYTES_MAX) return;
@@ -261,12 +254,14 @@ export class MessageView implements PublishParts {
   }
 }
 
-/** A message that was kept: slices of one buffer, the payload to its end. */
+/** A stored message, as slices of one buffer. The payload extends to its end. */
 export interface StoredParts {
   readonly qos: QoS;
+  /** Position of the expiry value within the properties; −1 if absent. */
   readonly expiryAt: number;
   readonly timestampMs: number;
   readonly bytes: Buffer;
+  /** Both bounds are −1 if the message was not published over MQTT. */
   readonly clientIdStart: number;
   readonly clientIdEnd: number;
   readonly propertiesStart: number;
@@ -281,7 +276,6 @@ function encodeShared(message: MessageView, version: Version): Buffer {
 
 const NO_IDENTIFIERS: readonly number[] = [];
 
-/** Start and end of an optional slice. */
 class Slice {
   start = -1;
   end = -1;
@@ -297,32 +291,32 @@ class Slice {
   }
 }
 
-/** Writes properties one behind another into a buffer that grows, and is used again. */
+/** A reusable, growable buffer of encoded properties. */
 class PropertyBlock {
   bytes: Buffer = EMPTY;
   length = 0;
 
   copy(source: Buffer, start: number, end: number): void {
-    this.#room(end - start);
+    this.#reserve(end - start);
     copyBytes(source, start, end, this.bytes, this.length);
     this.length += end - start;
   }
 
   byte(id: number, value: number): void {
-    this.#room(2);
+    this.#reserve(2);
     this.bytes[this.length++] = id;
     this.bytes[this.length++] = value;
   }
 
   fourBytes(id: number, value: number): void {
-    this.#room(5);
+    this.#reserve(5);
     this.bytes[this.length++] = id;
     this.length = this.bytes.writeUInt32BE(Math.min(value, EXPIRY_SECONDS_MAX), this.length);
   }
 
   slice(id: number, source: Buffer, slice: Slice): void {
     if (slice.start < 0) return;
-    this.#room(1);
+    this.#reserve(1);
     this.bytes[this.length++] = id;
     this.#string(source, slice.start, slice.end);
   }
@@ -333,20 +327,20 @@ class PropertyBlock {
     const valueStart = cursor.itemEnd < 0 ? 0 : cursor.itemStart;
     const valueEnd = Math.max(cursor.itemEnd, 0);
     if (!isString(bytes, nameStart, nameEnd) || !isString(bytes, valueStart, valueEnd)) return;
-    this.#room(1);
+    this.#reserve(1);
     this.bytes[this.length++] = PROPERTY.USER_PROPERTY;
     this.#string(bytes, nameStart, nameEnd);
     this.#string(bytes, valueStart, valueEnd);
   }
 
   #string(source: Buffer, start: number, end: number): void {
-    this.#room(2 + end - start);
+    this.#reserve(2 + end - start);
     this.length = this.bytes.writeUInt16BE(end - start, this.length);
     copyBytes(source, start, end, this.bytes, this.length);
     this.length += end - start;
   }
 
-  #room(bytes: number): void {
+  #reserve(bytes: number): void {
     if (this.length + bytes <= this.bytes.length) return;
     const grown = Buffer.allocUnsafe(Math.max(256, (this.length + bytes) * 2));
     this.bytes.copy(grown, 0, 0, this.length);
@@ -369,7 +363,7 @@ const NAME = {
   EXPIRY: Buffer.from(ATTRIBUTE.EXPIRY),
 } as const;
 
-/** Most names differ in length; those that do not, in their last byte or before. */
+/** Compares backwards, because attribute names share a prefix. */
 export function nameIs(name: Buffer, bytes: Uint8Array, start: number, end: number): boolean {
   if (end - start !== name.length) return false;
   for (let at = name.length - 1; at >= 0; at--) {
@@ -378,13 +372,13 @@ export function nameIs(name: Buffer, bytes: Uint8Array, start: number, end: numb
   return true;
 }
 
-/** One decimal digit up to `highest`, or what stands in for anything else. */
-function digitAt(bytes: Uint8Array, start: number, end: number, highest: number, other: number): number {
+/** Parses one decimal digit up to `highest`; returns `fallback` for anything else. */
+function digitAt(bytes: Uint8Array, start: number, end: number, highest: number, fallback: number): number {
   const digit = end - start === 1 ? bytes[start]! - 0x30 : -1;
-  return digit >= 0 && digit <= highest ? digit : other;
+  return digit >= 0 && digit <= highest ? digit : fallback;
 }
 
-/** −1 when the bytes are no number that an expiry can be. */
+/** Parses an expiry interval; returns −1 if it is invalid. */
 function decimalAt(bytes: Uint8Array, start: number, end: number): number {
   if (end === start || end - start > 10) return -1;
   let value = 0;

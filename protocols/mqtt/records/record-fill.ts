@@ -1,29 +1,27 @@
-// Writes one publish as a record (record-mapping.ts says what goes where). One object serves a whole front end: what is to
-// be written is set, and `fill` is called before anything else happens.
+// Writes a publish as a record (see record-mapping.ts). The object is reused: set its fields, then call `fill` at once.
 import type { RecordWriter } from '../../port/index.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 import { isReservedName } from './record-mapping.ts';
 
 export class RecordFill {
-  /** The MQTT topic, if no mapping rule says otherwise. */
   key: Buffer = EMPTY;
   timestampMs = 0;
   attributes: Uint8Array = EMPTY;
-  /** The payload's bytes do not change before the record is in the log. */
+  /** The payload buffer stays unchanged until the record is stored. */
   payloadLasts = false;
-  /** The attributes' bytes are patched from record to record: the same object does not say that they are the same. */
+  /** The attribute buffer is patched between records, so the same object may have different contents. */
   attributesChange = false;
   payload: Buffer = EMPTY;
   payloadStart = 0;
   payloadEnd = 0;
-  /** Undefined when there are none; positions point into `propertyBytes`. */
+  /** Its positions refer to `propertyBytes`. */
   properties: MessageProperties | undefined = undefined;
   propertyBytes: Buffer = EMPTY;
 
-  /** Of the record that was written last. */
+  /** Offset of the last record written. */
   offset = -1;
 
-  /** Bound once, so that no closure is made per publish. */
+  /** Bound once, to avoid allocating a closure per publish. */
   readonly fill = (writer: RecordWriter): void => {
     this.offset = writer.nextOffset;
     const { properties, key, timestampMs, payload, payloadStart, payloadEnd, attributes } = this;
@@ -37,7 +35,7 @@ export class RecordFill {
     writer.endRecord(payload, payloadStart, payloadEnd, attributes);
   };
 
-  /** User properties in order, duplicates kept; names of the hub's own are dropped. */
+  /** User properties become headers, in order and with duplicates, except those with reserved names. */
   #countHeaders(properties: MessageProperties): number {
     let count = properties.userPropertyCount;
     const { userProperties } = properties;

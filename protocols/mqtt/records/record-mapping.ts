@@ -1,19 +1,16 @@
-// One topic, two names: which Kafka topic an MQTT topic is stored in, and what of a PUBLISH a record keeps beside key
-// and value. Pure. The way back, from a record to a message, is message-view.ts.
+// The default mapping from MQTT topics to Kafka topics, and the record attributes that preserve a PUBLISH's metadata.
+// See message-view.ts for the inverse.
 import { createHash } from 'node:crypto';
 import type { MessageProperties } from '../packets/message-properties.ts';
 
-/** Kafka's limit of a topic name. */
+/** Kafka's topic name limit. */
 const NAME_BYTES_MAX = 249;
-/** Hex digits of a digest at the end of a name that would be longer. */
 const DIGEST_DIGITS = 32;
 
 /**
- * The Kafka topic of an MQTT topic: its first level that is not empty, as it is when that is a legal name. Else each
- * byte of its UTF-8 that is not `[A-Za-z0-9.-]` becomes `_` and two hex digits (so `_` itself is `_5f`, and no two
- * levels that need escaping meet), and what is longer than a name may be ends in a digest instead. A level that reads
- * like an escaped one (`a_20b` and `a b`) shares its topic: the key and `mqtt.topic` keep the two apart.
- * A topic of empty levels only (`/`) goes to the escape of a slash, `_2f`.
+ * Returns the default Kafka topic: the first non-empty level. If that is not a valid name, each UTF-8 byte outside
+ * `[A-Za-z0-9.-]`, including `_`, becomes `_` and two hex digits. So `a b` shares a Kafka topic with `a_20b`; the key
+ * and `mqtt.topic` distinguish them. A topic with only empty levels maps to `_2f`.
  */
 export function kafkaTopicOf(mqttTopic: string): string {
   const level = firstLevel(mqttTopic);
@@ -23,8 +20,8 @@ export function kafkaTopicOf(mqttTopic: string): string {
   let name = '';
   for (const byte of Buffer.from(level)) {
     const character = String.fromCharCode(byte);
-    const keeps = /[A-Za-z0-9.-]/.test(character) && !onlyDots;
-    name += keeps ? character : `_${byte.toString(16).padStart(2, '0')}`;
+    const isSafe = /[A-Za-z0-9.-]/.test(character) && !onlyDots;
+    name += isSafe ? character : `_${byte.toString(16).padStart(2, '0')}`;
   }
   return withinNameLimit(name, level);
 }
@@ -36,16 +33,14 @@ function firstLevel(mqttTopic: string): string {
   return end < 0 ? mqttTopic.slice(start) : mqttTopic.slice(start, end);
 }
 
-/** A name that is too long is cut, and ends in a digest of what it stands for. */
-export function withinNameLimit(name: string, whole: string): string {
+/** Truncates an overlong name and appends a digest of `original`. */
+export function withinNameLimit(name: string, original: string): string {
   if (name.length <= NAME_BYTES_MAX) return name;
-  const digest = createHash('sha256').update(whole).digest('hex').slice(0, DIGEST_DIGITS);
+  const digest = createHash('sha256').update(original).digest('hex').slice(0, DIGEST_DIGITS);
   return `${name.slice(0, NAME_BYTES_MAX - DIGEST_DIGITS - 1)}_${digest}`;
 }
 
-/**
- * Names that no client publishes to: `$…` is the server's (section 4.7.2), `__…` the hub's own state.
- */
+/** Topics starting with `$` (section 4.7.2) or `__` (internal state) are closed to publishers. */
 export function isReservedTopic(mqttTopic: string): boolean {
   return mqttTopic.startsWith('$') || firstLevel(mqttTopic).startsWith('__');
 }
@@ -60,16 +55,13 @@ export const ATTRIBUTE = {
   RESPONSE_TOPIC: 'mqtt.response-topic',
   CORRELATION_DATA: 'mqtt.correlation-data',
   PAYLOAD_FORMAT: 'mqtt.payload-format',
-  /** Seconds from the record's timestamp on, decimal. */
+  /** Decimal seconds from the record's timestamp. */
   EXPIRY: 'mqtt.expiry',
-  /**
-   * With the client id it names a QoS 2 exchange. Two bytes; where the session outlives its connection, behind the six of
-   * the session's number. Private.
-   */
+  /** Private. The two-byte packet ID of a QoS 2 publish, preceded by a six-byte session number if persistent. */
   PACKET_ID: '_mqtt.packet-id',
 } as const;
 
-/** Headers with this prefix are the hub's word; a client's own user properties of such names are dropped. */
+/** Reserved for the hub's headers. User properties with this prefix are dropped. */
 export const RESERVED_PREFIX = 'mqtt.';
 const RESERVED_PREFIX_BYTES = Buffer.from(RESERVED_PREFIX);
 
@@ -86,16 +78,13 @@ export interface PublishAttributes {
   readonly clientId: Uint8Array;
   readonly qos: 0 | 1 | 2;
   readonly retain: boolean;
-  /** Kept at QoS 2 only; 0 = none. */
+  /** Stored only at QoS 2; 0 if absent. */
   readonly packetId: number;
-  /** Of a session that outlives its connection. */
+  /** Set for persistent sessions. */
   readonly sessionNumber?: number | undefined;
 }
 
-/**
- * Source attributes of a publish, topic first: a reader that needs no more stops there. A packet identifier comes
- * last, so that {@link patchPacketId} finds it.
- */
+/** Encodes source attributes. The topic is first, for fast lookup; the packet ID is last, for {@link patchPacketId}. */
 export function encodeAttributes(
   publish: PublishAttributes,
   properties?: { readonly bytes: Buffer; readonly values: MessageProperties },
@@ -121,7 +110,7 @@ function packetIdBytes(sessionNumber: number | undefined): Buffer {
   return bytes;
 }
 
-/** Of {@link ATTRIBUTE.PACKET_ID} with a session's number. */
+/** Length of {@link ATTRIBUTE.PACKET_ID} with a session number. */
 export const PACKET_ID_BYTES = 8;
 
 export function readPacketId(
@@ -131,7 +120,7 @@ export function readPacketId(
   return { sessionNumber: bytes.readUIntBE(start, 6), packetId: bytes.readUInt16BE(start + 6) };
 }
 
-/** Another packet identifier in attributes that were encoded at QoS 2. */
+/** Overwrites the packet ID in encoded QoS 2 attributes. */
 export function patchPacketId(attributes: Uint8Array, packetId: number): void {
   attributes[attributes.length - 2] = packetId >> 8;
   attributes[attributes.length - 1] = packetId & 0xff;

@@ -1,34 +1,33 @@
-// What clients have not been sent yet of the retained messages of their filters when their connections end: it waits for them
-// where it stood, as any message does that their sessions owe them (section 4.1). After a restart it is not known any more how
-// far it was; then it begins anew, for the filters that their records name.
+// Keeps the progress of retained message delivery while a persistent session is offline (section 4.1). Progress is held
+// in memory only: after a restart, delivery starts over for the subscriptions stored as pending.
 import type { RetainedRequest } from '../session/session.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTopic, TopicWalk } from './topic-index.ts';
 
-/** Clients that it is kept of; the oldest begin anew. */
+/** Above this count the oldest entry is evicted, and that client's delivery starts over. */
 const CLIENTS_MAX = 10_000;
 
-/** A topic whose message was found and not sent; a newer version of it comes as any message does. */
+/** A matched topic not yet sent. A newer version reaches the client through normal delivery. */
 export interface UnsentTopic {
   readonly topic: RetainedTopic;
   readonly version: number;
 }
 
-/** One filter, and how far it is. */
+/** Delivery progress for one filter. */
 export interface RetainedWork {
   readonly request: RetainedRequest;
-  /** Undefined before it has begun. */
+  /** Undefined until delivery starts. */
   place: TopicWalk | TableScan | undefined;
-  /** Of the index when it began. */
+  /** The index version when delivery started. */
   version: number;
-  /** Without what they say, which may be much: those of a client that is away lie here as long as it is. */
+  /** Holds no payloads, because it is kept for as long as the client is offline. */
   unsent: readonly UnsentTopic[];
 }
 
 export class RetainedLeft {
   readonly #byClient = new Map<string, Promise<readonly RetainedWork[]>>();
 
-  /** @param work resolves when its connection does nothing about it any more */
+  /** @param work resolves when the closed connection's delivery has stopped */
   keep(clientId: string, work: Promise<readonly RetainedWork[]>): void {
     this.#byClient.delete(clientId);
     this.#byClient.set(clientId, work);
@@ -36,8 +35,8 @@ export class RetainedLeft {
       if (this.#byClient.size <= CLIENTS_MAX) break;
       this.#byClient.delete(oldest);
     }
-    void work.then((left) => {
-      if (left.length === 0 && this.#byClient.get(clientId) === work) this.#byClient.delete(clientId);
+    void work.then((remaining) => {
+      if (remaining.length === 0 && this.#byClient.get(clientId) === work) this.#byClient.delete(clientId);
     });
   }
 

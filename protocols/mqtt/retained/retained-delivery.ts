@@ -1,6 +1,5 @@
-// Sends one client the retained messages of the filters that it subscribes to, at its own pace: a few are read from the
-// table, sent as far as the client has room, and everybody else has a turn before the next few. It holds a place in the
-// index and a handful of messages, however many match.
+// Sends a client the retained messages that match its new subscriptions. It works in small time-sliced batches under
+// the client's flow control, so memory use does not depend on the number of matches.
 import type { Clock, Log, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Routes } from '../publish/routes.ts';
@@ -16,13 +15,10 @@ import { hasWildcard, isScanCheaper } from './scan-choice.ts';
 import { TableScan } from './table-scan.ts';
 import type { TopicWalk } from './topic-index.ts';
 
-/** Messages that are read at once … */
-const READS = 16;
-/** … and sent before others have a turn, where that has not come before by the time. */
-const SENDS_PER_LOOK = 8;
-/** Nodes of the index that are looked at before the time is … */
-const STEPS_PER_LOOK = 64;
-/** … and in one slice. */
+const READ_BATCH_SIZE = 16;
+const SENDS_PER_TIME_CHECK = 8;
+/** Index nodes visited between checks of the time slice. */
+const STEPS_PER_TIME_CHECK = 64;
 const STEPS_PER_SLICE = 2000;
 
 export interface RetainedDeliveryOptions {
@@ -37,7 +33,7 @@ export interface RetainedDeliveryOptions {
 
 export class RetainedDelivery implements RetainedPart {
   readonly #options: RetainedDeliveryOptions;
-  /** The first is under way. */
+  /** Queue of filters. The first is in progress. */
   #work: RetainedWork[] = [];
   readonly #message = new MessageView();
   #running: Promise<void> | undefined;
@@ -46,24 +42,23 @@ export class RetainedDelivery implements RetainedPart {
     this.#options = options;
   }
 
-  /** Filters of one packet, after those of earlier ones. */
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
-      if (this.#mayHave(request)) this.#work.push({ request, place: undefined, version: 0, unsent: [] });
+      if (this.#mayMatch(request)) this.#work.push({ request, place: undefined, version: 0, unsent: [] });
     }
     this.#start();
   }
 
-  /** Goes on with what an earlier connection has left, before anything else. */
-  resume(left: Promise<readonly RetainedWork[]>): void {
-    this.#running = left.then((work) => {
+  /** Resumes the previous connection's work, ahead of any new filters. */
+  resume(remaining: Promise<readonly RetainedWork[]>): void {
+    this.#running = remaining.then((work) => {
       this.#work = [...work, ...this.#work];
       this.#running = undefined;
       this.#start();
     });
   }
 
-  /** Whether something of the filter has not been sent that the client must not miss. */
+  /** Whether a QoS 1 or 2 subscription still has retained messages to send. */
   isPending(filter: string): boolean {
     return this.#work.some(({ request }) => request.filter === filter && request.qos > 0);
   }
@@ -73,14 +68,14 @@ export class RetainedDelivery implements RetainedPart {
     retained.left.keep(session.clientId, this.leave());
   }
 
-  /** The session is closed: resolves with what it still is to be sent. */
+  /** Resolves with the remaining QoS 1 and 2 work. Call after the session has closed. */
   async leave(): Promise<readonly RetainedWork[]> {
     await this.#running;
     return this.#work.filter(({ request }) => request.qos > 0);
   }
 
-  /** False when it is clear that nothing is to be sent. */
-  #mayHave({ filter }: RetainedRequest): boolean {
+  /** Returns false only if the filter certainly matches nothing. */
+  #mayMatch({ filter }: RetainedRequest): boolean {
     const { retained } = this.#options;
     if (retained.settled() !== undefined) return true;
     return hasWildcard(filter) ? retained.count > 0 : retained.find(filter) !== undefined;
@@ -100,7 +95,7 @@ export class RetainedDelivery implements RetainedPart {
       try {
         await this.#sendMatches(work);
       } catch (error) {
-        // The table cannot be read: its client hears no more of this filter's, and of all others.
+        // The table is unreadable. Skip the rest of this filter and continue with the next.
         log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
       }
       if (session.closed) return;
@@ -112,16 +107,16 @@ export class RetainedDelivery implements RetainedPart {
 
   async #sendMatches(work: RetainedWork): Promise<void> {
     const { retained } = this.#options;
-    const { slices } = retained;
+    const { slices: slicer } = retained;
     work.unsent = work.unsent.filter(({ topic, version }) => topic.version === version);
-    const place = work.place ?? (await this.#begin(work));
-    while ((work.unsent.length > 0 || !place.ended) && this.#isWanted(work)) {
-      await slices.begin();
+    const cursor = work.place ?? (await this.#begin(work));
+    while ((work.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(work)) {
+      await slicer.begin();
       let found: readonly FoundMessage[] = [];
       try {
-        found = await this.#readNext(place, work);
+        found = await this.#readNext(cursor, work);
       } finally {
-        slices.end();
+        slicer.end();
       }
       if (found.length > 0) await this.#send(work, found);
     }
@@ -130,28 +125,28 @@ export class RetainedDelivery implements RetainedPart {
   async #begin(work: RetainedWork): Promise<TopicWalk | TableScan> {
     const { retained } = this.#options;
     const { filter } = work.request;
-    // What is committed and not in the index yet is older than the subscription: nobody else sends it.
+    // Wait for the index to catch up: normal delivery skips records that predate the subscription.
     await retained.settled();
     work.version = retained.version;
-    const scans = await isScanCheaper(filter, retained, () => this.#isWanted(work));
-    work.place = scans ? retained.scan() : retained.walk(filter);
+    const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(work));
+    work.place = useScan ? retained.scan() : retained.walk(filter);
     return work.place;
   }
 
-  /** Reads some of what is to be sent next; it stays among what is unsent until it is: the connection may end in between. */
-  async #readNext(place: TopicWalk | TableScan, work: RetainedWork): Promise<readonly FoundMessage[]> {
+  /** Reads the next batch. Its topics stay in `work.unsent` until sent, in case the connection closes. */
+  async #readNext(cursor: TopicWalk | TableScan, work: RetainedWork): Promise<readonly FoundMessage[]> {
     if (work.unsent.length === 0) {
-      if (place instanceof TableScan) {
-        const found = await this.#readOn(place, work);
+      if (cursor instanceof TableScan) {
+        const found = await this.#scanNext(cursor, work);
         work.unsent = found.map(({ topic, version }) => ({ topic, version }));
         return found;
       }
-      work.unsent = this.#nextOf(place, work.version);
+      work.unsent = this.#nextOf(cursor, work.version);
     }
-    return this.#read(work.unsent.slice(0, READS));
+    return this.#read(work.unsent.slice(0, READ_BATCH_SIZE));
   }
 
-  #readOn(scan: TableScan, { request: { filter }, version }: RetainedWork): Promise<FoundMessage[]> {
+  #scanNext(scan: TableScan, { request: { filter }, version }: RetainedWork): Promise<FoundMessage[]> {
     const nowMs = this.#options.clock.now();
     return this.#options.retained.readOn(
       scan,
@@ -160,21 +155,24 @@ export class RetainedDelivery implements RetainedPart {
     );
   }
 
-  /** The next topics whose message the subscription has not seen come. */
+  /** Returns the next unexpired topics that have not changed since `version`. */
   #nextOf(walk: TopicWalk, version: number): UnsentTopic[] {
     const { clock, retained } = this.#options;
-    const { slices } = retained;
+    const { slices: slicer } = retained;
     const nowMs = clock.now();
     const topics: UnsentTopic[] = [];
     const stepsEnd = walk.steps + STEPS_PER_SLICE;
-    for (let lookAt = walk.steps + STEPS_PER_LOOK; topics.length < READS && walk.steps < stepsEnd; ) {
-      const topic = walk.next(lookAt - walk.steps);
+    for (
+      let checkAt = walk.steps + STEPS_PER_TIME_CHECK;
+      topics.length < READ_BATCH_SIZE && walk.steps < stepsEnd;
+    ) {
+      const topic = walk.next(checkAt - walk.steps);
       if (topic !== undefined && topic.version <= version && topic.entry!.expiresAtMs > nowMs)
         topics.push({ topic, version: topic.version });
       if (walk.ended) break;
-      if (walk.steps < lookAt) continue;
-      if (slices.isOver) break;
-      lookAt = walk.steps + STEPS_PER_LOOK;
+      if (walk.steps < checkAt) continue;
+      if (slicer.isOver) break;
+      checkAt = walk.steps + STEPS_PER_TIME_CHECK;
     }
     return topics;
   }
@@ -186,53 +184,53 @@ export class RetainedDelivery implements RetainedPart {
     );
   }
 
-  /** @param found the first of what is unsent */
+  /** @param found a prefix of `work.unsent` */
   async #send(work: RetainedWork, found: readonly FoundMessage[]): Promise<void> {
     const { session } = this.#options;
-    const { slices } = this.#options.retained;
+    const { slices: slicer } = this.#options.retained;
     let sent = 0;
     try {
-      while (sent < found.length && this.#isWanted(work)) {
-        const message = found[sent]!; // below the length
+      while (sent < found.length && this.#isSubscribed(work)) {
+        const message = found[sent]!;
         const isCurrent = this.#isCurrent(message);
         if (typeof isCurrent !== 'boolean') {
           await isCurrent;
           continue;
         }
-        // Else another has taken its place, and comes, or has come, as a message like others.
+        // A superseded message is skipped. Its replacement goes through normal delivery.
         if (!isCurrent || (session.hasRoom && this.#deliver(message, work.request))) sent++;
         else await session.whenRoom();
-        if (sent % SENDS_PER_LOOK !== 0 || !slices.isOver) continue;
-        await slices.begin();
-        slices.end();
+        if (sent % SENDS_PER_TIME_CHECK !== 0 || !slicer.isOver) continue;
+        await slicer.begin();
+        slicer.end();
       }
     } finally {
       work.unsent = work.unsent.slice(sent);
     }
   }
 
-  #isWanted({ request }: RetainedWork): boolean {
+  #isSubscribed({ request }: RetainedWork): boolean {
     const { session } = this.#options;
     return !session.closed && session.subscriptions.has(request.filter);
   }
 
   /**
-   * Whether subscribers have seen nothing newer of its topic; a promise: to be asked again when it resolves. To be asked in
-   * the turn in which it is sent: the index learns of a message when subscribers may have it already.
+   * Returns false if subscribers may have received a newer message for the topic. If it returns a promise, await it and
+   * call again. Send synchronously after the check, because the index lags normal delivery.
    */
   #isCurrent({ topic, version, stored }: FoundMessage): boolean | Promise<void> {
     if (stored === undefined || topic.entry === undefined || topic.version !== version) return false;
-    const follower = this.#options.retained.behind(topic.entry.source);
-    const isNewer = follower === undefined ? false : follower.isNewer(stored.topic.toString());
-    return isNewer === undefined ? follower!.looked() : !isNewer; // undefined comes of a follower
+    const tailer = this.#options.retained.behind(topic.entry.source);
+    const isNewer = tailer === undefined ? false : tailer.isNewer(stored.topic.toString());
+    return isNewer === undefined ? tailer!.looked() : !isNewer;
   }
 
-  /** @param found it is current, so it is there. @returns false when the client has no room for it. */
+  /** Sends a current message. Returns false if the client is blocked. */
   #deliver(found: FoundMessage, request: RetainedRequest): boolean {
     const { session, clock, topics, routes, counters } = this.#options;
     const stored = found.stored!;
     const entry = found.topic.entry!;
-    // The topic that it came by may be gone: then by where it would be published today.
+    // If the source topic was deleted, authorize against the topic that the name maps to now.
     const { topic } = stored;
     const kafkaTopic =
       topics.getById(entry.source.topicId)?.name ?? routes.find(topic, 0, topic.length).kafkaTopic;
@@ -249,31 +247,31 @@ export class RetainedDelivery implements RetainedPart {
   }
 }
 
-/** The session's; made when it is first asked for. */
+/** Returns the session's retained delivery, creating it on first use. */
 export function retainedDeliveryOf(
   session: Session,
-  shared: Omit<RetainedDeliveryOptions, 'session'>,
+  context: Omit<RetainedDeliveryOptions, 'session'>,
 ): RetainedPart {
-  session.retained ??= new RetainedDelivery({ ...shared, session });
+  session.retained ??= new RetainedDelivery({ ...context, session });
   return session.retained;
 }
 
-/** A session goes on: what its last connection has not been sent comes behind what was on its way. */
+/** Resumes the retained delivery that the session's previous connection did not finish. */
 export function resumeRetained(
   session: Session,
   subscriptions: readonly StoredSubscription[],
-  shared: Omit<RetainedDeliveryOptions, 'session'>,
+  context: Omit<RetainedDeliveryOptions, 'session'>,
 ): void {
-  const left = shared.retained.left.take(session.clientId);
+  const remaining = context.retained.left.take(session.clientId);
   const pending = subscriptions.filter(({ isRetainedPending }) => isRetainedPending === true);
-  if (left === undefined && pending.length === 0) return;
-  const delivery = new RetainedDelivery({ ...shared, session });
+  if (remaining === undefined && pending.length === 0) return;
+  const delivery = new RetainedDelivery({ ...context, session });
   session.retained = delivery;
-  if (left !== undefined) delivery.resume(left);
+  if (remaining !== undefined) delivery.resume(remaining);
   else delivery.add(pending);
 }
 
-/** RETAIN is set on what is sent because of a subscription, whatever its options say [MQTT-3.3.1-8]. */
+/** RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8]. */
 function deliveryOf(session: Session, { qos, identifier }: RetainedRequest): Delivery<Session> {
   return {
     subscriber: session,

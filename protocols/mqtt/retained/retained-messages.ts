@@ -1,5 +1,5 @@
-// Retained messages (section 3.3.1.3): the last message of each topic that was published with RETAIN, kept in a table of
-// its own until an empty one, its expiry or another takes its place. Retained is not "the last record of the log".
+// Retained messages (section 3.3.1.3). They are kept in a separate state table, independent of log retention, until
+// they are replaced, cleared or expired.
 import type {
   Hub,
   Partition,
@@ -10,6 +10,7 @@ import type {
   Timer,
 } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
+import type { MqttOptions } from '../options.ts';
 import { REASON } from '../reason-codes.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
@@ -26,21 +27,11 @@ import { Slices } from './time-slicer.ts';
 import type { RetainedTopic, Source, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
-/** What has expired is removed this often … */
+/** Interval and batch size for deleting expired messages. */
 const SWEEP_INTERVAL_MS = 30_000;
-/** … and so many at a time. */
 const SWEEP_TOPICS_MAX = 1000;
 
-export interface RetainedLimits {
-  /** Messages at most. */
-  readonly retainedCountMax: number;
-  /** Payload and properties of one message at most. */
-  readonly retainedSizeMax: number;
-  /** Memory that the index may take, about. */
-  readonly retainedIndexBytesMax: number;
-  /** Bytes of messages that are kept in memory, those that were used last. */
-  readonly retainedCacheBytesMax: number;
-}
+type RetainedLimits = Pick<MqttOptions, Extract<keyof MqttOptions, `retained${string}`>>;
 
 export interface RetainedOptions {
   readonly hub: Hub;
@@ -49,8 +40,8 @@ export interface RetainedOptions {
   readonly limits: RetainedLimits;
 }
 
-/** Publishes that share a commit, and so a promise: they are answered together. */
-interface StoredTogether {
+/** Publishes that share a flush, and therefore a promise. */
+interface PublishBatch {
   readonly stored: Promise<Published | Refused>;
   readonly topics: string[];
   lastOffset: number;
@@ -63,15 +54,15 @@ export class RetainedMessages {
   readonly #topics: RecordTopics<Session>;
   readonly #limits: RetainedLimits;
   readonly #table: RetainedTable;
-  readonly #followers: RetainFollowers;
-  /** Of those who are sent many. */
+  readonly #tailers: RetainFollowers;
+  /** Shared by all retained deliveries. */
   readonly slices: Slices;
   readonly left = new RetainedLeft();
   readonly #message = new MessageView();
-  /** Topics of publishes under way that have been let in: they count as if they were there. */
+  /** Pending publishes by topic. They count towards the limits before they are indexed. */
   readonly #admitted = new Map<string, number>();
-  /** The publishes that the next one may be stored with. */
-  #together: StoredTogether | undefined;
+  /** The most recent batch, which the next publish may join. */
+  #batch: PublishBatch | undefined;
   #sweep: Timer | undefined;
   #closed = false;
 
@@ -82,19 +73,19 @@ export class RetainedMessages {
     this.#topics = options.topics;
     this.#limits = options.limits;
     this.#table = table;
-    this.#followers = new RetainFollowers(options.hub, table, {
+    this.#tailers = new RetainFollowers(options.hub, table, {
       nameOf: (kafkaTopic) => options.topics.nameOf(kafkaTopic),
       visibilityOf: (kafkaTopic) => options.topics.visibilityOf(kafkaTopic),
       retainedFrom: (topic) => table.index.find(topic)?.entry,
-      changeOf: (cursor, follower) => this.#changeOf(cursor, follower),
+      changeOf: (cursor, tailer) => this.#changeOf(cursor, tailer),
     });
   }
 
-  /** Resolves when the table serves, and holds what a crash had left undone. */
+  /** Loads the table and runs crash recovery. */
   static async open(options: RetainedOptions): Promise<RetainedMessages> {
     const table = await RetainedTable.open(options.hub, options.limits.retainedCacheBytesMax);
     const retained = new RetainedMessages(options, table);
-    await retained.#followers.start();
+    await retained.#tailers.start();
     retained.#scheduleSweep();
     return retained;
   }
@@ -103,35 +94,32 @@ export class RetainedMessages {
     return this.#table.index.size;
   }
 
-  /** How many times over the log of the table holds what is current. */
+  /** The size of the table's log relative to its live contents. */
   get logRatio(): number {
     return this.#table.logRatio;
   }
 
-  /** Whether memory has room for all messages. */
+  /** Whether all messages fit in the cache. */
   get isCached(): boolean {
     return this.#table.isCached;
   }
 
-  /** What the messages take in the log. */
+  /** Total stored size of the messages. */
   get byteLength(): number {
     return this.#table.index.retainedBytes;
   }
 
-  /** Memory that the index takes, about. */
+  /** Estimated memory used by the index. */
   get heldBytes(): number {
     return this.#table.index.heldBytes;
   }
 
-  /** Counts the changes; see {@link RetainedTopic.version}. */
+  /** Incremented on every change; see {@link RetainedTopic.version}. */
   get version(): number {
     return this.#table.index.version;
   }
 
-  /**
-   * Why a message may not be retained, as a reason code; 0 = nothing speaks against it.
-   * @param byteLength of payload and properties
-   */
+  /** Returns a reason code if a message of `byteLength` (payload and properties) would exceed a limit, else 0. */
   refusalOf(topic: string, byteLength: number, isEmpty: boolean): number {
     if (isEmpty) return 0;
     const { retainedSizeMax } = this.#limits;
@@ -140,8 +128,8 @@ export class RetainedMessages {
   }
 
   /**
-   * Publishes to the topic's log what is to be retained. Resolves when both the log and the table have it, or with why
-   * not. To be called in the turn of {@link refusalOf}. Never rejects, but throws what `fill` throws.
+   * Appends a retained publish. Resolves when both the log and the table have it, or with the failure. Call
+   * synchronously after {@link checkLimits}. Never rejects, but propagates exceptions from `fill`.
    */
   publish(
     topic: string,
@@ -151,7 +139,7 @@ export class RetainedMessages {
     return this.append(topic, partition, fill).retained;
   }
 
-  /** The same for those who do not wait for the table: `stored` resolves when the log has it. */
+  /** Like {@link publish}, but also returns `stored`, which resolves without waiting for the table. */
   append(
     topic: string,
     partition: Partition,
@@ -164,37 +152,35 @@ export class RetainedMessages {
       fill(writer);
     });
     this.#admitted.set(topic, (this.#admitted.get(topic) ?? 0) + 1);
-    const together = this.#together?.stored === stored ? this.#together : this.#begin(partition, stored);
-    together.topics.push(topic);
-    together.lastOffset = offset;
-    return { stored, retained: together.retained };
+    const batch = this.#batch?.stored === stored ? this.#batch : this.#startBatch(partition, stored);
+    batch.topics.push(topic);
+    batch.lastOffset = offset;
+    return { stored, retained: batch.retained };
   }
 
-  /** The first of those that are stored together, and wait together for the table. */
-  #begin(partition: Partition, stored: Promise<Published | Refused>): StoredTogether {
+  #startBatch(partition: Partition, stored: Promise<Published | Refused>): PublishBatch {
     const topics: string[] = [];
     const retained = stored.then(async (result) => {
-      if (this.#together === together) this.#together = undefined;
-      const follower = this.#followers.of(partition);
+      if (this.#batch === batch) this.#batch = undefined;
+      const tailer = this.#tailers.of(partition);
       const isStored = result.refused === undefined;
-      const settled =
-        isStored && follower !== undefined ? await follower.reached(together.lastOffset) : result;
+      const settled = isStored && tailer !== undefined ? await tailer.reached(batch.lastOffset) : result;
       for (const topic of topics) this.#release(topic);
       return settled;
     });
-    const together: StoredTogether = { stored, topics, lastOffset: -1, retained };
-    this.#together = together;
-    return together;
+    const batch: PublishBatch = { stored, topics, lastOffset: -1, retained };
+    this.#batch = batch;
+    return batch;
   }
 
-  /** Resolves when the index shows all that is committed now; undefined when it does already. */
+  /** Resolves when the index has caught up with the logs. Returns undefined if it already has. */
   settled(): Promise<unknown> | undefined {
-    return this.#followers.settled();
+    return this.#tailers.settled();
   }
 
-  /** Of the partition that a message came by: undefined when the index shows all that subscribers may have seen of it. */
+  /** Returns the partition's tailer if the index lags behind normal delivery. */
   behind(source: Source): RetainFollower | undefined {
-    return this.#followers.behind(source);
+    return this.#tailers.behind(source);
   }
 
   /** Topics that match a filter, exact or with wildcards. */
@@ -202,17 +188,14 @@ export class RetainedMessages {
     return this.#table.index.walk(filter);
   }
 
-  /** All messages, in the order in which they lie in the table's log. */
+  /** Starts a scan of all messages in log order. */
   scan(): TableScan {
     return this.#table.scan();
   }
 
-  /** The next ones that a scan comes to. Rejects when the log cannot be read. */
-  readOn(
-    scan: TableScan,
-    isWanted: (topic: RetainedTopic, name: string) => boolean,
-  ): Promise<FoundMessage[]> {
-    return this.#table.readOn(scan, isWanted);
+  /** Reads the next messages of a scan. Rejects if the log cannot be read. */
+  readOn(scan: TableScan, matches: (topic: RetainedTopic, name: string) => boolean): Promise<FoundMessage[]> {
+    return this.#table.readOn(scan, matches);
   }
 
   find(topic: string): RetainedTopic | undefined {
@@ -223,19 +206,16 @@ export class RetainedMessages {
     return this.#table.index.nameOf(topic);
   }
 
-  /**
-   * Forgets messages, and is done when no crash can bring them back. A topic that is being written to keeps what comes.
-   * @returns how many there were. Never rejects.
-   */
+  /** Durably deletes messages and returns their count. Skips topics with a write in flight. Never rejects. */
   async forget(topics: readonly string[]): Promise<number | Refused> {
     const changes = topics
       .filter((topic) => this.#table.index.find(topic) !== undefined && !this.#table.isWriting(topic))
       .map((topic) => ({ topic, value: null }));
-    const refused = changes.length === 0 ? undefined : await this.#table.write(changes);
-    return refused ?? (await this.#followers.checkpoint()) ?? changes.length;
+    const failure = changes.length === 0 ? undefined : await this.#table.write(changes);
+    return failure ?? (await this.#tailers.checkpoint()) ?? changes.length;
   }
 
-  /** Undefined when it is gone. Rejects when the log cannot be read. */
+  /** Returns undefined if the message was removed. Rejects if the log cannot be read. */
   read(topic: RetainedTopic): Promise<StoredMessage | undefined> {
     return this.#table.read(topic);
   }
@@ -243,7 +223,7 @@ export class RetainedMessages {
   async close(): Promise<void> {
     this.#closed = true;
     this.#sweep?.cancel();
-    await this.#followers.close();
+    await this.#tailers.close();
     this.#table.close();
   }
 
@@ -261,15 +241,15 @@ export class RetainedMessages {
     return index.size + this.#admitted.size < retainedCountMax && bytes <= retainedIndexBytesMax;
   }
 
-  /** What the record that the cursor stands on does to the table. */
-  #changeOf(cursor: RecordCursor, follower: RetainFollower): Change | undefined {
+  /** Returns the table change for the cursor's current record, if any. */
+  #changeOf(cursor: RecordCursor, tailer: RetainFollower): Change | undefined {
     const message = this.#message;
-    const match = this.#topics.match(cursor, follower.name);
+    const match = this.#topics.match(cursor, tailer.name);
     message.read(cursor, match.encodedTopic, this.#hub.clock.now());
     if (!message.retain || !match.delivers || match.ignoresRetain) return undefined;
     const { topic } = match;
-    if (this.#isOlder(topic, cursor, follower)) return undefined;
-    // [MQTT-3.3.1-6]; one that has expired is as good as none.
+    if (this.#isOlder(topic, cursor, tailer)) return undefined;
+    // An empty payload clears the topic [MQTT-3.3.1-6], and so does an expired message.
     if (message.payloadStart === message.payloadEnd || message.remainingMs <= 0)
       return { topic, value: null };
     message.buildProperties(cursor);
@@ -284,7 +264,7 @@ export class RetainedMessages {
       qos: message.qos,
       expiryAt: message.expiryAt,
       timestampMs: cursor.timestampMs,
-      source: follower.source,
+      source: tailer.source,
       sourceOffset: cursor.offset,
       clientId: message.clientId,
       properties,
@@ -293,7 +273,7 @@ export class RetainedMessages {
     return { topic, value };
   }
 
-  /** After a crash the table may have this record already, or one that came later by another partition. */
+  /** During recovery, the table may already have this record or a later one from another partition. */
   #isOlder(topic: string, cursor: RecordCursor, { source, repairEnd }: RetainFollower): boolean {
     if (cursor.offset >= repairEnd) return false;
     const entry = this.#table.index.find(topic)?.entry;
@@ -303,10 +283,10 @@ export class RetainedMessages {
       : entry.timestampMs > cursor.timestampMs;
   }
 
-  /** Only what Kafka clients have written: a publish of MQTT has been let in, or was refused. */
+  /** Applies only to records from other protocols. MQTT publishes are checked before they are appended. */
   #drop(topic: string): void {
     this.#counters.retainedRefused++;
-    this.#hub.log.warn('mqtt-not-retained', { topic, reason: 'a limit of retained messages' });
+    this.#hub.log.warn('mqtt-not-retained', { topic, reason: 'retained message limit exceeded' });
   }
 
   #scheduleSweep(): void {
@@ -319,12 +299,12 @@ export class RetainedMessages {
   async #removeExpired(): Promise<void> {
     const changes: Change[] = [];
     for (const topic of this.#table.index.expired(this.#hub.clock.now())) {
-      // What is being written comes before this in the table's log, and would be removed.
+      // A tombstone would land after the write in flight and delete the new message.
       if (this.#table.isWriting(topic)) continue;
       changes.push({ topic, value: null });
       if (changes.length === SWEEP_TOPICS_MAX) break;
     }
-    // What cannot be removed now is found again; nobody is sent it.
+    // The next sweep retries a failure. Expired messages are never delivered.
     if (changes.length > 0) await this.#table.write(changes);
   }
 }

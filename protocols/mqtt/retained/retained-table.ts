@@ -1,5 +1,4 @@
-// The state table of retained messages and what memory keeps of it: an index of where they lie, and the messages that
-// were used last.
+// The state table of retained messages, with its in-memory index and message cache.
 import type { Clock, Hub, Refused, StateRecord, StateTable } from '../../port/index.ts';
 import {
   decodePosition,
@@ -16,52 +15,48 @@ import { TopicIndex } from './topic-index.ts';
 
 export const RETAINED_TABLE = '__mqtt_retained';
 
-/** Small batches: whoever reads one message back reads the batch that it lies in. */
+/** Batches are small, because reading one message reads its whole batch. */
 const BATCH_BYTES = 8 * 1024;
 const BATCH_RECORDS = 64;
-/** What a scan reads at a time. */
 const SCAN_BYTES = 32 * 1024;
 
-/** A message is retained, or with null no longer. */
+/** Sets a topic's retained message, or deletes it if `value` is null. */
 export interface Change {
   readonly topic: string;
   readonly value: Buffer | null;
 }
 
-/** A message as it was read back. */
 export interface StoredMessage {
-  /** The MQTT topic's bytes. */
   readonly topic: Buffer;
   readonly message: RetainedMessage;
 }
 
-/** A message that was found, and the version of its topic then. */
+/** A message and its topic's version at the time of the lookup. */
 export interface FoundMessage {
   readonly topic: RetainedTopic;
   readonly version: number;
-  /** Undefined when it is gone. */
+  /** Undefined if the message has been removed. */
   readonly stored: StoredMessage | undefined;
 }
 
-/** What the log of a partition of the table holds, as it was replayed and written since; compaction may have left less. */
-interface LogSpan {
-  /** Where what was applied ends. */
+/** Totals of the records applied from one state partition. Compaction may have removed some since. */
+interface LogStats {
+  /** The offset after the last applied record. */
   end: number;
   records: number;
-  /** Of keys and values. */
   bytes: number;
 }
 
 export class RetainedTable {
   readonly index = new TopicIndex();
-  /** How far partitions had been looked at when the table was opened; each is taken once. */
+  /** Stored tailer checkpoints. */
   readonly positions = new Map<Source, number>();
   readonly #sources = new Map<string, Source>();
   readonly #cache: MessageCache;
-  /** By partition of the table. */
-  readonly #spans = new Map<number, LogSpan>();
+  /** By state partition. */
+  readonly #logStats = new Map<number, LogStats>();
   readonly #clock: Clock;
-  /** Topics that a write is under way for: memory shows them only when it is done. */
+  /** Writes in flight by topic. The index does not reflect them yet. */
   readonly #writing = new Map<string, number>();
   #stopListening: () => void = () => undefined;
   #hasMarker = false;
@@ -84,18 +79,18 @@ export class RetainedTable {
       topic: RETAINED_TABLE,
       apply: (partition, key, value, offset) => table.#apply(partition, key, value, offset),
       onState: (partition, state) => {
-        if (state !== 'serving' && !table.#closed) table.#forget(partition);
+        if (state !== 'serving' && !table.#closed) table.#unloadPartition(partition);
       },
     });
     return table;
   }
 
-  /** The table has been filled before: a partition without a position is one that nobody has looked at. */
+  /** The table is initialised, so a partition without a checkpoint must be read from its start. */
   get hasMarker(): boolean {
     return this.#hasMarker;
   }
 
-  /** One object for each partition, however often it is asked for. */
+  /** Interns sources, so that they can be compared by identity. */
   sourceOf(topicId: string, partition: number): Source {
     const name = nameOf({ topicId, partition });
     const known = this.#sources.get(name);
@@ -105,7 +100,7 @@ export class RetainedTable {
     return source;
   }
 
-  /** Whether the topic has a message, or is about to have, or to lose it. */
+  /** Whether the topic has a message or a write in flight. */
   isKnown(topic: string): boolean {
     return this.#writing.has(topic) || this.index.find(topic) !== undefined;
   }
@@ -114,37 +109,37 @@ export class RetainedTable {
     return this.#writing.has(topic);
   }
 
-  /** Resolves when all of it is on disk and the index shows it, or with why not. Never rejects. */
+  /** Resolves when the changes are on disk and indexed, or with the first failure. Never rejects. */
   async write(changes: readonly Change[]): Promise<undefined | Refused> {
     for (const { topic } of changes) this.#writing.set(topic, (this.#writing.get(topic) ?? 0) + 1);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
       batchesOf(records).map((batch) => this.#opened.write(partition, batch)),
     );
-    const refusals = await Promise.all(writes);
+    const failures = await Promise.all(writes);
     for (const { topic } of changes) {
       const others = (this.#writing.get(topic) ?? 1) - 1;
       if (others > 0) this.#writing.set(topic, others);
       else this.#writing.delete(topic);
     }
-    return refusals.find((refused) => refused !== undefined);
+    return failures.find((failure) => failure !== undefined);
   }
 
-  /** Records that are no messages; see retained-record.ts. */
+  /** Writes checkpoints or the initialisation marker; see retained-record.ts. */
   async writeOwn(
-    records: readonly (StateRecord & { readonly place: string })[],
+    records: readonly (StateRecord & { readonly partitionKey: string })[],
   ): Promise<undefined | Refused> {
     const byPartition = new Map<number, StateRecord[]>();
-    for (const { place, key, value } of records) {
-      const partition = this.#opened.partitionOf(place);
+    for (const { partitionKey, key, value } of records) {
+      const partition = this.#opened.partitionOf(partitionKey);
       append(byPartition, partition, { key, value });
     }
-    const refusals = await Promise.all(
-      [...byPartition].map(([partition, own]) => this.#opened.write(partition, own)),
+    const failures = await Promise.all(
+      [...byPartition].map(([partition, batch]) => this.#opened.write(partition, batch)),
     );
-    return refusals.find((refused) => refused !== undefined);
+    return failures.find((failure) => failure !== undefined);
   }
 
-  /** Undefined when it is gone, or another has taken its place. Rejects when the log cannot be read. */
+  /** Returns undefined if the message was removed or replaced. Rejects if the log cannot be read. */
   async read({ entry }: RetainedTopic): Promise<StoredMessage | undefined> {
     if (entry === undefined) return undefined;
     const cached = this.#cache.get(entry);
@@ -158,33 +153,33 @@ export class RetainedTable {
     return stored;
   }
 
-  /** For {@link readOn}: all that the table has now. */
+  /** Starts a scan up to the table's current end; see {@link scanNext}. */
   scan(): TableScan {
     return new TableScan(
-      Array.from({ length: this.#opened.partitions }, (_, index) => this.#spans.get(index)?.end ?? 0),
+      Array.from({ length: this.#opened.partitions }, (_, index) => this.#logStats.get(index)?.end ?? 0),
     );
   }
 
-  /** How many times over the log holds what is current, by records or by bytes, whichever is more. */
+  /** The size of the log relative to its live contents, by records or bytes, whichever is larger. */
   get logRatio(): number {
     let records = 0;
     let bytes = 0;
-    for (const span of this.#spans.values()) {
-      records += span.records;
-      bytes += span.bytes;
+    for (const stats of this.#logStats.values()) {
+      records += stats.records;
+      bytes += stats.bytes;
     }
     return Math.max(records / this.index.size, bytes / this.index.retainedBytes);
   }
 
-  /** Whether memory has room for every message, so that what was read once is not read again. */
+  /** Whether all messages fit in the cache. */
   get isCached(): boolean {
     return this.index.retainedBytes <= this.#cache.keptBytesMax;
   }
 
-  /** The next messages that a scan comes to, those that `isWanted`. Rejects when the log cannot be read. */
+  /** Reads the next matching messages of a scan. Rejects if the log cannot be read. */
   async readOn(
     scan: TableScan,
-    isWanted: (topic: RetainedTopic, name: string) => boolean,
+    matches: (topic: RetainedTopic, name: string) => boolean,
   ): Promise<FoundMessage[]> {
     const { partition } = scan;
     const found: FoundMessage[] = [];
@@ -192,9 +187,9 @@ export class RetainedTable {
       if (value === null || isOwnKey(key)) return;
       const name = key.toString('utf8');
       const topic = this.index.find(name);
-      // Else another has taken its place since.
+      // Skip superseded records.
       if (topic?.entry?.stateOffset !== offset || topic.entry.statePartition !== partition) return;
-      if (!isWanted(topic, name)) return;
+      if (!matches(topic, name)) return;
       const message = decodeRetained(Buffer.from(value));
       if (message === undefined) return;
       found.push({ topic, version: topic.version, stored: { topic: Buffer.from(key), message } });
@@ -203,7 +198,7 @@ export class RetainedTable {
     return found;
   }
 
-  /** Nothing is forgotten when the hub lets go of the table behind it. */
+  /** After this, the index is left intact when the hub unloads the state table. */
   close(): void {
     this.#closed = true;
     this.#stopListening();
@@ -223,28 +218,28 @@ export class RetainedTable {
   }
 
   #apply(partition: number, key: Buffer, value: Buffer | null, offset: number): void {
-    this.#noteSpan(partition, key.length + (value?.length ?? 0), offset + 1);
-    if (isOwnKey(key)) this.#applyOwn(key, value);
+    this.#updateStats(partition, key.length + (value?.length ?? 0), offset + 1);
+    if (isOwnKey(key)) this.#applyInternal(key, value);
     else if (value === null) this.#remove(key);
     else this.#set(partition, key, value, offset);
   }
 
-  #noteSpan(partition: number, byteLength: number, end: number): void {
-    const span = this.#spans.get(partition) ?? { end, records: 0, bytes: 0 };
-    span.end = end;
-    span.records++;
-    span.bytes += byteLength;
-    this.#spans.set(partition, span);
+  #updateStats(partition: number, byteLength: number, end: number): void {
+    const stats = this.#logStats.get(partition) ?? { end, records: 0, bytes: 0 };
+    stats.end = end;
+    stats.records++;
+    stats.bytes += byteLength;
+    this.#logStats.set(partition, stats);
   }
 
   #set(statePartition: number, key: Buffer, value: Buffer, stateOffset: number): void {
     const message = decodeRetained(value);
-    if (message === undefined) throw new Error(`a value of ${value.length} bytes is no retained message`);
+    if (message === undefined) throw new Error(`Cannot decode a retained message of ${value.length} bytes`);
     const topic = key.toString('utf8');
     const deadlineMs = expiresAtMs(message);
     const previous = this.index.find(topic)?.entry;
     if (previous !== undefined) this.#cache.delete(previous);
-    // What has expired while nobody was here takes no place: the sweep would find it first.
+    // An expired message is indexed, so that the sweep deletes it, but not cached.
     const { topicId, partition } = message.source;
     const entry: RetainedEntry = {
       statePartition,
@@ -264,14 +259,14 @@ export class RetainedTable {
     if (removed !== undefined) this.#cache.delete(removed);
   }
 
-  #applyOwn(key: Buffer, value: Buffer | null): void {
+  #applyInternal(key: Buffer, value: Buffer | null): void {
     if (key.equals(MARKER_KEY)) {
       this.#hasMarker = value !== null;
       return;
     }
-    const place = decodePositionKey(key);
-    if (place === undefined) return;
-    const source = this.sourceOf(place.topicId, place.partition);
+    const decoded = decodePositionKey(key);
+    if (decoded === undefined) return;
+    const source = this.sourceOf(decoded.topicId, decoded.partition);
     const position = value === null ? undefined : decodePosition(value);
     if (position !== undefined) {
       this.positions.set(source, position);
@@ -281,8 +276,8 @@ export class RetainedTable {
     this.#sources.delete(nameOf(source));
   }
 
-  #forget(statePartition: number): void {
-    this.#spans.delete(statePartition);
+  #unloadPartition(statePartition: number): void {
+    this.#logStats.delete(statePartition);
     if (this.index.size === 0) return;
     this.index.deletePartition(statePartition);
     this.#cache.clear();
@@ -290,21 +285,21 @@ export class RetainedTable {
 }
 
 /**
- * The messages that were written or read last, up to so many bytes. Two generations instead of an order of use: a Map whose
- * oldest entry is looked for again and again steps over all that were deleted before it.
+ * An approximate LRU cache with two generations. An exact LRU on a Map is slow, because finding the oldest entry
+ * repeatedly skips over all deleted ones.
  */
 class MessageCache {
   readonly #generationBytes: number;
   #young = new Map<RetainedEntry, StoredMessage>();
   #youngBytes = 0;
-  /** Forgotten, all of it, when the young ones are as many again. */
+  /** Discarded as a whole when the young generation fills. */
   #old = new Map<RetainedEntry, StoredMessage>();
 
   constructor(bytesMax: number) {
     this.#generationBytes = bytesMax / 2;
   }
 
-  /** Messages of so many bytes together stay, whatever the order in which they are used. */
+  /** A working set of this size is never evicted. */
   get keptBytesMax(): number {
     return this.#generationBytes;
   }

@@ -1,13 +1,11 @@
-// A place in the log of the table for those who are sent much of what lies there: they read it from one end to the other,
-// which costs a fraction of finding the messages one by one, where most of the log is current and memory does not have it
-// all (scan-choice.ts).
+// The position of a sequential scan over the retained table's log. See scan-choice.ts for when a scan is used.
 
 export class TableScan {
   readonly #ends: readonly number[];
   #partition = 0;
   #offset = 0;
 
-  /** @param ends of the table's partitions when it begins: what comes later is for nobody who asked before */
+  /** @param ends the end offset of each state partition when the scan starts */
   constructor(ends: readonly number[]) {
     this.#ends = ends;
     this.#skipEnded();
@@ -17,7 +15,6 @@ export class TableScan {
     return this.#partition >= this.#ends.length;
   }
 
-  /** Of the table, where it reads on. */
   get partition(): number {
     return this.#partition;
   }
@@ -26,7 +23,7 @@ export class TableScan {
     return this.#offset;
   }
 
-  /** All below it in this partition has been read. A log that leads no further has lost its end, and is done with. */
+  /** Advances within the current partition. No progress means its log was truncated, so the partition is finished. */
   moveTo(offset: number): void {
     this.#offset = offset > this.#offset ? offset : Number.POSITIVE_INFINITY;
     this.#skipEnded();

@@ -1,6 +1,5 @@
-// Reads what one partition takes and finds the records that are to be retained, whoever wrote them: MQTT's own and those
-// with the header `mqtt.retain: 1`. Where there are none the partition knows it, and nothing is read. It is the one way into
-// the table, so the order of the log decides what is retained, and what a crash has left undone is done at the next start.
+// Tails one partition and copies its retained records (MQTT RETAIN, or the header `mqtt.retain: 1`) to the table.
+// Messages enter the table only this way, so log order decides which is retained, and recovery just resumes tailing.
 import type {
   Followed,
   Hub,
@@ -15,34 +14,32 @@ import { ATTRIBUTE } from '../records/record-mapping.ts';
 import type { Change } from './retained-table.ts';
 import type { Source } from './topic-index.ts';
 
-/** Bytes of a range that is looked at at a time. */
-const FOLLOW_BYTES = 256 * 1024;
-/** The table could not be written: tried again after this … */
+const READ_BYTES = 256 * 1024;
+/** Exponential backoff for failed table writes. */
 const RETRY_DELAY_MIN_MS = 100;
-/** … doubled up to this. */
 const RETRY_DELAY_MAX_MS = 10_000;
 
-/** Topics that are remembered as cleared; with more the reading ahead waits for the transaction. */
+/** Once look-ahead has cleared this many topics, it stops until the open transaction ends. */
 const CLEARED_AHEAD_MAX = 10_000;
 
-/** Stands in every record that is to be retained, as the name of an attribute or a header. */
+/** Every retained record contains these bytes, as an attribute or header name. */
 const NEEDLE = Buffer.from(ATTRIBUTE.RETAIN);
 
 export interface RetainFollowerOptions {
   readonly hub: Hub;
   readonly cursor: RecordCursor;
   nameOf(kafkaTopic: string): KafkaTopicName;
-  /** How far a topic is read: as far as its subscribers see. */
+  /** The same read limit that applies to the topic's subscribers. */
   visibilityOf(kafkaTopic: string): 'lastStable' | 'highWatermark';
-  /** The record that a topic's message came by; undefined = it has none. */
+  /** The source record of a topic's current retained message, if any. */
   retainedFrom(topic: string): { readonly source: Source; readonly sourceOffset: number } | undefined;
-  /** What the record that the cursor stands on changes; undefined = nothing. */
-  changeOf(cursor: RecordCursor, follower: RetainFollower): Change | undefined;
+  /** The table change for the cursor's current record, if any. */
+  changeOf(cursor: RecordCursor, tailer: RetainFollower): Change | undefined;
   write(changes: readonly Change[]): Promise<undefined | Refused>;
-  /** There is something new to look at. */
-  onBehind(follower: RetainFollower): void;
-  /** The position has moved, over so many bytes. */
-  onMoved(follower: RetainFollower, bytes: number): void;
+  /** Called when there are new records to process. */
+  onBehind(tailer: RetainFollower): void;
+  /** Called when the position has advanced by `bytes`. */
+  onMoved(tailer: RetainFollower, bytes: number): void;
 }
 
 interface Waiter {
@@ -50,8 +47,7 @@ interface Waiter {
   resolve(result: Published | Refused): void;
 }
 
-/** What is being written to the table. */
-interface UnderWay {
+interface PendingWrite {
   readonly nextOffset: number;
   readonly isAhead: boolean;
   readonly topics: ReadonlySet<string>;
@@ -60,33 +56,32 @@ interface UnderWay {
 export class RetainFollower {
   readonly partition: Partition;
   readonly source: Source;
-  /** Below it the log was there before the hub started: the table may know of what is found there. */
+  /** The high watermark at startup. Records below it may already be in the table. */
   readonly repairEnd: number;
   readonly #options: RetainFollowerOptions;
   readonly #visibility: 'lastStable' | 'highWatermark';
   readonly #stopListening: () => void;
   #position: number;
-  /** Of the partition, when something was passed over last. */
+  /** The partition's size at the last skip. */
   #byteSize: number;
-  #followed: Followed | undefined;
+  #tailer: Followed | undefined;
   #waiters: Waiter[] = [];
-  /** The look that is under way: the next one sees what it has changed. */
-  #looking: Promise<void> | undefined;
-  /** Reads on to the high watermark while a transaction is open. */
+  /** The range being processed. The next range waits for it, in order to see its changes. */
+  #processing: Promise<void> | undefined;
+  /** The look-ahead tailer, which reads past an open transaction up to the high watermark. */
   #ahead: Followed | undefined;
-  /** Below it all has been looked at that is in no transaction. */
+  /** All non-transactional records below this offset have been processed. */
   #aheadPosition = 0;
-  /** Topics that have lost their message there, and at which offset. */
+  /** Topics cleared by look-ahead, with the offset of the clearing record. */
   readonly #clearedAhead = new Map<string, number>();
-  #underWay: UnderWay | undefined;
-  #waitingForLook: (() => void)[] = [];
-  /** Why the table cannot be written. */
-  #refused: Refused | undefined;
+  #pendingWrite: PendingWrite | undefined;
+  #progressWaiters: (() => void)[] = [];
+  /** Set while table writes are failing. */
+  #failure: Refused | undefined;
   #wakeUp: (() => void) | undefined;
   #name: KafkaTopicName | undefined;
   #closed = false;
 
-  /** @param fromOffset everything below it has been looked at. */
   constructor(partition: Partition, source: Source, fromOffset: number, options: RetainFollowerOptions) {
     this.partition = partition;
     this.source = source;
@@ -99,137 +94,132 @@ export class RetainFollower {
     this.#advance();
   }
 
-  /** Made when first asked for: most partitions hold nothing that is retained. */
+  /** Created lazily, since most partitions have no retained records. */
   get name(): KafkaTopicName {
     this.#name ??= this.#options.nameOf(this.partition.topic);
     return this.#name;
   }
 
-  /** Everything below it has been looked at, and what was to be retained is. */
+  /** All records below this offset are reflected in the table. */
   get position(): number {
     return this.#position;
   }
 
-  /** Whether there is something that subscribers may have seen and the table may not. */
+  /** Whether subscribers may have received records that the table does not reflect yet. */
   get isBehind(): boolean {
     return !this.#closed && !this.partition.deleted && this.#reached < this.#end;
   }
 
-  /**
-   * Whether subscribers may have seen something of a topic that is newer than what the table shows; undefined when that
-   * is not known before {@link looked}.
-   */
+  /** Whether a newer message for the topic may have been delivered; undefined if unknown until {@link nextProgress}. */
   isNewer(topic: string): boolean | undefined {
     if (!this.isBehind) return false;
-    const underWay = this.#underWay;
-    if (underWay?.topics.has(topic) === true) return true;
-    // Nothing is looked at while the table cannot be written.
-    return this.#refused !== undefined || this.#reachedWith(underWay) >= this.#end ? false : undefined;
+    const pendingWrite = this.#pendingWrite;
+    if (pendingWrite?.topics.has(topic) === true) return true;
+    // Do not make the caller wait while failing writes block progress.
+    return this.#failure !== undefined || this.#reachedWith(pendingWrite) >= this.#end ? false : undefined;
   }
 
-  /** Resolves when more has been looked at, or never will be. */
+  /** Resolves when the tailer makes progress, fails or closes. */
   looked(): Promise<void> {
     if (!this.isBehind) return Promise.resolve();
-    return new Promise((resolve) => this.#waitingForLook.push(resolve));
+    return new Promise((resolve) => this.#progressWaiters.push(resolve));
   }
 
-  /** Resolves when the record at `offset` has been dealt with, or with why it was not. Never rejects. */
+  /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
   reached(offset: number): Promise<Published | Refused> {
     if (offset < this.#reached) return Promise.resolve(DONE);
-    if (this.#refused !== undefined) return Promise.resolve(this.#refused);
+    if (this.#failure !== undefined) return Promise.resolve(this.#failure);
     if (this.#closed) return Promise.resolve(CLOSED);
     return new Promise((resolve) => this.#waiters.push({ offset, resolve }));
   }
 
-  /** Resolves when all that is committed now has been dealt with, or cannot be. */
+  /** Resolves when all currently readable records have been processed, or on failure. */
   settled(): Promise<unknown> {
     return this.reached(this.#end - 1);
   }
 
-  /** Where what is to be looked at ends now. */
   get #end(): number {
     const { lastStableOffset, highWatermark } = this.partition;
-    return this.#goesAhead || this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
+    return this.#canLookAhead || this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
   }
 
-  get #goesAhead(): boolean {
+  get #canLookAhead(): boolean {
     return this.#visibility === 'lastStable' && this.#clearedAhead.size < CLEARED_AHEAD_MAX;
   }
 
-  /** Below it all has been looked at that may be. */
+  /** All readable records below this offset have been processed. */
   get #reached(): number {
     return this.#reachedWith(undefined);
   }
 
-  /** The same once what is under way is done. */
-  #reachedWith(underWay: UnderWay | undefined): number {
-    const position = underWay?.isAhead === false ? underWay.nextOffset : this.#position;
-    const ahead = underWay?.isAhead === true ? underWay.nextOffset : this.#aheadPosition;
+  /** The value `#reached` will have once the pending write completes. */
+  #reachedWith(pendingWrite: PendingWrite | undefined): number {
+    const position = pendingWrite?.isAhead === false ? pendingWrite.nextOffset : this.#position;
+    const ahead = pendingWrite?.isAhead === true ? pendingWrite.nextOffset : this.#aheadPosition;
     return position < this.partition.lastStableOffset ? position : Math.max(position, ahead);
   }
 
   close(): void {
     this.#closed = true;
     this.#stopListening();
-    this.#followed?.close();
+    this.#tailer?.close();
     this.#ahead?.close();
     this.#wakeUp?.();
-    this.#refuse(Number.POSITIVE_INFINITY, CLOSED);
+    this.#failWaiters(CLOSED);
   }
 
-  /** A partition that nothing is written to costs no more than its listener. */
+  /** Starts reading on demand, so that an idle partition costs only a listener. */
   #advance(): void {
     if (this.#closed || this.partition.deleted || this.#position >= this.partition.highWatermark) return;
-    if (this.#passesOver()) return;
+    if (this.#skipUnmarked()) return;
     this.#options.onBehind(this);
-    this.#followed ??= this.#follow(this.#visibility, this.#position);
+    this.#tailer ??= this.#startTailer(this.#visibility, this.#position);
     const { lastStableOffset, highWatermark } = this.partition;
-    if (lastStableOffset < highWatermark && this.#goesAhead)
-      this.#ahead ??= this.#follow(
+    if (lastStableOffset < highWatermark && this.#canLookAhead)
+      this.#ahead ??= this.#startTailer(
         'highWatermark',
         Math.max(lastStableOffset, this.#position, this.#aheadPosition),
       );
   }
 
-  /** Moves on without a look at records none of which can be retained: that is nearly all that nearly all partitions take. */
-  #passesOver(): boolean {
+  /** Advances without reading if no new record is marked as retained, which is the common case. */
+  #skipUnmarked(): boolean {
     const { markedEnd, lastStableOffset, highWatermark, byteSize } = this.partition;
-    if (markedEnd > this.#position || this.#looking !== undefined) return false;
-    this.#followed?.close();
-    this.#followed = undefined;
+    if (markedEnd > this.#position || this.#processing !== undefined) return false;
+    this.#tailer?.close();
+    this.#tailer = undefined;
     this.#stopAhead();
     const bytes = Math.max(0, byteSize - this.#byteSize);
     this.#byteSize = byteSize;
     const end = this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
-    if (this.#goesAhead && end < highWatermark) this.#moveAheadTo(highWatermark);
+    if (this.#canLookAhead && end < highWatermark) this.#moveAheadTo(highWatermark);
     if (this.#position < end) this.#moveTo(end, bytes);
     return true;
   }
 
-  #follow(visibility: 'lastStable' | 'highWatermark', fromOffset: number): Followed {
+  #startTailer(visibility: 'lastStable' | 'highWatermark', fromOffset: number): Followed {
     const isAhead = visibility !== this.#visibility;
     return this.#options.hub.follow(this.partition, {
       fromOffset,
-      maxBytes: FOLLOW_BYTES,
+      maxBytes: READ_BYTES,
       visibility,
-      onRange: (range) => this.#inTurn(() => this.#look(range, isAhead)),
+      onRange: (range) => this.#serialize(() => this.#processRange(range, isAhead)),
       onSkip: (_from, to) => (isAhead ? undefined : this.#moveTo(to, 0)),
-      onError: (_refusal, message) => this.#refuse(Number.POSITIVE_INFINITY, { refused: 'storage', message }),
+      onError: (_code, message) => this.#failWaiters({ refused: 'storage', message }),
     });
   }
 
-  /** One look after the other. */
-  #inTurn(look: () => undefined | Promise<void>): undefined | Promise<void> {
-    const looked = this.#looking === undefined ? look() : this.#looking.then(look, look);
-    if (looked === undefined) return undefined;
-    const looking = looked.finally(() => {
-      if (this.#looking === looking) this.#looking = undefined;
+  #serialize(task: () => undefined | Promise<void>): undefined | Promise<void> {
+    const result = this.#processing === undefined ? task() : this.#processing.then(task, task);
+    if (result === undefined) return undefined;
+    const processing = result.finally(() => {
+      if (this.#processing === processing) this.#processing = undefined;
     });
-    this.#looking = looking;
-    return looking;
+    this.#processing = processing;
+    return processing;
   }
 
-  #look(range: RecordRange, isAhead: boolean): undefined | Promise<void> {
+  #processRange(range: RecordRange, isAhead: boolean): undefined | Promise<void> {
     if (this.#closed) return undefined;
     const changes = this.#changesIn(range, isAhead);
     if (changes.length === 0) {
@@ -237,42 +227,42 @@ export class RetainFollower {
       return undefined;
     }
     const topics = new Set(changes.map(({ topic }) => topic));
-    this.#underWay = { nextOffset: range.nextOffset, isAhead, topics };
-    this.#tellLooked();
+    this.#pendingWrite = { nextOffset: range.nextOffset, isAhead, topics };
+    this.#notifyProgress();
     return this.#write(changes, range, isAhead);
   }
 
-  #tellLooked(): void {
-    if (this.#waitingForLook.length === 0) return;
-    const waiting = this.#waitingForLook;
-    this.#waitingForLook = [];
+  #notifyProgress(): void {
+    if (this.#progressWaiters.length === 0) return;
+    const waiting = this.#progressWaiters;
+    this.#progressWaiters = [];
     for (const resolve of waiting) resolve();
   }
 
   #finish(range: RecordRange, isAhead: boolean): void {
     const { start, end, nextOffset } = range;
     range.release?.();
-    this.#underWay = undefined;
+    this.#pendingWrite = undefined;
     if (isAhead) this.#moveAheadTo(nextOffset);
     else this.#moveTo(nextOffset, end - start);
   }
 
-  /** The last change of each topic. */
+  /** Returns the last change for each topic in the range. */
   #changesIn(range: RecordRange, isAhead: boolean): readonly Change[] {
     const { bytes, start, end } = range;
-    // What most ranges hold is found out without looking at their records.
+    // A byte search rules out most ranges without decoding them.
     if (bytes.subarray(start, end).indexOf(NEEDLE) < 0) return NONE;
     const { cursor } = this.#options;
     const changes = new Map<string, Change>();
     cursor.reset(range);
     while (cursor.nextBatch()) {
       if (cursor.batchIsControl || cursor.batchLastOffset < this.#position) continue;
-      const isTaken = cursor.batchLastOffset < this.#aheadPosition;
-      if (cursor.batchIsTransactional ? isAhead : isTaken) continue;
+      const isProcessed = cursor.batchLastOffset < this.#aheadPosition;
+      if (cursor.batchIsTransactional ? isAhead : isProcessed) continue;
       while (cursor.nextRecord()) {
         if (cursor.offset < this.#position) continue;
         const change = this.#options.changeOf(cursor, this);
-        if (change === undefined || this.#isOvertaken(change.topic, cursor.offset)) continue;
+        if (change === undefined || this.#isSuperseded(change.topic, cursor.offset)) continue;
         changes.set(change.topic, change);
         if (isAhead && change.value === null) this.#clearedAhead.set(change.topic, cursor.offset);
       }
@@ -280,30 +270,30 @@ export class RetainFollower {
     return [...changes.values()];
   }
 
-  /** Whether something later has been taken while its transaction was open. */
-  #isOvertaken(topic: string, offset: number): boolean {
+  /** Whether look-ahead applied a later record for the topic while this record's transaction was open. */
+  #isSuperseded(topic: string, offset: number): boolean {
     if (offset >= this.#aheadPosition) return false;
     const entry = this.#options.retainedFrom(topic);
     const isLater = entry?.source === this.source && entry.sourceOffset > offset;
     return isLater || (this.#clearedAhead.get(topic) ?? -1) > offset;
   }
 
-  /** Tries until it succeeds; the range is held meanwhile, and no other is read. */
+  /** Retries until the write succeeds. No further range is read in the meantime. */
   async #write(changes: readonly Change[], range: RecordRange, isAhead: boolean): Promise<void> {
     for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
-      const refused = await this.#options.write(changes);
-      if (refused === undefined) break;
+      const failure = await this.#options.write(changes);
+      if (failure === undefined) break;
       if (this.#closed) return;
-      if (this.#refused === undefined) {
+      if (this.#failure === undefined) {
         const { topic, partition } = this.partition;
-        this.#options.hub.log.error('mqtt-retained-not-written', { topic, partition, ...refused });
+        this.#options.hub.log.error('mqtt-retained-not-written', { topic, partition, ...failure });
       }
-      this.#refused = refused;
-      this.#refuse(Number.POSITIVE_INFINITY, refused);
+      this.#failure = failure;
+      this.#failWaiters(failure);
       await this.#delay(delayMs);
       if (this.#closed) return;
     }
-    this.#refused = undefined;
+    this.#failure = undefined;
     this.#finish(range, isAhead);
   }
 
@@ -322,24 +312,24 @@ export class RetainFollower {
     for (const [topic, offset] of this.#clearedAhead) if (offset < position) this.#clearedAhead.delete(topic);
     if (position >= this.#aheadPosition && position >= this.partition.highWatermark) this.#stopAhead();
     this.#options.onMoved(this, bytes);
-    this.#answerWaiters();
+    this.#resolveWaiters();
   }
 
   #moveAheadTo(position: number): void {
     this.#aheadPosition = position;
-    if (!this.#goesAhead) this.#stopAhead();
+    if (!this.#canLookAhead) this.#stopAhead();
     this.#options.onMoved(this, 0);
-    this.#answerWaiters();
+    this.#resolveWaiters();
   }
 
-  /** The next advance that finds a transaction open goes ahead again. */
+  /** `#advance` restarts look-ahead when it next finds an open transaction. */
   #stopAhead(): void {
     this.#ahead?.close();
     this.#ahead = undefined;
   }
 
-  #answerWaiters(): void {
-    this.#tellLooked();
+  #resolveWaiters(): void {
+    this.#notifyProgress();
     if (this.#waiters.length === 0) return;
     const end = this.#reached;
     const reached = this.#waiters.filter(({ offset }) => offset < end);
@@ -347,14 +337,12 @@ export class RetainFollower {
     for (const { resolve } of reached) resolve(DONE);
   }
 
-  #refuse(below: number, refused: Refused): void {
-    this.#tellLooked();
-    const waiters = this.#waiters.filter(({ offset }) => offset < below);
-    this.#waiters = this.#waiters.filter(({ offset }) => offset >= below);
-    for (const { resolve } of waiters) resolve(refused);
+  #failWaiters(failure: Refused): void {
+    this.#notifyProgress();
+    for (const { resolve } of this.#waiters.splice(0)) resolve(failure);
   }
 }
 
 const DONE: Published = {};
-const CLOSED: Refused = { refused: 'unknown-topic', message: 'the partition is gone' };
+const CLOSED: Refused = { refused: 'unknown-topic', message: 'The partition was deleted or closed' };
 const NONE: readonly Change[] = [];

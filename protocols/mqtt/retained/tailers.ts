@@ -1,5 +1,5 @@
-// The followers of all partitions, and how far each has come: written down now and then and at a clean stop, so that a
-// start after a crash looks at little, and at all that may have been left undone.
+// Runs a retained tailer for each partition. Their positions are checkpointed periodically and at shutdown, which
+// bounds the log that crash recovery reads again.
 import type { Hub, Partition, Refused, Timer, TopicView } from '../../port/index.ts';
 import { encodePosition, MARKER_KEY, MARKER_VALUE, positionKey } from './retained-record.ts';
 import type { RetainedTable } from './retained-table.ts';
@@ -7,20 +7,19 @@ import type { RetainFollowerOptions } from './tailer.ts';
 import { RetainFollower } from './tailer.ts';
 import type { Source } from './topic-index.ts';
 
-/** Positions are written so often while partitions are written to … */
+/** A checkpoint is written after this much time or this many bytes, whichever comes first. */
 const CHECKPOINT_INTERVAL_MS = 10_000;
-/** … and after so many bytes: what a start after a crash reads again. */
 const CHECKPOINT_BYTES = 256 * 1024 * 1024;
 
 export class RetainFollowers {
   readonly #hub: Hub;
   readonly #table: RetainedTable;
   readonly #options: RetainFollowerOptions;
-  readonly #followers = new Map<Partition, RetainFollower>();
+  readonly #tailers = new Map<Partition, RetainFollower>();
   readonly #bySource = new Map<Source, RetainFollower>();
-  /** Those that may have something to look at. */
+  /** Tailers that may have unprocessed records. */
   readonly #behind = new Set<RetainFollower>();
-  /** Those whose position has moved since it was written. */
+  /** Tailers that have advanced since the last checkpoint. */
   readonly #moved = new Set<RetainFollower>();
   #movedBytes = 0;
   #timer: Timer | undefined;
@@ -38,59 +37,56 @@ export class RetainFollowers {
     this.#options = {
       hub,
       cursor: hub.cursor(),
-      nameOf: options.nameOf,
-      visibilityOf: options.visibilityOf,
-      retainedFrom: options.retainedFrom,
-      changeOf: options.changeOf,
+      ...options,
       write: (changes) => table.write(changes),
-      onBehind: (follower) => this.#behind.add(follower),
-      onMoved: (follower, bytes) => this.#note(follower, bytes),
+      onBehind: (tailer) => this.#behind.add(tailer),
+      onMoved: (tailer, bytes) => this.#onMoved(tailer, bytes),
     };
   }
 
-  /** Resolves when what a crash has left undone is done, or cannot be. */
+  /** Resolves when crash recovery has finished or failed. */
   async start(): Promise<void> {
     this.#stopListening = this.#hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') this.#remove(topic);
       else this.#add(topic);
     });
-    if (!this.#table.hasMarker) await this.#skipWhatIsThere();
+    if (!this.#table.hasMarker) await this.#skipExistingRecords();
     for (const topic of this.#hub.topics.list()) this.#add(topic);
-    this.#forgetDeleted();
+    this.#removeStaleCheckpoints();
     await this.settled();
   }
 
-  /** The one of a partition; undefined when its topic is gone. */
+  /** Returns the partition's tailer, or undefined if its topic was deleted. */
   of(partition: Partition): RetainFollower | undefined {
-    return this.#followers.get(partition);
+    return this.#tailers.get(partition);
   }
 
-  /** Resolves when all that is committed now has been looked at; undefined when it has been already. */
+  /** Resolves when all tailers have caught up. Returns undefined if they already have. */
   settled(): Promise<unknown> | undefined {
     const behind: Promise<unknown>[] = [];
-    for (const follower of this.#behind) if (follower.isBehind) behind.push(follower.settled());
+    for (const tailer of this.#behind) if (tailer.isBehind) behind.push(tailer.settled());
     return behind.length === 0 ? undefined : Promise.all(behind);
   }
 
-  /** The one of the partition that a message came by, while subscribers may have seen more of it than the table shows. */
+  /** Returns the source's tailer if it lags behind normal delivery. */
   behind(source: Source): RetainFollower | undefined {
-    const follower = this.#bySource.get(source);
-    return follower?.isBehind === true ? follower : undefined;
+    const tailer = this.#bySource.get(source);
+    return tailer?.isBehind === true ? tailer : undefined;
   }
 
-  /** Positions are on disk when it resolves: nothing that has been looked at is looked at again. Never rejects. */
+  /** Stores the current positions, so that recovery does not reapply earlier records. Never rejects. */
   async checkpoint(): Promise<undefined | Refused> {
     while (this.#writing !== undefined) await this.#writing;
     return this.#checkpoint();
   }
 
-  /** Positions are written: the next start reads nothing. */
+  /** Writes a final checkpoint, so that the next start reads nothing. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
     this.#stopListening();
     this.#timer?.cancel();
-    for (const follower of this.#followers.values()) follower.close();
+    for (const tailer of this.#tailers.values()) tailer.close();
     await this.#writing;
     await this.#checkpoint();
   }
@@ -98,36 +94,33 @@ export class RetainFollowers {
   #add(topic: TopicView): void {
     if (topic.internal) return;
     for (const partition of topic.partitions) {
-      if (this.#followers.has(partition)) continue;
+      if (this.#tailers.has(partition)) continue;
       const source = this.#table.sourceOf(topic.topicId, partition.partition);
       const position = this.#table.positions.get(source) ?? partition.logStartOffset;
       const from = Math.min(position, partition.highWatermark);
-      const follower = new RetainFollower(partition, source, from, this.#options);
-      this.#followers.set(partition, follower);
-      this.#bySource.set(source, follower);
+      const tailer = new RetainFollower(partition, source, from, this.#options);
+      this.#tailers.set(partition, tailer);
+      this.#bySource.set(source, tailer);
     }
   }
 
   #remove(topic: TopicView): void {
     const records = [];
     for (const partition of topic.partitions) {
-      const follower = this.#followers.get(partition);
-      if (follower === undefined) continue;
-      follower.close();
-      this.#followers.delete(partition);
-      this.#bySource.delete(follower.source);
-      this.#moved.delete(follower);
-      this.#behind.delete(follower);
-      if (this.#table.positions.has(follower.source)) records.push(recordOf(follower.source, null));
+      const tailer = this.#tailers.get(partition);
+      if (tailer === undefined) continue;
+      tailer.close();
+      this.#tailers.delete(partition);
+      this.#bySource.delete(tailer.source);
+      this.#moved.delete(tailer);
+      this.#behind.delete(tailer);
+      if (this.#table.positions.has(tailer.source)) records.push(recordOf(tailer.source, null));
     }
-    if (records.length > 0) void this.#table.writeOwn(records); // the next start forgets what this cannot
+    if (records.length > 0) void this.#table.writeOwn(records); // on failure, the next start cleans up
   }
 
-  /**
-   * A table that is new knows nothing of what was there before it: retained is what comes from now on. What is in a
-   * transaction that is open comes when that ends.
-   */
-  async #skipWhatIsThere(): Promise<void> {
+  /** A new table ignores existing records, except those from the first open transaction onwards. */
+  async #skipExistingRecords(): Promise<void> {
     const records = [];
     for (const topic of this.#hub.topics.list()) {
       if (topic.internal) continue;
@@ -136,23 +129,23 @@ export class RetainFollowers {
         records.push(recordOf(this.#table.sourceOf(topic.topicId, partition), lastStableOffset));
       }
     }
-    const refused = await this.#table.writeOwn(records);
-    if (refused === undefined) {
-      await this.#table.writeOwn([{ place: '', key: MARKER_KEY, value: MARKER_VALUE }]);
+    const failure = await this.#table.writeOwn(records);
+    if (failure === undefined) {
+      await this.#table.writeOwn([{ partitionKey: '', key: MARKER_KEY, value: MARKER_VALUE }]);
     }
   }
 
-  #forgetDeleted(): void {
+  #removeStaleCheckpoints(): void {
     const records = [];
     for (const source of this.#table.positions.keys()) {
       if (!this.#bySource.has(source)) records.push(recordOf(source, null));
     }
-    if (records.length > 0) void this.#table.writeOwn(records); // the next start forgets what this cannot
+    if (records.length > 0) void this.#table.writeOwn(records); // on failure, the next start cleans up
   }
 
-  #note(follower: RetainFollower, bytes: number): void {
-    if (!follower.isBehind) this.#behind.delete(follower);
-    this.#moved.add(follower);
+  #onMoved(tailer: RetainFollower, bytes: number): void {
+    if (!tailer.isBehind) this.#behind.delete(tailer);
+    this.#moved.add(tailer);
     this.#movedBytes += bytes;
     if (this.#movedBytes >= CHECKPOINT_BYTES)
       void this.#checkpoint(); // never rejects
@@ -161,7 +154,7 @@ export class RetainFollowers {
     }
   }
 
-  /** One at a time, so that an older position never comes behind a newer one. */
+  /** Only one write is in flight, so that an older position never overwrites a newer one. */
   async #checkpoint(): Promise<undefined | Refused> {
     if (this.#writing !== undefined) return undefined;
     this.#timer?.cancel();
@@ -171,18 +164,18 @@ export class RetainFollowers {
     this.#moved.clear();
     this.#movedBytes = 0;
     this.#writing = this.#table.writeOwn(moved.map(({ source, position }) => recordOf(source, position)));
-    const refused = await this.#writing;
+    const failure = await this.#writing;
     this.#writing = undefined;
-    // An old position costs time at the next start, and nothing else.
-    if (refused !== undefined) for (const follower of moved) this.#moved.add(follower);
-    return refused;
+    // A stale checkpoint only makes the next start slower.
+    if (failure !== undefined) for (const tailer of moved) this.#moved.add(tailer);
+    return failure;
   }
 }
 
-/** All positions of a topic lie together. */
+/** A topic's checkpoints share one state partition. */
 function recordOf(source: Source, position: number | null) {
   return {
-    place: source.topicId,
+    partitionKey: source.topicId,
     key: positionKey(source),
     value: position === null ? null : encodePosition(position),
   };

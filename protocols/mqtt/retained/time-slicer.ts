@@ -1,16 +1,15 @@
-// Work that may take long is done in slices: a slice ends after some milliseconds, and one begins in each turn of the event
-// loop, whoever's it is. However many clients ask for a million messages, those who ask for nothing wait for one slice.
+// Splits long-running work into time slices, starting at most one per event-loop iteration across all callers. However
+// many clients fetch retained messages, other traffic waits for only one slice.
 import type { Clock } from '../../port/index.ts';
 
-/** A slice is over then … */
 const SLICE_MS = 4;
-/** … and so many may be waiting for the disk: more would keep writes from it. */
-const BEGUN_MAX = 2;
+/** Slices that may wait on disk reads at once. More would delay writes. */
+const ACTIVE_MAX = 2;
 
 export class Slices {
   readonly #clock: Clock;
   readonly #waiting: (() => void)[] = [];
-  #begun = 0;
+  #active = 0;
   #startedMs = 0;
   #scheduled = false;
 
@@ -18,7 +17,7 @@ export class Slices {
     this.#clock = clock;
   }
 
-  /** Resolves when it is one's turn: {@link end} is to be called. */
+  /** Resolves when the caller's slice starts. The caller must then call {@link end}. */
   begin(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve);
@@ -26,24 +25,24 @@ export class Slices {
     });
   }
 
-  /** Whether enough has been done: of whoever works in this turn of the event loop. */
+  /** Whether the most recently started slice has used up its time. */
   get isOver(): boolean {
     return this.#clock.monotonic() - this.#startedMs >= SLICE_MS;
   }
 
   end(): void {
-    this.#begun--;
+    this.#active--;
     this.#schedule();
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#waiting.length === 0 || this.#begun >= BEGUN_MAX) return;
+    if (this.#scheduled || this.#waiting.length === 0 || this.#active >= ACTIVE_MAX) return;
     this.#scheduled = true;
     setImmediate(() => {
       this.#scheduled = false;
       const next = this.#waiting.shift();
       if (next === undefined) return;
-      this.#begun++;
+      this.#active++;
       this.#startedMs = this.#clock.monotonic();
       next();
       this.#schedule();

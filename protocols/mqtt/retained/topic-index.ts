@@ -1,31 +1,29 @@
-// Topics that have a retained message: a tree of their levels, that holds where each message lies and nothing of what it
-// says. A topic is found in as many steps as it has levels; a filter by a walk that stands still between two steps, so
-// that one which matches a million topics delays nobody.
+// A trie of the topics with a retained message. It stores locations, not payloads. Filter walks are resumable, so a
+// filter that matches a million topics does not block the event loop.
 
-/** A place in a partition of the log: of the record that a message came by. */
+/** The topic-partition that a retained message was published to. */
 export interface Source {
   readonly topicId: string;
   readonly partition: number;
 }
 
-/** What is known of a retained message without reading it. */
 export interface RetainedEntry {
-  /** Where the state table has it. */
+  /** The message's location in the state table. */
   readonly statePartition: number;
   readonly stateOffset: number;
   readonly source: Source;
   readonly sourceOffset: number;
-  /** Of the record that it came by. */
+  /** Timestamp of the source record. */
   readonly timestampMs: number;
   /** Milliseconds since the epoch; infinite without an expiry. */
   readonly expiresAtMs: number;
   readonly byteLength: number;
 }
 
-/** One level of a topic, seen by those who look at it only as the topic that ends here. */
+/** The read-only view of a trie node. */
 export interface RetainedTopic {
   readonly entry: RetainedEntry | undefined;
-  /** Of the index when the entry was set. */
+  /** The index version when the entry last changed. */
   readonly version: number;
 }
 
@@ -34,9 +32,9 @@ class Node implements RetainedTopic {
   readonly level: string;
   entry: RetainedEntry | undefined = undefined;
   version = 0;
-  /** The one level below, while there is one. */
+  /** The only child, which avoids a Map for most nodes. */
   child: Node | undefined = undefined;
-  /** Instead of `child`, once there have been more. */
+  /** Replaces `child` once there are several children. */
   children: Map<string, Node> | undefined = undefined;
 
   constructor(parent: Node | undefined, level: string) {
@@ -45,7 +43,7 @@ class Node implements RetainedTopic {
   }
 }
 
-/** What a node with its place in its parent takes, and what an entry takes, about, as measured. */
+/** Measured approximate memory per node and per entry. */
 const NODE_BYTES = 160;
 const ENTRY_BYTES = 96;
 
@@ -61,28 +59,27 @@ export class TopicIndex {
     return this.#size;
   }
 
-  /** Counts the changes. */
+  /** Incremented on every change. */
   get version(): number {
     return this.#version;
   }
 
-  /** Memory that the index takes, about. */
+  /** Estimated memory used by the index. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
 
-  /** What the messages take in the log. */
+  /** Total stored size of the messages. */
   get retainedBytes(): number {
     return this.#retainedBytes;
   }
 
-  /** As many steps as the topic has levels. */
   find(topic: string): RetainedTopic | undefined {
     const node = this.#nodeOf(topic);
     return node?.entry === undefined ? undefined : node;
   }
 
-  /** What a topic that is not there takes at most. */
+  /** Upper bound on the memory needed to add a topic. */
   static bytesMax(topic: string, levels: number): number {
     return ENTRY_BYTES + NODE_BYTES * levels + topic.length;
   }
@@ -111,31 +108,27 @@ export class TopicIndex {
     else this.#expiring.add(node);
   }
 
-  /** @returns the entry that was there. */
+  /** Returns the removed entry. */
   delete(topic: string): RetainedEntry | undefined {
     const node = this.#nodeOf(topic);
     return node === undefined ? undefined : this.#clear(node);
   }
 
-  /** All that lies in one partition of the state table. */
+  /** Removes all entries stored in one state partition. */
   deletePartition(statePartition: number): void {
     const walk = this.walk('#');
     for (let topic = walk.next(); topic !== undefined; topic = walk.next()) {
-      // A walk returns this index's own nodes.
       if (topic.entry?.statePartition === statePartition) this.#clear(topic as Node);
     }
   }
 
-  /** Topics with a message that was to live no longer than until `nowMs`. */
   *expired(nowMs: number): Generator<string> {
     for (const node of this.#expiring) {
       if (node.entry !== undefined && node.entry.expiresAtMs <= nowMs) yield topicOf(node);
     }
   }
 
-  /** The topic that a walk, or {@link find}, has found. */
   nameOf(topic: RetainedTopic): string {
-    // This index's own nodes are the only topics that there are.
     return topicOf(topic as Node);
   }
 
@@ -167,20 +160,20 @@ export class TopicIndex {
   }
 }
 
-/** Where a walk stands in one node: which level of the filter its children are held against. */
+/** A node on the walk's stack. */
 interface Frame {
   readonly node: Node;
-  /** {@link BELOW} for all that lies below a `#`. */
+  /** The filter level to match the children against, or {@link UNDER_HASH} inside a `#` match. */
   readonly depth: number;
-  /** Of the children that are still to come; undefined before the first. */
+  /** The unvisited children; undefined before the first step. */
   rest: Iterator<Node> | undefined;
 }
 
-const BELOW = -1;
+const UNDER_HASH = -1;
 
 /**
- * Steps through the topics that match a filter (section 4.7). The index may change between two steps: what goes is not
- * found any more, what comes may be found or not.
+ * Iterates over the topics that match a filter (section 4.7). The index may change between steps: removed topics are
+ * not returned, and added topics may or may not be.
  */
 export class TopicWalk {
   readonly #levels: readonly string[];
@@ -189,16 +182,15 @@ export class TopicWalk {
 
   constructor(root: unknown, levels: readonly string[]) {
     this.#levels = levels;
-    // Made by the index alone, of its own root.
     this.#stack = [{ node: root as Node, depth: 0, rest: undefined }];
   }
 
-  /** Nodes looked at so far: what the walk has cost. */
+  /** Nodes visited so far. */
   get steps(): number {
     return this.#steps;
   }
 
-  /** Undefined at the end, or when `stepsMax` nodes were looked at: {@link ended} tells which. */
+  /** Returns undefined at the end or after `stepsMax` nodes; check {@link ended} to distinguish the two. */
   next(stepsMax = Number.POSITIVE_INFINITY): RetainedTopic | undefined {
     for (let steps = 0; this.#stack.length > 0 && steps < stepsMax; steps++) {
       this.#steps++;
@@ -214,16 +206,16 @@ export class TopicWalk {
 
   /** @returns a node whose topic matches, whether or not it has a message. */
   #step(): Node | undefined {
-    const frame = this.#stack.at(-1) as Frame; // the caller has seen that there is one
+    const frame = this.#stack.at(-1) as Frame;
     const { node, depth } = frame;
     if (depth === this.#levels.length) {
       this.#stack.pop();
       return node;
     }
     const level = this.#levels[depth];
-    if (depth === BELOW || level === '+' || level === '#') return this.#stepWildcard(frame, level);
+    if (depth === UNDER_HASH || level === '+' || level === '#') return this.#stepWildcard(frame, level);
     this.#stack.pop();
-    const child = childOf(node, level!); // depth is below the number of levels
+    const child = childOf(node, level!);
     if (child !== undefined) this.#push(child, depth + 1);
     return undefined;
   }
@@ -234,11 +226,11 @@ export class TopicWalk {
     frame.rest ??= childrenOf(node);
     const next = frame.rest.next();
     if (next.done === true) this.#stack.pop();
-    // [MQTT-4.7.2-1]: a wildcard in front does not see topics of the server's own.
+    // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
     else if (node.parent !== undefined || !next.value.level.startsWith('$')) {
-      this.#push(next.value, level === '+' && depth !== BELOW ? depth + 1 : BELOW);
+      this.#push(next.value, level === '+' && depth !== UNDER_HASH ? depth + 1 : UNDER_HASH);
     }
-    // `a/#` matches `a` too (section 4.7.1.2); what lies below a `#` matches itself.
+    // `a/#` matches `a` itself (section 4.7.1.2) and all of its descendants.
     return isFirst && level !== '+' ? node : undefined;
   }
 
@@ -277,7 +269,7 @@ function addChild(node: Node, child: Node): void {
   }
 }
 
-/** Removes nodes that hold nothing any more, from the leaf up. @returns the bytes that they took, about */
+/** Removes empty nodes from the leaf up. Returns the estimated bytes freed. */
 function prune(leaf: Node): number {
   let bytes = 0;
   let node = leaf;

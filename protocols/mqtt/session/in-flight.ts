@@ -1,38 +1,36 @@
-// Packet identifiers on their way to one client, what each waits for, and the order in which they were sent first. A table of
-// numbers that is used again and again: a Map would make garbage with each message that is sent and acknowledged.
+// A client's outbound in-flight messages: packet ID, expected acknowledgement and send order. A hash table over typed
+// arrays avoids the garbage that a Map would create for every message.
 import type { Awaited, StoredExchange } from '../state-records/delivery-record.ts';
 
-/** What the server waits for, per packet identifier on its way to the client. */
+/** The acknowledgement that an in-flight message is waiting for. */
 export const AWAIT = { PUBACK: 1, PUBREC: 2, PUBCOMP: 3 } as const;
 export type Awaiting = (typeof AWAIT)[keyof typeof AWAIT];
 
-/** The same as records say it. */
 const STORED_NAME = { 1: 'puback', 2: 'pubrec', 3: 'pubcomp' } as const satisfies Record<Awaiting, Awaited>;
 const AWAIT_OF = { puback: AWAIT.PUBACK, pubrec: AWAIT.PUBREC, pubcomp: AWAIT.PUBCOMP } as const;
 
-/** Slots, a power of two. */
+/** Must be a power of two. */
 const SLOTS_MIN = 16;
-/** A table that has been larger than this is let go of when it is empty. */
+/** A larger table is released when it becomes empty. */
 const SLOTS_KEPT_MAX = 4096;
 
 export class Exchanges {
-  /** Open addressing, at most half full: an identifier lies in its home, or behind it. 0 = free. */
+  /** Packet IDs, with linear probing and a load factor of at most 1/2. 0 marks a free slot. */
   #ids = new Uint16Array(0);
   #awaiting = new Uint8Array(0);
-  /** Ascending in the order of first sending. */
-  #sentAs = new Float64Array(0);
+  #sendOrder = new Float64Array(0);
   #homeShift = 32;
   #size = 0;
   #sent = 0;
   #lastPacketId = 0;
-  /** Of an earlier connection and not taken up in this one. */
+  /** Packet IDs restored from the previous connection and not yet resent. */
   readonly #dormant = new Set<number>();
 
   get size(): number {
     return this.#size;
   }
 
-  /** Those that count towards the client's Receive Maximum. */
+  /** The number of messages that count towards the client's Receive Maximum. */
   get active(): number {
     return this.#size - this.#dormant.size;
   }
@@ -43,10 +41,10 @@ export class Exchanges {
 
   get(packetId: number): Awaiting | undefined {
     const slot = this.#slotOf(packetId);
-    return slot < 0 ? undefined : (this.#awaiting[slot] as Awaiting); // set by `set` and `take` alone
+    return slot < 0 ? undefined : (this.#awaiting[slot] as Awaiting);
   }
 
-  /** The exchange goes on; it keeps its place. */
+  /** Adds or updates a message. An update keeps its send order. */
   set(packetId: number, awaited: Awaiting): void {
     const slot = this.#slotOf(packetId);
     if (slot < 0) this.#add(packetId, awaited);
@@ -59,7 +57,7 @@ export class Exchanges {
     if (this.#dormant.size > 0) this.#dormant.delete(packetId);
   }
 
-  /** The next packet identifier that is not on its way [MQTT-2.2.1-4]; there is one, for fewer than 65,535 are. */
+  /** Allocates the next unused packet ID [MQTT-2.2.1-4]. Fewer than 65,535 must be in use. */
   take(awaited: Awaiting): number {
     let packetId = this.#lastPacketId;
     do packetId = packetId === 65_535 ? 1 : packetId + 1;
@@ -69,31 +67,31 @@ export class Exchanges {
     return packetId;
   }
 
-  /** Before anything is sent: what an earlier connection has left on its way. */
-  restore(exchanges: readonly StoredExchange[], lastPacketId: number): void {
-    for (const { packetId, awaited } of exchanges) {
+  /** Restores the previous connection's in-flight messages. Call before sending anything. */
+  restore(messages: readonly StoredExchange[], lastPacketId: number): void {
+    for (const { packetId, awaited } of messages) {
       this.set(packetId, AWAIT_OF[awaited]);
       this.#dormant.add(packetId);
     }
     this.#lastPacketId = lastPacketId;
   }
 
-  /** Takes an exchange up in this connection. @returns what it waits for; undefined: it has ended meanwhile. */
+  /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */
   takeUp(packetId: number): Awaited | undefined {
     this.#dormant.delete(packetId);
     const awaited = this.get(packetId);
     return awaited && STORED_NAME[awaited];
   }
 
-  /** In the order of first sending. */
+  /** Lists the in-flight messages in original send order. */
   awaited(): (readonly [packetId: number, awaited: Awaited])[] {
     const slots: number[] = [];
     for (let slot = 0; slot < this.#ids.length; slot++) if (this.#ids[slot] !== 0) slots.push(slot);
-    slots.sort((left, right) => this.#sentAs[left]! - this.#sentAs[right]!);
-    return slots.map((slot) => [this.#ids[slot]!, STORED_NAME[this.#awaiting[slot] as Awaiting]] as const); // as in `get`
+    slots.sort((left, right) => this.#sendOrder[left]! - this.#sendOrder[right]!);
+    return slots.map((slot) => [this.#ids[slot]!, STORED_NAME[this.#awaiting[slot] as Awaiting]] as const);
   }
 
-  /** −1 = it is not there. */
+  /** Returns −1 if the ID is absent. */
   #slotOf(packetId: number): number {
     const ids = this.#ids;
     const mask = ids.length - 1;
@@ -106,7 +104,7 @@ export class Exchanges {
     return -1;
   }
 
-  /** Identifiers that follow each other lie apart (Knuth's multiplicative hashing): a long run would be searched to its end. */
+  /** Knuth's multiplicative hash spreads consecutive IDs, which would otherwise form one long probe sequence. */
   #homeOf(packetId: number): number {
     return Math.imul(packetId, 0x9e3779b1) >>> this.#homeShift;
   }
@@ -114,20 +112,20 @@ export class Exchanges {
   #add(packetId: number, awaited: Awaiting): void {
     if ((this.#size + 1) * 2 > this.#ids.length) this.#grow();
     this.#size++;
-    this.#place(packetId, awaited, this.#sent++);
+    this.#insert(packetId, awaited, this.#sent++);
   }
 
-  #place(packetId: number, awaited: number, sentAs: number): void {
+  #insert(packetId: number, awaited: number, sendOrder: number): void {
     const ids = this.#ids;
     const mask = ids.length - 1;
     let slot = this.#homeOf(packetId);
     while (ids[slot] !== 0) slot = (slot + 1) & mask;
     ids[slot] = packetId;
     this.#awaiting[slot] = awaited;
-    this.#sentAs[slot] = sentAs;
+    this.#sendOrder[slot] = sendOrder;
   }
 
-  /** What lies behind a slot that becomes free moves up, so that nothing is looked for past a gap. */
+  /** Backward-shift deletion, which leaves no gaps in probe sequences. */
   #remove(slot: number): void {
     const ids = this.#ids;
     const mask = ids.length - 1;
@@ -137,7 +135,7 @@ export class Exchanges {
       if (((next - home) & mask) < ((next - free) & mask)) continue;
       ids[free] = ids[next]!;
       this.#awaiting[free] = this.#awaiting[next]!;
-      this.#sentAs[free] = this.#sentAs[next]!;
+      this.#sendOrder[free] = this.#sendOrder[next]!;
       free = next;
     }
     ids[free] = 0;
@@ -148,18 +146,18 @@ export class Exchanges {
   #grow(): void {
     const ids = this.#ids;
     const awaiting = this.#awaiting;
-    const sentAs = this.#sentAs;
+    const sendOrder = this.#sendOrder;
     this.#resize(Math.max(SLOTS_MIN, ids.length * 2));
     for (let slot = 0; slot < ids.length; slot++) {
-      if (ids[slot] !== 0) this.#place(ids[slot]!, awaiting[slot]!, sentAs[slot]!);
+      if (ids[slot] !== 0) this.#insert(ids[slot]!, awaiting[slot]!, sendOrder[slot]!);
     }
   }
 
-  /** Empty. */
+  /** Replaces the table with an empty one. */
   #resize(slots: number): void {
     this.#ids = new Uint16Array(slots);
     this.#awaiting = new Uint8Array(slots);
-    this.#sentAs = new Float64Array(slots);
+    this.#sendOrder = new Float64Array(slots);
     this.#homeShift = Math.clz32(slots - 1);
   }
 }

@@ -1,6 +1,5 @@
-// What the server keeps for one client while it is connected: its subscriptions, the messages on their way to it, and the
-// QoS 2 exchanges it has begun. Of a session that outlives its connection, `durable` says what has to be on disk and when;
-// another connection of its client begins with another object, made of what is there. See sessions/README.md.
+// The state of a connected client: subscriptions, outbound in-flight messages and inbound QoS 2 packet IDs. Each
+// connection has its own Session; a persistent one is restored from disk and saved through `durable`.
 import type { Access, Clock, Log, Partition, Principal, Timer } from '../../port/index.ts';
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -27,10 +26,9 @@ import { type Lag, type LogSource, type Origin, placeOf } from '../subscriptions
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AWAIT, Exchanges } from './in-flight.ts';
 
-/** How its client has connected: for those who ask about it. */
+/** CONNECT details reported by the admin API. */
 export interface SessionOpening {
   readonly atMs: number;
-  /** 0 = it may be silent for ever. */
   readonly keepAliveSeconds: number;
   readonly clean: boolean;
 }
@@ -39,36 +37,35 @@ export interface SessionOptions {
   readonly clientId: string;
   readonly version: Version;
   readonly principal: Principal;
-  /** Absent of what is no client. */
+  /** Absent for a shared group. */
   readonly opening?: SessionOpening;
   readonly access: Access;
   readonly log: Log;
   readonly output: Output;
   readonly counters: MqttCounters;
-  /** QoS 1 and 2 messages unacknowledged at most: the client's Receive Maximum and the server's own bound. */
+  /** The smaller of the client's Receive Maximum and the broker's in-flight limit. */
   readonly inflightMax: number;
   /** The client's Maximum Packet Size. */
   readonly packetBytesMax: number;
   readonly outputBytesMax: number;
-  /** Request Problem Information (section 3.1.2.11.7); absent = yes, which has an effect in version 5 alone. */
+  /** Request Problem Information (section 3.1.2.11.7). Defaults to true; MQTT 5 only. */
   readonly wantsProblemInformation?: boolean;
-  /** Topic aliases that the client takes; 0 below version 5. */
+  /** The client's Topic Alias Maximum; 0 in MQTT 3. */
   readonly topicAliasMaximum: number;
-  /** See hooks.ts; absent = everything is delivered. */
+  /** The `authorizeForward` hook, if any. */
   readonly mayForward?: (topic: string) => boolean;
 }
 
-/** What a session tells its shared subscriptions. */
+/** Notifies a session's shared subscriptions; see share/share-membership.ts. */
 export interface SharedPart {
   readonly groups: Map<string, unknown>;
-  /** An exchange has ended. */
+  /** An in-flight message has completed. */
   freed(packetId: number): void;
   roomMade(): void;
-  /** The connection has ended. */
   left(): void;
 }
 
-/** What a session is sent because it has subscribed; see retained/retained-delivery.ts. */
+/** Sends retained messages for new subscriptions; see retained/retained-delivery.ts. */
 export interface RetainedPart {
   add(requests: readonly RetainedRequest[]): void;
   isPending(filter: string): boolean;
@@ -80,7 +77,7 @@ export interface RetainedRequest {
   readonly filter: string;
   readonly qos: QoS;
   readonly noLocal: boolean;
-  /** 0 = none. */
+  /** Subscription Identifier; 0 if absent. */
   readonly identifier: number;
 }
 
@@ -93,7 +90,7 @@ export interface SessionPersistence {
   readonly isHolding: boolean;
   readonly heldBytes: number;
   hold(packet: Buffer): void;
-  sent(packetId: number, place: Place, retain: boolean, source: LogSource | undefined): void;
+  sent(packetId: number, position: Place, retain: boolean, source: LogSource | undefined): void;
   proceeded(): void;
   freed(packetId: number): void;
   moved(source: LogSource): void;
@@ -104,12 +101,12 @@ export interface SessionPersistence {
   released(packetId: number): void;
 }
 
-/** A subscription of a session; `starts` says from which offset on, where that is not simply "from now on". */
+/** `starts` holds the subscription's first offset in partitions where delivery has not yet reached it. */
 export interface SessionSubscription extends Subscription<Session> {
   readonly starts: Map<LogSource, number>;
 }
 
-const GO_ON_DELAY_MS = 2; // in which half of the window may become free
+const RESUME_DELAY_MS = 2; // gives half of the in-flight window time to become free
 
 export class Session {
   readonly clientId: string;
@@ -119,17 +116,15 @@ export class Session {
   readonly opening: SessionOpening | undefined;
   readonly packetBytesMax: number;
   readonly subscriptions = new Map<string, SessionSubscription>();
-  /** QoS 2 publishes of the client that it has not released, by packet identifier. */
+  /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. */
   readonly received = new Map<number, 'storing' | 'stored'>();
   lag: Lag | undefined;
-  /** Retained messages on their way, once the client has subscribed to something. */
   retained: RetainedPart | undefined;
-  /** Its shared subscriptions, once it has one; see share/. */
   shared: SharedPart | undefined;
   /** Undefined for a session that ends with its connection. */
   durable: SessionPersistence | undefined;
   readonly own: OwnPart;
-  /** Whether answers may say why in words [MQTT-3.1.2-29]. */
+  /** Whether acknowledgements may include reason strings [MQTT-3.1.2-29]. */
   readonly wantsReasons: boolean;
 
   readonly #access: Access;
@@ -140,11 +135,11 @@ export class Session {
   readonly #inflightMax: number;
   readonly #outputBytesMax: number;
   readonly exchanges = new Exchanges();
-  readonly #waitingForRoom: (() => void)[] = [];
-  /** Messages are being dropped because the client does not read; said once until it has. */
+  readonly #capacityWaiters: (() => void)[] = [];
+  /** Limits the slow-client warning to once until the socket drains. */
   #isDropping = false;
-  #hasMadeRoom = false; // since what is behind has gone on last
-  #goingOn: Timer | undefined;
+  #capacityFreed = false; // since delivery last resumed
+  #resumeTimer: Timer | undefined;
   #closed = false;
 
   constructor(options: SessionOptions) {
@@ -169,53 +164,51 @@ export class Session {
     return this.exchanges.size;
   }
 
-  /** The connection has ended. */
   get closed(): boolean {
     return this.#closed;
   }
 
-  /** Whether it can be sent something, and its socket is not behind. */
+  /** Whether the in-flight window has space and pending output is at most half its limit. */
   get hasRoom(): boolean {
     return this.exchanges.size < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax >> 1;
   }
 
-  /** Resolves when there is room, or the session is closed: to be asked again then. */
+  /** Resolves when capacity may be available or the session has closed. The caller must check again. */
   whenRoom(): Promise<void> {
     if (this.hasRoom || this.#closed) return Promise.resolve();
-    return new Promise((resolve) => this.#waitingForRoom.push(resolve));
+    return new Promise((resolve) => this.#capacityWaiters.push(resolve));
   }
 
   mayRead(kafkaTopic: string): boolean {
     return this.#access.allows(this.principal, 'read', 'topic', kafkaTopic);
   }
 
-  /** Messages of a partition were passed over, which nothing else tells. */
+  /** Records that a partition's cursor advanced without a delivery. */
   passedOver(source: LogSource): void {
     this.durable?.moved(source);
   }
 
-  /** Nothing is sent any more. */
   close(): void {
     this.#closed = true;
-    this.#goingOn?.cancel();
+    this.#resumeTimer?.cancel();
     this.lag?.close();
     this.#wakeWaiting();
     this.shared?.left();
   }
 
   /**
-   * Sends a message, or drops it where the protocol lets it.
-   * @param origin where a durable session finds it again; without it the exchange ends with the connection.
-   * @returns false when it cannot be taken now and must not be lost: nothing was sent.
+   * Sends a message, or drops it where the protocol allows.
+   * @param origin the message's log position. Without it, the message is not resent after a reconnect.
+   * @returns false if the client is blocked and the message must be retried.
    */
   deliver(message: MessageView, delivery: Delivery<Session>, origin?: Origin): boolean {
     if (this.#closed) return true;
-    // The topic stands behind its two bytes of length.
+    // Skip the topic's two-byte length prefix.
     if (this.#mayForward !== undefined && !this.#mayForward(message.topic.toString('utf8', 2))) {
       this.#counters.hookRefusals++;
       return true;
     }
-    const qos = Math.min(message.qos, delivery.qos) as QoS; // one of the two
+    const qos = Math.min(message.qos, delivery.qos) as QoS;
     if (qos > 0 && this.exchanges.size >= this.#inflightMax) return false;
     if (this.#pendingBytes() > this.#outputBytesMax) {
       if (qos > 0) return false;
@@ -223,13 +216,13 @@ export class Session {
       return true;
     }
     const retain = message.retain && delivery.retainAsPublished;
-    const own = this.own.propertiesOf(message);
-    const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, own);
+    const perClient = this.own.propertiesOf(message);
+    const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) return true;
     this.#counters.messagesDelivered++;
     const { durable } = this;
-    if (own.length > 0) {
-      this.own.noteSent(message, own);
+    if (perClient.length > 0) {
+      this.own.noteSent(message, perClient);
     } else if (qos === 0 && message.isShared && !retain && delivery.identifiers.length === 0) {
       const packet = message.sharedPacket(this.version);
       if (durable?.isHolding) durable.hold(packet);
@@ -238,7 +231,7 @@ export class Session {
     }
     const packetId = qos === 0 ? 0 : this.exchanges.take(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
     if (qos > 0 && origin !== undefined) durable?.sent(packetId, placeOf(origin), retain, origin.logSource);
-    // A packet identifier at QoS 2 is on disk before its message goes out: the client must never meet another under it.
+    // A QoS 2 packet ID is stored before it is sent, so that it is not reused for another message after a crash.
     if (durable === undefined || (qos < 2 && !durable.isHolding)) {
       writeMessage(
         this.#output,
@@ -249,71 +242,71 @@ export class Session {
         retain,
         packetId,
         delivery.identifiers,
-        own,
+        perClient,
       );
       return true;
     }
     const first = firstByteOf(qos, retain);
-    durable.hold(encodePublish(first, message, length, this.version, packetId, delivery.identifiers, own));
+    durable.hold(
+      encodePublish(first, message, length, this.version, packetId, delivery.identifiers, perClient),
+    );
     return true;
   }
 
-  /** As if sending had been completed [MQTT-3.1.2-25]. */
+  /** An oversized message is dropped and treated as delivered [MQTT-3.1.2-25]. */
   #isTooLarge(remainingLength: number): boolean {
     if (remainingLength <= REMAINING_LENGTH_MAX && packetLength(remainingLength) <= this.packetBytesMax) {
       return false;
     }
     this.#counters.droppedTooLarge++;
-    this.#tellDropped(`a packet of more than the client's ${this.packetBytesMax} bytes`);
+    this.#logDropped(`exceeds the client's Maximum Packet Size of ${this.packetBytesMax} bytes`);
     return true;
   }
 
-  /** What has not left for the kernel, and what waits for the disk before it may. No getter: a private one costs 10 ns more. */
+  /** Buffered output plus held packets. A private getter would cost 10 ns more than this method. */
   #pendingBytes(): number {
     return this.#output.pendingBytes + (this.durable?.heldBytes ?? 0);
   }
 
-  /** An answer that keeps its place among messages. */
+  /** Sends a packet after any held packets. */
   send(packet: Buffer): void {
     if (this.durable?.isHolding) this.durable.hold(packet);
     else this.#output.write(packet);
   }
 
-  /** An answer that must not go out before what it answers is on disk. */
+  /** Sends a packet once the session's changes so far are on disk. */
   sendDurably(packet: Buffer): void {
     this.#counters.sent[packet[0]! >> 4]!++;
     if (this.durable === undefined) this.#output.write(packet);
     else this.durable.hold(packet);
   }
 
-  // ------------------------------------------------------------------------- exchanges of an earlier connection
-
-  /** Whether the client's Receive Maximum lets another of them be taken up. */
+  /** Whether flow control allows resending another message from the previous connection. */
   get canTakeUp(): boolean {
     return this.exchanges.active < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax;
   }
 
-  /** Sends a message again under its packet identifier, marked as such [MQTT-3.3.1-1] [MQTT-4.4.0-1]. */
+  /** Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. */
   redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
     const qos: QoS = this.exchanges.get(packetId) === AWAIT.PUBACK ? 1 : 2;
-    const own = this.own.propertiesOf(message);
-    const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, own);
+    const perClient = this.own.propertiesOf(message);
+    const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) {
       this.#free(packetId);
       return;
     }
     this.#counters.messagesDelivered++;
-    if (own.length > 0) this.own.noteSent(message, own);
+    if (perClient.length > 0) this.own.noteSent(message, perClient);
     const first = firstByteOf(qos, retain) | DUP;
-    this.send(encodePublish(first, message, length, this.version, packetId, delivery.identifiers, own));
+    this.send(encodePublish(first, message, length, this.version, packetId, delivery.identifiers, perClient));
   }
 
-  /** Sends PUBREL again [MQTT-4.4.0-1]. */
+  /** [MQTT-4.4.0-1] */
   releaseAgain(packetId: number): void {
     this.acknowledge(ACKNOWLEDGEMENT.PUBREL, packetId, REASON.SUCCESS);
   }
 
-  /** The message is not there any more: nothing is left to be sent. */
+  /** Frees the packet ID of a message whose record no longer exists. */
   abandon(packetId: number): void {
     this.#free(packetId);
   }
@@ -322,25 +315,25 @@ export class Session {
     this.#counters.droppedSlow++;
     if (this.#isDropping) return;
     this.#isDropping = true;
-    this.#tellDropped('the client does not read fast enough');
+    this.#logDropped('the client does not read fast enough');
   }
 
-  #tellDropped(reason: string): void {
+  #logDropped(reason: string): void {
     this.#log.warn('mqtt-message-dropped', { clientId: this.clientId, reason });
   }
 
-  /** PUBACK: the end of a QoS 1 exchange. One for nothing is ignored; one of the wrong kind is an error. */
+  /** Completes a QoS 1 delivery. An unknown packet ID is ignored. */
   puback(packetId: number): void {
     const awaited = this.exchanges.get(packetId);
     if (awaited === undefined) return;
-    if (awaited !== AWAIT.PUBACK) throw protocolError(`PUBACK for a message at QoS 2, ${packetId}`);
+    if (awaited !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
     this.#free(packetId);
   }
 
-  /** PUBREC: the client has the message; an error ends the exchange (section 4.3.3). */
+  /** Responds with PUBREL, unless an error reason code ends the delivery (section 4.3.3). */
   pubrec(packetId: number, reasonCode: number): void {
     const awaited = this.exchanges.get(packetId);
-    if (awaited === AWAIT.PUBACK) throw protocolError(`PUBREC for a message at QoS 1, ${packetId}`);
+    if (awaited === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
     if (isFailure(reasonCode)) {
       if (awaited === AWAIT.PUBREC) this.#free(packetId);
       return;
@@ -349,7 +342,7 @@ export class Session {
       this.exchanges.set(packetId, AWAIT.PUBCOMP);
       this.durable?.proceeded();
     }
-    // Once PUBREL is out, the message must never be sent again: the client would take it for another.
+    // Store first: after PUBREL, the client would treat a resent message as a new one.
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBREL,
       packetId,
@@ -357,19 +350,19 @@ export class Session {
     );
   }
 
-  /** PUBCOMP: the end of a QoS 2 exchange. */
+  /** Completes a QoS 2 delivery. */
   pubcomp(packetId: number): void {
     const awaited = this.exchanges.get(packetId);
     if (awaited === undefined) return;
-    if (awaited !== AWAIT.PUBCOMP) throw protocolError(`PUBCOMP before PUBREC, ${packetId}`);
+    if (awaited !== AWAIT.PUBCOMP) throw protocolError(`PUBCOMP before PUBREC for packet ${packetId}`);
     this.#free(packetId);
   }
 
-  /** PUBREL: the client will not send this packet identifier's message again. */
+  /** Completes an inbound QoS 2 publish. */
   pubrel(packetId: number): void {
     const known = this.received.delete(packetId);
     this.durable?.released(packetId);
-    // Once PUBCOMP is out, the client may use the identifier for another message.
+    // Store first: after PUBCOMP, the client may reuse the packet ID.
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBCOMP,
       packetId,
@@ -377,7 +370,7 @@ export class Session {
     );
   }
 
-  /** A publish was not taken: the answer says why, where the client wants that and takes a packet of the size. */
+  /** Sends a negative acknowledgement, with a reason string if the client wants one and it fits. */
   refusePublish(qos: QoS, packetId: number, reasonCode: number, message: string): void {
     const packet = this.wantsReasons
       ? encodeRefusedPublish(qos === 1 ? 'puback' : 'pubrec', packetId, reasonCode, message)
@@ -389,7 +382,7 @@ export class Session {
       this.acknowledge(qos === 1 ? ACKNOWLEDGEMENT.PUBACK : ACKNOWLEDGEMENT.PUBREC, packetId, reasonCode);
   }
 
-  /** @param firstByte of {@link ACKNOWLEDGEMENT}. */
+  /** @param firstByte one of {@link ACKNOWLEDGEMENT}. */
   acknowledge(firstByte: number, packetId: number, reasonCode: number): void {
     this.#counters.sent[firstByte >> 4]!++;
     const length = acknowledgementLength(reasonCode, this.version);
@@ -410,53 +403,53 @@ export class Session {
     durable.hold(packet);
   }
 
-  /** A packet that was held goes out. */
+  /** Sends a previously held packet. */
   release(packet: Buffer): void {
     if (packet.length > COPY_BYTES_MAX) this.#output.writeReference(packet);
     else this.#output.write(packet);
   }
 
-  /** The socket has taken what waited, or the disk what was held for it. */
+  /** Called when the socket has drained or held packets have been released. */
   drained(): void {
     this.#isDropping = false;
-    this.#roomMade();
+    this.#onCapacity();
   }
 
   #free(packetId: number): void {
     this.exchanges.delete(packetId);
     this.durable?.freed(packetId);
     this.shared?.freed(packetId);
-    this.#roomMade();
+    this.#onCapacity();
   }
 
-  #roomMade(): void {
-    if (this.#waitingForRoom.length > 0 && (this.hasRoom || this.canTakeUp)) this.#wakeWaiting();
-    this.#hasMadeRoom = true;
-    // So much is free that going on is worth a read of the log, whatever comes behind this acknowledgement.
-    if (this.exchanges.size <= this.#inflightMax >> 1) this.#goOn();
+  #onCapacity(): void {
+    if (this.#capacityWaiters.length > 0 && (this.hasRoom || this.canTakeUp)) this.#wakeWaiting();
+    this.#capacityFreed = true;
+    // With half of the window free, a log read is worthwhile without waiting for more acknowledgements.
+    if (this.exchanges.size <= this.#inflightMax >> 1) this.#resumeDelivery();
   }
 
   /**
-   * All packets of a piece are dealt with. Soon it goes on for a single place too: a client whose system collects small writes
-   * (RFC 896) holds back its other acknowledgements until ours for the first has come, which waits 40 ms for something to go
-   * with. Not at once: others acknowledge one by one, and each read of the log would send one message.
+   * Called after each input chunk. Resumes delivery shortly, even for one free slot: with Nagle's algorithm (RFC 896),
+   * the client's other acknowledgements would wait 40 ms for our delayed TCP ACK. Resuming at once would cost one log
+   * read per message for clients that acknowledge one at a time.
    */
   pieceEnded(clock: Clock): void {
-    if (!this.#hasMadeRoom || this.#closed) return;
-    this.#goingOn ??= clock.setTimer(GO_ON_DELAY_MS, () => {
-      this.#goingOn = undefined;
-      this.#goOn();
+    if (!this.#capacityFreed || this.#closed) return;
+    this.#resumeTimer ??= clock.setTimer(RESUME_DELAY_MS, () => {
+      this.#resumeTimer = undefined;
+      this.#resumeDelivery();
     });
   }
 
-  #goOn(): void {
-    if (!this.#hasMadeRoom || !this.hasRoom) return;
-    this.#hasMadeRoom = false;
+  #resumeDelivery(): void {
+    if (!this.#capacityFreed || !this.hasRoom) return;
+    this.#capacityFreed = false;
     this.lag?.resume();
     this.shared?.roomMade();
   }
 
   #wakeWaiting(): void {
-    for (const resolve of this.#waitingForRoom.splice(0)) resolve();
+    for (const resolve of this.#capacityWaiters.splice(0)) resolve();
   }
 }

@@ -1,6 +1,5 @@
-// The members of a shared subscription that are connected (section 4.8.2). To the dispatchers it is one more session: it is
-// live, or behind, and has one cursor per partition. What it is given to deliver, it gives to one member after another, as
-// they have room; what a member has not acknowledged when it goes, goes to another.
+// A shared subscription with connected members (section 4.8.2). Dispatchers treat it as one session with one cursor per
+// partition. It distributes messages round-robin and redelivers a departed member's unacknowledged QoS 1 messages.
 import type { Hub } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
@@ -14,19 +13,19 @@ import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import type { LendingGroup, SharedMembership } from './share-membership.ts';
 
-/** A record is read again by its offset: its batch comes whole, and those behind it are not wanted. */
+/** A read always returns at least one whole batch. */
 const READ_BYTES = 1;
-/** Messages that members have left, above which the group waits for those to be taken. */
-const OWED_MAX = 10_000;
+/** New deliveries pause while more messages than this await redelivery. */
+const REDELIVERIES_MAX = 10_000;
 
 export interface SharedGroupOptions {
   readonly session: SessionOptions;
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
   readonly reader: RecordReader;
-  /** By members of before. */
+  /** Messages that previous members did not acknowledge. */
   readonly owed: readonly Place[];
-  /** Its place in the log has changed. */
+  /** Called when the group's cursors or unacknowledged messages change. */
   onTouched(group: SharedGroup): void;
 }
 
@@ -38,20 +37,19 @@ interface Member {
 
 export class SharedGroup extends Session implements LendingGroup {
   readonly #options: SharedGroupOptions;
-  /** What is to be written of its cursors. */
   changes: CursorChanges | undefined;
   #members: Member[] = [];
-  /** Whose turn it is. */
+  /** Round-robin index of the next member. */
   #next = 0;
-  /** Messages of members that are gone. */
-  readonly #again: Place[];
-  #isSendingAgain = false;
+  /** Unacknowledged messages of departed members. */
+  readonly #redeliveries: Place[];
+  #isRedelivering = false;
   #kafkaTopic = '';
 
   constructor(options: SharedGroupOptions) {
     super(options.session);
     this.#options = options;
-    this.#again = [...options.owed];
+    this.#redeliveries = [...options.owed];
   }
 
   get memberCount(): number {
@@ -62,7 +60,7 @@ export class SharedGroup extends Session implements LendingGroup {
     return this.#members.map(({ session }) => session);
   }
 
-  /** A member that is one already is one with other options. */
+  /** Adds a member, or replaces its subscription options. */
   join(session: Session, membership: SharedMembership, subscription: SessionSubscription): void {
     const { qos, retainAsPublished, identifier } = subscription;
     const identifiers = identifier > 0 ? [identifier] : [];
@@ -72,40 +70,41 @@ export class SharedGroup extends Session implements LendingGroup {
     this.memberHasRoom();
   }
 
-  /** What it has not acknowledged goes to the others, or waits for them. */
+  /** Removes a member and queues its unacknowledged messages for redelivery. */
   leave(session: Session): void {
-    const member = this.#members.find((each) => each.session === session);
+    const member = this.#members.find((candidate) => candidate.session === session);
     if (member === undefined) return;
-    this.#members = this.#members.filter((each) => each !== member);
-    for (const delivery of member.membership.takeBack(this)) this.#again.push(delivery);
+    this.#members = this.#members.filter((candidate) => candidate !== member);
+    for (const delivery of member.membership.takeBack(this)) this.#redeliveries.push(delivery);
     this.#options.onTouched(this);
-    void this.#sendAgain(); // never rejects
+    void this.#redeliverAll(); // never rejects
   }
 
-  /** Next offset of each partition: what is before it and not {@link owed} is settled, or some member's own. */
+  /**
+   * Next offset per partition. Earlier messages are delivered, {@link unacknowledged}, or owned by a member at QoS 2.
+   */
   cursors(): Place[] {
     return this.#options.dispatchers.cursorsOf(this);
   }
 
-  /** Messages that were lent to a member and that nobody has acknowledged. */
+  /** Positions of QoS 1 messages that are in flight or awaiting redelivery. */
   owed(): Place[] {
-    const places = [...this.#again];
+    const positions = [...this.#redeliveries];
     for (const { membership } of this.#members) {
-      for (const { group, place } of membership.leases.values()) if (group === this) places.push(place);
+      for (const { group, place: position } of membership.leases.values())
+        if (group === this) positions.push(position);
     }
-    return places;
+    return positions;
   }
 
   memberHasRoom(): void {
-    if (this.#again.length === 0) this.lag?.resume();
-    else void this.#sendAgain(); // never rejects
+    if (this.#redeliveries.length === 0) this.lag?.resume();
+    else void this.#redeliverAll(); // never rejects
   }
 
   acknowledged(): void {
     this.#options.onTouched(this);
   }
-
-  // ------------------------------------------------------------------------------- what dispatchers see of it
 
   override get hasRoom(): boolean {
     return this.#members.some(({ session }) => session.hasRoom);
@@ -116,21 +115,21 @@ export class SharedGroup extends Session implements LendingGroup {
     this.#options.onTouched(this);
   }
 
-  /** Each member is asked when it is its turn. */
+  /** Only records the topic; access is checked per member on delivery. */
   override mayRead(kafkaTopic: string): boolean {
     this.#kafkaTopic = kafkaTopic;
     return true;
   }
 
-  /** @returns false when no member can take it now. */
+  /** Returns false if no member can accept the message now. */
   override deliver(message: MessageView, _delivery: Delivery<Session>, origin?: Origin): boolean {
-    // Members that come and go without acknowledging must not make it owe the whole log.
-    if (this.#again.length > OWED_MAX && !this.#isSendingAgain) return false;
+    // Bound the queue, in case members keep reconnecting without acknowledging.
+    if (this.#redeliveries.length > REDELIVERIES_MAX && !this.#isRedelivering) return false;
     const members = this.#members;
     for (let step = 0; step < members.length; step++) {
-      const turn = (this.#next + step) % members.length;
-      if (!this.#give(members[turn]!, message, origin)) continue;
-      this.#next = turn + 1;
+      const index = (this.#next + step) % members.length;
+      if (!this.#deliverTo(members[index]!, message, origin)) continue;
+      this.#next = index + 1;
       if (origin?.logSource !== undefined) this.changes?.moved(origin.logSource);
       this.#options.onTouched(this);
       return true;
@@ -138,16 +137,16 @@ export class SharedGroup extends Session implements LendingGroup {
     return false;
   }
 
-  #give(
+  #deliverTo(
     { session, membership, delivery }: Member,
     message: MessageView,
     origin: Origin | undefined,
   ): boolean {
-    const qos = Math.min(message.qos, delivery.qos) as QoS; // one of the two
-    // Those that can take more come first; a QoS 0 message that nobody can take waits in the log.
+    const qos = Math.min(message.qos, delivery.qos) as QoS;
+    // Skip blocked members even at QoS 0. If all are blocked, the message waits in the log.
     if (session.closed || !session.mayRead(this.#kafkaTopic) || (qos === 0 && !session.hasRoom)) return false;
     const before = session.exchanges.lastPacketId;
-    // At QoS 2 the exchange is this client's, for as long as its session lasts [MQTT-4.8.2-5].
+    // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
     if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return false;
     const packetId = session.exchanges.lastPacketId;
     if (qos === 1 && packetId !== before && origin !== undefined) {
@@ -160,49 +159,47 @@ export class SharedGroup extends Session implements LendingGroup {
     return true;
   }
 
-  // --------------------------------------------------------------------------------- what members have left
-
-  async #sendAgain(): Promise<void> {
-    if (this.#isSendingAgain) return;
-    this.#isSendingAgain = true;
+  async #redeliverAll(): Promise<void> {
+    if (this.#isRedelivering) return;
+    this.#isRedelivering = true;
     try {
-      while (this.#again.length > 0 && this.hasRoom && !this.closed) {
-        if (!(await this.#sendPlace(this.#again[0]!))) break;
-        this.#again.shift();
+      while (this.#redeliveries.length > 0 && this.hasRoom && !this.closed) {
+        if (!(await this.#redeliverAt(this.#redeliveries[0]!))) break;
+        this.#redeliveries.shift();
       }
     } catch (error) {
-      // Tried again when a member makes room, or joins.
+      // Retried when a member frees capacity or joins.
       this.#options.hub.log.error('mqtt-shared-not-read', { group: this.clientId, error });
     } finally {
-      this.#isSendingAgain = false;
+      this.#isRedelivering = false;
     }
-    if (this.#again.length === 0 && !this.closed && this.hasRoom) this.lag?.resume();
+    if (this.#redeliveries.length === 0 && !this.closed && this.hasRoom) this.lag?.resume();
   }
 
-  /** @returns false when nobody can take it now. */
-  async #sendPlace(place: Place): Promise<boolean> {
+  /** Returns false if no member can accept the message now. */
+  async #redeliverAt(position: Place): Promise<boolean> {
     const { hub, dispatchers, reader } = this.#options;
-    const source = dispatchers.sourceOf(place);
+    const source = dispatchers.sourceOf(position);
     const range = await source?.partition.read({
-      offset: place.offset,
+      offset: position.offset,
       maxBytes: READ_BYTES,
       upTo: 'highWatermark',
     });
     if (this.closed) return false;
     if (source === undefined || range === undefined || range.refused !== undefined) {
-      // Retention, or the topic's end, came first.
-      hub.log.warn('mqtt-exchange-lost', { clientId: this.clientId, ...place });
+      // The record was removed by retention or topic deletion.
+      hub.log.warn('mqtt-exchange-lost', { clientId: this.clientId, ...position });
       return true;
     }
     reader.open(range);
-    if (!reader.next(place.offset) || reader.offset !== place.offset) return true;
+    if (!reader.next(position.offset) || reader.offset !== position.offset) return true;
     const match = reader.match(source);
     this.mayRead(source.partition.topic);
-    return !reader.read(match) || reader.deliver(this, { ...EVERY_QOS, subscriber: this });
+    return !reader.read(match) || reader.deliver(this, { ...MAX_QOS_DELIVERY, subscriber: this });
   }
 }
 
-const EVERY_QOS: Omit<Delivery<Session>, 'subscriber'> = {
+const MAX_QOS_DELIVERY: Omit<Delivery<Session>, 'subscriber'> = {
   qos: 2,
   retainAsPublished: false,
   identifiers: [],

@@ -1,6 +1,5 @@
-// All shared subscriptions (section 4.8.2): a group is in memory while a member is connected; while none is, there is its
-// record, and the log keeps what it has to get. A group whose last member has ended its session, or its subscription, is
-// gone.
+// Manages shared subscriptions (section 4.8.2). A group is active while a member is connected; otherwise only its
+// cursors are kept. It is deleted when its last member unsubscribes or that member's session ends.
 import type { Hub, Partition, Refused, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { LagLimits } from '../delivery/catch-up.ts';
@@ -20,14 +19,14 @@ import { isShared, sharedFilterOf } from '../topic-filter.ts';
 import { SharedGroup } from './share-group.ts';
 import { SharedMembership } from './share-membership.ts';
 
-/** Places of groups are written this often: after a crash what came since comes again. */
-const TOUCHED_INTERVAL_MS = 1000;
+/** Flush interval for group cursors. After a crash, messages since the last flush are redelivered. */
+const FLUSH_INTERVAL_MS = 1000;
 
-/** All cursors of a group are written so often, and in between those of partitions that it was sent something from. */
-const COMPLETE_INTERVAL_MS = 60_000;
-/** A write has failed: what is on disk is no name of positions. */
+/** Interval for writing all cursors. Other flushes cover only partitions with deliveries. */
+const FULL_WRITE_INTERVAL_MS = 60_000;
+/** The base snapshot ID after a failed write, when the snapshot on disk is unknown. */
 const UNKNOWN_BASE = '';
-const NO_PLACES = encodePlaces([]);
+const NO_CURSORS = encodePlaces([]);
 
 export interface SharedGroupsOptions {
   readonly hub: Hub;
@@ -41,36 +40,36 @@ export interface SharedGroupsOptions {
   readonly queueLimits: LagLimits;
 }
 
-interface Known {
-  /** All cursors while nobody is connected; see encodePlaces. */
+interface GroupState {
+  /** All cursors, encoded, while no member is connected. */
   places: Buffer;
-  /** How they are on disk: against positions of this name … */
+  /** ID of the stored base snapshot. */
   baseId: string | undefined;
-  /** … so many differ. */
+  /** Cursors that differ from the base snapshot. */
   named: readonly Place[];
   owed: readonly Place[];
-  /** Clients whose sessions outlive their connections. */
+  /** Client IDs of members with persistent sessions. */
   readonly memberIds: Set<string>;
   isStored: boolean;
 }
 
 export class SharedGroups {
   readonly #options: SharedGroupsOptions;
-  /** By the whole filter. */
-  readonly #known = new Map<string, Known>();
+  /** Keyed by the full `$share/…` filter. */
+  readonly #states = new Map<string, GroupState>();
   readonly #groups = new Map<string, SharedGroup>();
   readonly #writes = new Set<Promise<unknown>>();
-  readonly #touched = new Set<string>();
+  readonly #dirty = new Set<string>();
   #timer: Timer | undefined;
 
   constructor(options: SharedGroupsOptions) {
     this.#options = options;
     for (const [filter, { group, cursors: base }] of options.records.take()) {
-      // Compaction has left one without the other.
+      // Compaction can leave a cursor record without its group record.
       if (group === undefined) continue;
       try {
         const stored = decodeGroup(group, base);
-        this.#known.set(filter, {
+        this.#states.set(filter, {
           places: encodePlaces(stored.cursors),
           baseId: stored.base?.id,
           named: stored.named,
@@ -84,23 +83,20 @@ export class SharedGroups {
     }
   }
 
-  /** Whether there is no room for a group that is not there yet. */
+  /** Whether creating this group would exceed the group limit. */
   isFull(filter: string): boolean {
-    return this.#known.size >= this.#options.groupsMax && !this.#known.has(filter);
+    return this.#states.size >= this.#options.groupsMax && !this.#states.has(filter);
   }
 
-  /**
-   * The group is there from now on: what is committed later is for it. A promise when that has to be on disk first, as it
-   * has for a session that outlives its connection.
-   */
+  /** Creates the group at the log end if needed. Returns a promise if a persistent member must be stored first. */
   prepare(filter: string, session: Session): undefined | Promise<undefined | Refused> {
-    const known = this.#known.get(filter) ?? this.#begin(filter);
-    if (session.durable === undefined || known.memberIds.has(session.clientId)) return undefined;
-    known.memberIds.add(session.clientId);
+    const state = this.#states.get(filter) ?? this.#create(filter);
+    if (session.durable === undefined || state.memberIds.has(session.clientId)) return undefined;
+    state.memberIds.add(session.clientId);
     return this.#write(filter);
   }
 
-  /** After {@link prepare}. */
+  /** Call after {@link prepare}. */
   join(session: Session, subscription: SessionSubscription): void {
     const { filter } = subscription;
     const group = this.#groups.get(filter) ?? this.#open(filter);
@@ -109,7 +105,7 @@ export class SharedGroups {
     group.join(session, membership, subscription);
   }
 
-  /** A session that goes on joins the groups that it was in. */
+  /** Adds a resumed session to its groups again. */
   rejoin(session: Session): void {
     for (const subscription of session.subscriptions.values()) {
       if (!isShared(subscription.filter)) continue;
@@ -118,30 +114,30 @@ export class SharedGroups {
     }
   }
 
-  /** The client has unsubscribed, or its subscription was refused. */
+  /** Removes a member that has unsubscribed or whose subscription was rejected. */
   leave(session: Session, filter: string): void {
-    const known = this.#known.get(filter);
-    if (known === undefined) return;
-    known.memberIds.delete(session.clientId);
+    const state = this.#states.get(filter);
+    if (state === undefined) return;
+    state.memberIds.delete(session.clientId);
     session.shared?.groups.delete(filter);
     this.#groups.get(filter)?.leave(session);
-    this.#settle(filter);
-    if (known.isStored && this.#known.has(filter)) this.#write(filter);
+    this.#releaseIfIdle(filter);
+    if (state.isStored && this.#states.has(filter)) this.#write(filter);
   }
 
-  /** The session is over. */
+  /** Removes an ended session from all groups. */
   forgetClient(clientId: string): void {
-    for (const [filter, known] of this.#known) {
-      if (!known.memberIds.delete(clientId)) continue;
-      this.#settle(filter);
-      if (this.#known.has(filter)) this.#write(filter);
+    for (const [filter, state] of this.#states) {
+      if (!state.memberIds.delete(clientId)) continue;
+      this.#releaseIfIdle(filter);
+      if (this.#states.has(filter)) this.#write(filter);
     }
   }
 
-  /** All that is under way is written. */
+  /** Flushes pending changes and closes the groups. */
   async close(): Promise<void> {
     this.#timer?.cancel();
-    this.#writeTouched();
+    this.#flushDirty();
     while (this.#writes.size > 0) await Promise.all(this.#writes);
     for (const group of this.#groups.values()) group.close();
   }
@@ -150,20 +146,20 @@ export class SharedGroups {
     session.shared ??= new SharedMembership((membership) => {
       for (const filter of membership.groups.keys()) {
         this.#groups.get(filter)?.leave(session);
-        this.#settle(filter);
+        this.#releaseIfIdle(filter);
       }
     });
-    // Made here alone.
+    // Only this method assigns `session.shared`.
     return session.shared as SharedMembership;
   }
 
-  #begin(filter: string): Known {
+  #create(filter: string): GroupState {
     const cursors: Place[] = [];
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
       for (const partition of topic.partitions) cursors.push(endOf(partition));
     }
-    const known: Known = {
+    const state: GroupState = {
       places: encodePlaces(cursors),
       baseId: undefined,
       named: cursors,
@@ -171,14 +167,14 @@ export class SharedGroups {
       memberIds: new Set(),
       isStored: false,
     };
-    this.#known.set(filter, known);
-    return known;
+    this.#states.set(filter, state);
+    return state;
   }
 
   #open(filter: string): SharedGroup {
     const { hub, dispatchers, counters, mappings, reader, followBytesMax } = this.#options;
-    const known = this.#known.get(filter) ?? this.#begin(filter);
-    const cursors = decodePlaces(known.places);
+    const state = this.#states.get(filter) ?? this.#create(filter);
+    const cursors = decodePlaces(state.places);
     const group = new SharedGroup({
       session: {
         clientId: filter,
@@ -186,7 +182,7 @@ export class SharedGroups {
         principal: { name: 'ANONYMOUS', listener: '', remoteAddress: '' },
         access: hub.access,
         log: hub.log,
-        output: new Output(NOWHERE, NO_BUFFERS, NO_QUEUE),
+        output: new Output(NULL_SINK, NO_BUFFERS, NO_QUEUE),
         counters,
         inflightMax: 0,
         packetBytesMax: Number.MAX_SAFE_INTEGER,
@@ -196,8 +192,8 @@ export class SharedGroups {
       hub,
       dispatchers,
       reader,
-      owed: known.owed,
-      onTouched: () => this.#touch(filter),
+      owed: state.owed,
+      onTouched: () => this.#markDirty(filter),
     });
     const { queueLimits: limits } = this.#options;
     group.lag = new CatchUp(group, { hub, reader, counters, mappings, followBytesMax, limits });
@@ -211,93 +207,92 @@ export class SharedGroups {
       starts: cursors,
     } as const;
     dispatchers.restore(group, [subscription], cursors);
-    const base = known.baseId === undefined ? undefined : { id: known.baseId, places: [] };
-    group.changes = new CursorChanges(dispatchers.cursorsFor(group), base, known.named);
-    if (known.baseId === UNKNOWN_BASE) group.changes.forgetBase();
-    known.places = NO_PLACES;
-    known.named = [];
-    // What is too old, or too much, is found before the first of it is sent: `CatchUp` asks for that itself.
+    const base = state.baseId === undefined ? undefined : { id: state.baseId, places: [] };
+    group.changes = new CursorChanges(dispatchers.cursorsFor(group), base, state.named);
+    if (state.baseId === UNKNOWN_BASE) group.changes.forgetBase();
+    state.places = NO_CURSORS;
+    state.named = [];
+    // `CatchUp` applies the queue limits before it sends anything.
     group.lag.start();
     return group;
   }
 
-  /** A group without a member that is connected leaves the memory; one without any is gone. */
-  #settle(filter: string): void {
-    const known = this.#known.get(filter);
-    if (known === undefined) return;
+  /** Deactivates a group with no connected members, and deletes one with no members at all. */
+  #releaseIfIdle(filter: string): void {
+    const state = this.#states.get(filter);
+    if (state === undefined) return;
     const group = this.#groups.get(filter);
     if (group !== undefined && group.memberCount > 0) return;
-    this.#touched.delete(filter);
+    this.#dirty.delete(filter);
     if (group !== undefined) {
-      if (known.memberIds.size > 0) this.#write(filter, true);
-      known.places = encodePlaces(group.cursors());
+      if (state.memberIds.size > 0) this.#write(filter, true);
+      state.places = encodePlaces(group.cursors());
       group.close();
       this.#options.dispatchers.forget(group);
       this.#groups.delete(filter);
     }
-    if (known.memberIds.size > 0) return;
-    this.#known.delete(filter);
-    if (known.isStored)
-      this.#track(this.#options.records.write(filter, { group: null, cursors: null }), known);
+    if (state.memberIds.size > 0) return;
+    this.#states.delete(filter);
+    if (state.isStored)
+      this.#track(this.#options.records.write(filter, { group: null, cursors: null }), state);
   }
 
-  #touch(filter: string): void {
-    if ((this.#known.get(filter)?.memberIds.size ?? 0) === 0) return;
-    this.#touched.add(filter);
-    this.#timer ??= this.#options.hub.clock.setTimer(TOUCHED_INTERVAL_MS, () => this.#writeTouched());
+  #markDirty(filter: string): void {
+    if ((this.#states.get(filter)?.memberIds.size ?? 0) === 0) return;
+    this.#dirty.add(filter);
+    this.#timer ??= this.#options.hub.clock.setTimer(FLUSH_INTERVAL_MS, () => this.#flushDirty());
   }
 
-  #writeTouched(): void {
+  #flushDirty(): void {
     this.#timer = undefined;
-    for (const filter of this.#touched) this.#write(filter);
-    this.#touched.clear();
+    for (const filter of this.#dirty) this.#write(filter);
+    this.#dirty.clear();
   }
 
-  /** @param isComplete all cursors as they are now; see ../state-records/cursor-changes.ts */
-  #write(filter: string, isComplete = false): Promise<undefined | Refused> {
-    const known = this.#known.get(filter);
-    if (known === undefined) return Promise.resolve(undefined);
+  /** @param writeAll whether to write every cursor; see state-records/cursor-changes.ts */
+  #write(filter: string, writeAll = false): Promise<undefined | Refused> {
+    const state = this.#states.get(filter);
+    if (state === undefined) return Promise.resolve(undefined);
     const group = this.#groups.get(filter);
-    known.owed = group?.owed() ?? known.owed;
-    known.isStored = true;
-    const change =
-      group?.changes && takeChange(group.changes, isComplete, this.#options.hub.clock.monotonic());
+    state.owed = group?.owed() ?? state.owed;
+    state.isStored = true;
+    const change = group?.changes && takeChange(group.changes, writeAll, this.#options.hub.clock.monotonic());
     const base = change?.base;
-    if (base !== undefined) known.baseId = base?.id;
-    // Of one that is not in memory, cursors have not changed; all of them are right against whatever positions.
-    if (group === undefined && known.baseId === UNKNOWN_BASE) known.named = decodePlaces(known.places);
-    const { owed, memberIds } = known;
-    const named = change?.cursors ?? known.named;
-    if (isComplete) known.named = named;
-    const value = encodeGroup({ named, owed, memberIds });
-    return this.#track(this.#options.records.write(filter, { group: value, cursors: base?.encode() }), known);
+    if (base !== undefined) state.baseId = base?.id;
+    // An inactive group with an unknown base writes every cursor as an override, which is valid against any base.
+    if (group === undefined && state.baseId === UNKNOWN_BASE) state.named = decodePlaces(state.places);
+    const { owed: unacknowledged, memberIds } = state;
+    const overrides = change?.cursors ?? state.named;
+    if (writeAll) state.named = overrides;
+    const value = encodeGroup({ named: overrides, owed: unacknowledged, memberIds });
+    return this.#track(this.#options.records.write(filter, { group: value, cursors: base?.encode() }), state);
   }
 
-  #track(write: Promise<undefined | Refused>, known: Known): Promise<undefined | Refused> {
+  #track(write: Promise<undefined | Refused>, state: GroupState): Promise<undefined | Refused> {
     const { log } = this.#options.hub;
-    const tracked = write.then((refused) => {
+    const tracked = write.then((failure) => {
       this.#writes.delete(tracked);
-      if (refused === undefined) return undefined;
-      // An old place means messages that come again, and nothing else.
-      log.error('mqtt-shared-not-stored', refused);
-      known.baseId = UNKNOWN_BASE;
+      if (failure === undefined) return undefined;
+      // A stale cursor only causes redelivery.
+      log.error('mqtt-shared-not-stored', failure);
+      state.baseId = UNKNOWN_BASE;
       for (const group of this.#groups.values()) group.changes?.forgetBase();
-      return refused;
+      return failure;
     });
     this.#writes.add(tracked);
     return tracked;
   }
 }
 
-function takeChange(changes: CursorChanges, isComplete: boolean, nowMs: number): CursorChange {
-  return changes.take(isComplete || changes.isOlderThan(nowMs, COMPLETE_INTERVAL_MS), nowMs);
+function takeChange(changes: CursorChanges, writeAll: boolean, nowMs: number): CursorChange {
+  return changes.take(writeAll || changes.isOlderThan(nowMs, FULL_WRITE_INTERVAL_MS), nowMs);
 }
 
 function endOf({ topicId, partition, highWatermark }: Partition): Place {
   return { topicId, partition, offset: highWatermark };
 }
 
-/** A group sends nothing itself. */
-const NOWHERE = { writableLength: 0, write: () => true, cork: () => undefined, uncork: () => undefined };
+/** A group has no socket of its own. */
+const NULL_SINK = { writableLength: 0, write: () => true, cork: () => undefined, uncork: () => undefined };
 const NO_BUFFERS = new OutputBuffers();
 const NO_QUEUE = new FlushQueue(() => undefined);

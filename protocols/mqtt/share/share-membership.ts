@@ -1,8 +1,8 @@
-// The shared subscriptions of one connected client: in which groups it is, and which of the messages on their way to it are
-// a group's, to be sent to another when it goes.
+// A connected client's shared groups, and the in-flight messages that return to those groups if it leaves.
+import type { SharedPart } from '../session/session.ts';
 import type { Place } from '../state-records/log-positions.ts';
 
-/** The group's side of it; see share-group.ts. */
+/** Implemented by share-group.ts. */
 export interface LendingGroup {
   memberHasRoom(): void;
   acknowledged(): void;
@@ -13,18 +13,18 @@ export interface Lease {
   readonly place: Place;
 }
 
-export class SharedMembership {
+export class SharedMembership implements SharedPart {
   readonly groups = new Map<string, LendingGroup>();
-  /** By packet identifier: messages at QoS 1 that the client has not acknowledged. */
+  /** Unacknowledged QoS 1 messages by packet ID. */
   readonly leases = new Map<number, Lease>();
   readonly #onLeft: (membership: SharedMembership) => void;
 
-  /** @param onLeft the client is gone, with leases that are still to be given to others. */
+  /** @param onLeft called on disconnect, to return the leases to their groups. */
   constructor(onLeft: (membership: SharedMembership) => void) {
     this.#onLeft = onLeft;
   }
 
-  /** The exchange of a packet identifier has ended, however it did [MQTT-4.8.2-6]. */
+  /** Ends a lease on any acknowledgement, including a negative one [MQTT-4.8.2-6]. */
   freed(packetId: number): void {
     const lease = this.leases.get(packetId);
     if (lease === undefined) return;
@@ -40,14 +40,14 @@ export class SharedMembership {
     this.#onLeft(this);
   }
 
-  /** Takes back what a group has lent. */
+  /** Removes a group's leases and returns their positions. */
   takeBack(group: LendingGroup): Place[] {
-    const places: Place[] = [];
+    const positions: Place[] = [];
     for (const [packetId, lease] of this.leases) {
       if (lease.group !== group) continue;
       this.leases.delete(packetId);
-      places.push(lease.place);
+      positions.push(lease.place);
     }
-    return places;
+    return positions;
   }
 }

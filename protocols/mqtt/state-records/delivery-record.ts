@@ -1,11 +1,11 @@
-// Where a session is in the log, in two records of `__mqtt_sessions`. `b` has a cursor for every partition, and is written now
-// and then; `c` has those that are elsewhere by now, and what is on its way to the client, and is written all the time. What
-// both say at once is one batch.
+// A session's delivery state in `__mqtt_sessions`. The base record `b` has a cursor per partition and is written
+// rarely. The delivery record `c` has cursor overrides and in-flight messages. Changes to both are written in one
+// batch.
 //
-//   b: version = 1; name of the positions it was made of (position-snapshot.ts); places
-//   c: version = 2; 1 with subscriptions, else 0; with them places; last packet identifier; topic ids; exchanges
+//   b: version = 1; snapshot ID (position-snapshot.ts); positions
+//   c: version = 2; has-subscriptions flag; positions if set; last packet ID; topic IDs; in-flight messages
 //
-// Version 1 of `c` says the same and had no `b`: all of its cursors are named.
+// Version 1 of `c` has the same layout but no base, so it lists every cursor.
 import { openRecord, type Place, readList, readPlaces, skipPlaces, writePlaces } from './log-positions.ts';
 import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
@@ -13,41 +13,39 @@ const CURSORS_VERSION = 1;
 const DELIVERY_VERSION = 2;
 
 export interface StoredCursors {
-  /** Of the positions: the same ones have the same, in whatever session's record. */
+  /** The snapshot ID. Equal IDs mean equal positions, across all sessions. */
   readonly id: string;
   readonly places: readonly Place[];
 }
 
 export interface StoredDelivery {
   /**
-   * Next offset to send, per partition, of those that differ from the record of cursors. Undefined while the session has no
-   * subscription; else a partition that neither names was made later, and all of it is news.
+   * Next offsets that differ from the base; undefined if the session has no subscriptions. A partition in neither
+   * record is delivered from its beginning.
    */
   readonly cursors: readonly Place[] | undefined;
   readonly lastPacketId: number;
-  /** In the order in which they were sent first. */
+  /** In original send order. */
   readonly exchanges: readonly StoredExchange[];
 }
 
 export type Awaited = 'puback' | 'pubrec' | 'pubcomp';
 
-/** A message on its way to the client. */
 export interface StoredExchange extends Place {
   readonly packetId: number;
   readonly awaited: Awaited;
-  /** Its RETAIN flag, which is not told by its record. */
+  /** The RETAIN flag as sent, which cannot be derived from the record. */
   readonly retain: boolean;
 }
 
-export function encodeCursors({ id, places }: StoredCursors): Buffer {
+export function encodeCursors({ id, places: positions }: StoredCursors): Buffer {
   const writer = new RecordWriter();
   writer.byte(CURSORS_VERSION);
   writer.topicId(id);
-  writePlaces(writer, places);
+  writePlaces(writer, positions);
   return writer.finish();
 }
 
-/** @throws RecordUnreadable */
 export function decodeCursors(value: Buffer): StoredCursors {
   const { parser } = openRecord(value, CURSORS_VERSION);
   return { id: parser.topicId(), places: readPlaces(parser) };
@@ -69,14 +67,14 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   for (const { packetId, awaited, retain, topicId, partition, offset } of delivery.exchanges) {
     writer.integer(packetId);
     writer.byte(AWAITED.indexOf(awaited) | (retain ? 4 : 0));
-    writer.integer(indexOf.get(topicId) as number); // made of the same list
+    writer.integer(indexOf.get(topicId) as number);
     writer.integer(partition);
     writer.integer(offset);
   }
   return writer.finish();
 }
 
-/** How many are on their way, without their being made: cursors, of which there may be thousands, are stepped over. */
+/** Counts the in-flight messages without allocating them or the cursors. */
 export function countExchanges(value: Buffer): number {
   const { parser } = openRecord(value, DELIVERY_VERSION);
   if (parser.byte() !== 0) skipPlaces(parser);
@@ -90,14 +88,15 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
   const cursors = parser.byte() === 0 ? undefined : readPlaces(parser);
   const lastPacketId = parser.integer();
   const topicIds = readList(parser, 1, () => parser.topicId());
-  const exchanges = readList(parser, 5, () => {
+  const inFlight = readList(parser, 5, () => {
     const packetId = parser.integer();
     const bits = parser.byte();
     const awaited = AWAITED[bits & 3];
     const retain = (bits & 4) !== 0;
     const topicId = topicIds[parser.integer()];
-    if (awaited === undefined || topicId === undefined) throw new RecordUnreadable('no such exchange');
+    if (awaited === undefined || topicId === undefined)
+      throw new RecordUnreadable('State record has an invalid in-flight message');
     return { packetId, awaited, retain, topicId, partition: parser.integer(), offset: parser.integer() };
   });
-  return { cursors, lastPacketId, exchanges };
+  return { cursors, lastPacketId, exchanges: inFlight };
 }

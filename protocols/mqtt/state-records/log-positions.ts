@@ -1,40 +1,32 @@
-// Places in the log, as records name them: behind each topic id, its partitions and their offsets. Every record begins with
-// the version of its own layout.
+// Encodes lists of log positions, grouped by topic ID.
 import { RecordParser, RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
-/** A topic that is deleted and made again has another id. */
+/** A topic-partition and offset. The topic ID distinguishes a recreated topic from its predecessor. */
 export interface Place {
   readonly topicId: string;
   readonly partition: number;
   readonly offset: number;
 }
 
-/** Of records that are places and nothing else. */
+/** Version of records that contain only positions. */
 const VERSION = 1;
 
-export function keyOf({
-  topicId,
-  partition,
-}: {
-  readonly topicId: string;
-  readonly partition: number;
-}): string {
+export function keyOf({ topicId, partition }: Omit<Place, 'offset'>): string {
   return `${partition}/${topicId}`;
 }
 
-export function encodePlaces(places: readonly Place[]): Buffer {
+export function encodePlaces(positions: readonly Place[]): Buffer {
   const writer = new RecordWriter();
   writer.byte(VERSION);
-  writePlaces(writer, places);
+  writePlaces(writer, positions);
   return writer.finish();
 }
 
-/** @throws RecordUnreadable */
 export function decodePlaces(value: Buffer): Place[] {
   return readPlaces(openRecord(value, VERSION).parser);
 }
 
-/** @throws RecordUnreadable when it was written by a later version */
+/** Reads the version byte that starts every state record. Throws if the version is unsupported. */
 export function openRecord(
   value: Buffer,
   versionMax: number,
@@ -42,23 +34,25 @@ export function openRecord(
   const parser = new RecordParser(value);
   const version = parser.byte();
   if (version === 0 || version > versionMax) {
-    throw new RecordUnreadable(`it has version ${version}; versions up to ${versionMax} are understood`);
+    throw new RecordUnreadable(
+      `State record has version ${version}; supported versions are 1 to ${versionMax}`,
+    );
   }
   return { version, parser };
 }
 
-export function writePlaces(writer: RecordWriter, places: readonly Place[]): void {
+export function writePlaces(writer: RecordWriter, positions: readonly Place[]): void {
   const byTopic = new Map<string, Place[]>();
-  for (const place of places) {
-    const ofTopic = byTopic.get(place.topicId);
-    if (ofTopic) ofTopic.push(place);
-    else byTopic.set(place.topicId, [place]);
+  for (const position of positions) {
+    const topicPositions = byTopic.get(position.topicId);
+    if (topicPositions) topicPositions.push(position);
+    else byTopic.set(position.topicId, [position]);
   }
   writer.integer(byTopic.size);
-  for (const [topicId, ofTopic] of byTopic) {
+  for (const [topicId, topicPositions] of byTopic) {
     writer.topicId(topicId);
-    writer.integer(ofTopic.length);
-    for (const { partition, offset } of ofTopic) {
+    writer.integer(topicPositions.length);
+    for (const { partition, offset } of topicPositions) {
       writer.integer(partition);
       writer.integer(offset);
     }
@@ -83,9 +77,9 @@ export function readList<Item>(parser: RecordParser, itemBytesMin: number, readI
   return Array.from({ length: parser.count(itemBytesMin) }, readItem);
 }
 
-/** Those of `base`, but for the partitions that `changed` names. */
+/** Returns `base` with the positions in `changed` added or replaced. */
 export function mergePlaces(base: readonly Place[], changed: readonly Place[]): Place[] {
-  const merged = new Map(base.map((place) => [keyOf(place), place]));
-  for (const place of changed) merged.set(keyOf(place), place);
+  const merged = new Map(base.map((position) => [keyOf(position), position]));
+  for (const position of changed) merged.set(keyOf(position), position);
   return [...merged.values()];
 }

@@ -1,14 +1,13 @@
-// Where the dispatchers stood at one moment, for all sessions that write their cursors about then: a session that is live has
-// the same ones as any other, so its record says which moment it means, and what is different.
+// A snapshot of all dispatcher positions. Live sessions have the same cursors, so they share it as their base.
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { encodeCursors } from './delivery-record.ts';
 import type { Place } from './log-positions.ts';
 
-/** Positions that have moved are taken anew after so long … */
+/** A snapshot is replaced at this age if any position has moved. */
 const AGE_MAX_MS = 10_000;
-/** … and when many of them have, after so long already. */
+/** A snapshot is replaced at this age if more than MOVED_FRACTION of the positions have moved. */
 const AGE_MIN_MS = 1000;
-const MANY = 1 / 8;
+const MOVED_FRACTION = 1 / 8;
 
 export class PositionSnapshot {
   readonly id: string;
@@ -26,32 +25,30 @@ export class PositionSnapshot {
     return this.#offsets.size;
   }
 
-  /** 0 of a partition that came later. */
+  /** Returns 0 for a partition created after the snapshot. */
   offsetOf(source: LogSource): number {
     return this.#offsets.get(source) ?? 0;
   }
 
-  /** The record's value, made once. */
   encode(): Buffer {
     if (this.#encoded === undefined) {
-      const places = [...this.#offsets].map(([source, offset]) => placeOf(source, offset));
-      this.#encoded = encodeCursors({ id: this.id, places });
+      const positions = [...this.#offsets].map(([source, offset]) => placeOf(source, offset));
+      this.#encoded = encodeCursors({ id: this.id, places: positions });
     }
     return this.#encoded;
   }
 }
 
 export class PositionSnapshots {
-  /** The newest. */
   latest: PositionSnapshot | undefined;
   readonly #newId: () => string;
 
-  /** @param newId never gives the same one twice, whichever process asks. */
+  /** @param newId must return IDs that are unique across restarts. */
   constructor(newId: () => string) {
     this.#newId = newId;
   }
 
-  /** One that is not old, as far as it matters. */
+  /** Returns the latest snapshot, replacing it first if it is outdated. */
   current(sources: ReadonlyMap<unknown, LogSource>, nowMs: number): PositionSnapshot {
     if (this.latest === undefined || this.#isOutdated(this.latest, sources, nowMs)) {
       this.latest = new PositionSnapshot(this.#newId(), nowMs, sources.values());
@@ -59,7 +56,6 @@ export class PositionSnapshots {
     return this.latest;
   }
 
-  /** Its dispatchers are gone. */
   forget(): void {
     this.latest = undefined;
   }
@@ -67,10 +63,10 @@ export class PositionSnapshots {
   #isOutdated(latest: PositionSnapshot, sources: ReadonlyMap<unknown, LogSource>, nowMs: number): boolean {
     const ageMs = nowMs - latest.takenMs;
     if (ageMs < AGE_MIN_MS) return false;
-    // Of topics that are gone nothing is held on to.
+    // Deleted partitions count as moved, so that references to them are dropped.
     let moved = Math.max(0, latest.size - sources.size);
     for (const source of sources.values()) if (source.position !== latest.offsetOf(source)) moved++;
-    return moved > 0 && (ageMs >= AGE_MAX_MS || moved > sources.size * MANY);
+    return moved > 0 && (ageMs >= AGE_MAX_MS || moved > sources.size * MOVED_FRACTION);
   }
 }
 

@@ -1,8 +1,7 @@
-// The bytes that stored records are made of: integers of variable length (LEB128, up to 2^53), and strings and byte strings
-// behind their length. Readers check every length against what is there: a record that is not understood is refused
-// whole, by `RecordUnreadable`.
+// Encoding primitives for state records: LEB128 integers, and length-prefixed strings and bytes. Reads are
+// bounds-checked.
 
-/** A record of the state table that is not what it should be: of a later version, or damaged. */
+/** A state record is corrupt or has an unsupported version. */
 export class RecordUnreadable extends Error {
   readonly code = 'record-unreadable';
 
@@ -12,24 +11,22 @@ export class RecordUnreadable extends Error {
   }
 }
 
-const FIRST_BYTES = 128;
+const INITIAL_BYTES = 128;
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
 const UUID_BYTES = 16;
-/** Digits of a uuid before each of its dashes. */
-const UUID_GROUP_ENDS = [8, 12, 16, 20] as const;
 
 export class RecordWriter {
-  #bytes = Buffer.allocUnsafe(FIRST_BYTES);
+  #bytes = Buffer.allocUnsafe(INITIAL_BYTES);
   #length = 0;
 
   byte(value: number): void {
-    this.#room(1);
+    this.#reserve(1);
     this.#bytes[this.#length++] = value;
   }
 
   /** From 0 to 2^53 − 1. */
   integer(value: number): void {
-    this.#room(8);
+    this.#reserve(8);
     let rest = value;
     while (rest >= 0x80) {
       this.#bytes[this.#length++] = (rest % 0x80) | 0x80;
@@ -40,7 +37,7 @@ export class RecordWriter {
 
   bytes(value: Uint8Array): void {
     this.integer(value.length);
-    this.#room(value.length);
+    this.#reserve(value.length);
     this.#bytes.set(value, this.#length);
     this.#length += value.length;
   }
@@ -49,23 +46,23 @@ export class RecordWriter {
     this.bytes(Buffer.from(value, 'utf8'));
   }
 
-  /** A uuid in its 16 bytes behind a length of 0; any other name as a string. */
+  /** Writes a UUID as a zero length and 16 bytes, and any other ID as a string. */
   topicId(value: string): void {
     if (!UUID.test(value)) {
       this.string(value);
       return;
     }
     this.integer(0);
-    this.#room(UUID_BYTES);
+    this.#reserve(UUID_BYTES);
     this.#length += this.#bytes.write(value.replaceAll('-', ''), this.#length, 'hex');
   }
 
-  /** The bytes so far; the writer is not used again. */
+  /** Returns the encoded bytes. The writer must not be used afterwards. */
   finish(): Buffer {
     return this.#bytes.subarray(0, this.#length);
   }
 
-  #room(bytes: number): void {
+  #reserve(bytes: number): void {
     if (this.#length + bytes <= this.#bytes.length) return;
     const grown = Buffer.allocUnsafe((this.#length + bytes) * 2);
     grown.set(this.#bytes.subarray(0, this.#length), 0);
@@ -87,7 +84,7 @@ export class RecordParser {
 
   byte(): number {
     const value = this.#bytes[this.#at];
-    if (value === undefined) throw new RecordUnreadable('it ends too early');
+    if (value === undefined) throw new RecordUnreadable('State record is truncated');
     this.#at++;
     return value;
   }
@@ -101,17 +98,18 @@ export class RecordParser {
       if (byte < 0x80) return value;
       factor *= 0x80;
     }
-    throw new RecordUnreadable('an integer of more than 8 bytes');
+    throw new RecordUnreadable('State record has an integer longer than 8 bytes');
   }
 
-  /** How many items follow, each of at least so many bytes: no more than fit what is left. */
+  /** Reads an item count and checks that so many items can fit in the remaining bytes. */
   count(itemBytesMin: number): number {
     const count = this.integer();
-    if (count * itemBytesMin > this.remaining) throw new RecordUnreadable(`${count} items do not fit`);
+    if (count * itemBytesMin > this.remaining)
+      throw new RecordUnreadable(`State record is too short for ${count} items`);
     return count;
   }
 
-  /** A view of the record's own bytes. */
+  /** Returns a view, not a copy. */
   bytes(): Buffer {
     return this.#slice(this.count(1));
   }
@@ -124,18 +122,11 @@ export class RecordParser {
     const length = this.count(1);
     if (length > 0) return this.#slice(length).toString('utf8');
     const digits = this.#slice(UUID_BYTES).toString('hex');
-    const [first, second, third, fourth] = UUID_GROUP_ENDS;
-    return [
-      digits.slice(0, first),
-      digits.slice(first, second),
-      digits.slice(second, third),
-      digits.slice(third, fourth),
-      digits.slice(fourth),
-    ].join('-');
+    return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
   }
 
   #slice(length: number): Buffer {
-    if (length > this.remaining) throw new RecordUnreadable('it ends too early');
+    if (length > this.remaining) throw new RecordUnreadable('State record is truncated');
     this.#at += length;
     return this.#bytes.subarray(this.#at - length, this.#at);
   }

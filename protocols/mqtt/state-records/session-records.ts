@@ -1,15 +1,13 @@
-// What is written to `__mqtt_sessions`. A key is one byte that names its kind, then the client identifier (UTF-8); a value
-// begins with its version. All records of a client lie in the partition of its identifier, and what changes together is
-// written as one batch.
+// Record formats of `__mqtt_sessions`. A key is a kind byte followed by the UTF-8 client ID; a value starts with its
+// version. A client's records share one partition, so related changes are written as one atomic batch.
 //
-//   s  the session: its number, expiry, when its connection ended, will
-//   u  some of its subscriptions; which is said by two bytes behind the kind
-//   b  a cursor per partition
-//   c  delivery: cursors that differ from those, packet identifiers on their way to the client, in the order they were sent
-//   r  QoS 2 publishes of the client that it has not released, and up to where of each partition that list is complete
-//   q  (of a topic, not of a client) from where on its logs are searched for QoS 2 publishes after a crash
-//
-// This is `s` and `r`; see subscription-record.ts, delivery-record.ts and log-positions.ts.
+//   s  session: number, expiry interval, disconnect time, will
+//   u  a chunk of subscriptions (subscription-record.ts)
+//   b  base cursors (delivery-record.ts)
+//   c  cursor overrides and in-flight messages (delivery-record.ts)
+//   r  inbound QoS 2 publishes awaiting PUBREL, and the offsets up to which that list is complete
+//   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
+//   g, h  shared groups, keyed by filter (share-record.ts)
 import type { Principal } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { Place } from './log-positions.ts';
@@ -21,7 +19,6 @@ import { qosOf, readSubscription } from './subscription-record.ts';
 
 export const SESSIONS_TOPIC = '__mqtt_sessions';
 
-/** First byte of a key. `g` and `h` are shared subscriptions', see share/share-record.ts. */
 export const RECORD_KIND = {
   SESSION: 0x73,
   SUBSCRIPTIONS: 0x75,
@@ -34,14 +31,14 @@ export const RECORD_KIND = {
 } as const;
 export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 
-/** Version 1 has the subscriptions in it, and does not say whose a will is. */
+/** Version 1 embeds the subscriptions and has no will principal. */
 const SESSION_VERSION = 2;
 const RECEIVED_VERSION = 1;
 /** Session Expiry Interval of a session that never expires (section 3.1.2.11.2). */
 export const NEVER_EXPIRES = 0xffff_ffff;
 
 export interface StoredSession {
-  /** Tells the sessions that a client identifier has had one after another apart; below 2^48. */
+  /** Distinguishes successive sessions of one client ID. Less than 2^48. */
   readonly sessionNumber: number;
   readonly expirySeconds: number;
   /** Milliseconds since the epoch; −1 while its client is connected. */
@@ -54,15 +51,15 @@ export interface StoredWill {
   readonly payload: Buffer;
   readonly qos: QoS;
   readonly retain: boolean;
-  /** The will properties as CONNECT had them, without their length. */
+  /** The encoded will properties from CONNECT, without the length prefix. */
   readonly properties: Buffer;
   readonly delaySeconds: number;
-  /** Who may publish it; undefined = version 1 did not say. */
+  /** The principal that publishes the will; undefined in version 1. */
   readonly principal: Principal | undefined;
 }
 
 export interface StoredReceived {
-  /** In these partitions, publishes of the session below `offset` are known: released, or in `publishes`. */
+  /** Every publish of the session below these positions has been released or is listed in `publishes`. */
   readonly known: readonly Place[];
   readonly publishes: readonly ReceivedPublish[];
 }
@@ -70,8 +67,6 @@ export interface StoredReceived {
 export interface ReceivedPublish extends Place {
   readonly packetId: number;
 }
-
-// ------------------------------------------------------------------------------------------------------- keys
 
 export function recordKey(kind: RecordKind, id: string): Buffer {
   const key = Buffer.allocUnsafe(1 + Buffer.byteLength(id));
@@ -83,8 +78,6 @@ export function recordKey(kind: RecordKind, id: string): Buffer {
 export function idOfKey(key: Buffer): string {
   return key.toString('utf8', 1);
 }
-
-// ---------------------------------------------------------------------------------------------------- session
 
 const FLAG = { WILL: 1, CONNECTED: 2 } as const;
 
@@ -100,12 +93,11 @@ export function encodeSession(session: StoredSession): Buffer {
   return writer.finish();
 }
 
-/** The beginning of {@link encodeSession}. */
 type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disconnectedAtMs'> & {
   readonly hasWill: boolean;
 };
 
-/** Subscriptions of a record of version 1 are there to be written as what they are now; else undefined. */
+/** `subscriptions` is defined only for version 1 records, which embed them. */
 export function decodeSession(value: Buffer): {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[] | undefined;
@@ -155,8 +147,6 @@ function readPrincipal(parser: RecordParser): Principal | undefined {
   const remoteAddress = parser.string();
   return name === '' ? undefined : { name, listener, remoteAddress };
 }
-
-// --------------------------------------------------------------------------------------------------- received
 
 export function encodeReceived(received: StoredReceived): Buffer {
   const writer = new RecordWriter();

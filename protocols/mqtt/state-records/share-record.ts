@@ -1,12 +1,9 @@
-// What `__mqtt_sessions` holds of a shared subscription. The keys are `g` and `h`, then the whole filter, `$share/group/filter`.
+// Shared group records in `__mqtt_sessions`. A key is `g` or `h`, followed by the full `$share/group/filter`.
 //
-//   g: version = 2
-//      cursors that are not as in `h`
-//      places of messages that are owed: lent to a member, or left by one, and acknowledged by nobody
-//      client identifiers of the sessions that are members and outlive their connections
-//   h: a cursor per partition, now and then, as sessions have it; see ./delivery-record.ts
+//   g: version = 2; cursor overrides; positions of unacknowledged messages; client IDs of persistent members
+//   h: base cursors, in the format of delivery-record.ts
 //
-// Version 1 has all cursors in `g`; the first that was written had nothing of what is owed either.
+// Version 1 lists every cursor in `g`, and its earliest form has no unacknowledged messages.
 import type { Refused } from '../../port/index.ts';
 import type { StoredCursors } from './delivery-record.ts';
 import { decodeCursors } from './delivery-record.ts';
@@ -17,7 +14,7 @@ import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
 const VERSION = 2;
 
-/** The values of the two records of a group. */
+/** The values of a group's `g` and `h` records. */
 export interface GroupValues {
   readonly group: Buffer | undefined;
   readonly cursors: Buffer | undefined;
@@ -35,22 +32,22 @@ export interface GroupRecord {
 }
 
 export interface StoredGroup extends GroupRecord {
-  /** All of them, wherever they are written. */
+  /** The base merged with the overrides. */
   readonly cursors: readonly Place[];
   readonly base: StoredCursors | undefined;
 }
 
-export function encodeGroup({ named, owed, memberIds }: GroupRecord): Buffer {
+export function encodeGroup({ named: overrides, owed: unacknowledged, memberIds }: GroupRecord): Buffer {
   const writer = new RecordWriter();
   writer.byte(VERSION);
-  writer.bytes(encodePlaces(named));
-  writer.bytes(encodePlaces(owed));
+  writer.bytes(encodePlaces(overrides));
+  writer.bytes(encodePlaces(unacknowledged));
   writer.integer(memberIds.size);
   for (const clientId of memberIds) writer.string(clientId);
   return writer.finish();
 }
 
-/** @param cursors the value of `h`, if there is one. @throws RecordUnreadable */
+/** @param cursors the value of the `h` record, if any. */
 export function decodeGroup(value: Buffer, cursors: Buffer | undefined): StoredGroup {
   const group = readGroup(value);
   const base = cursors === undefined ? undefined : decodeCursors(cursors);
@@ -59,29 +56,30 @@ export function decodeGroup(value: Buffer, cursors: Buffer | undefined): StoredG
 
 function readGroup(value: Buffer): GroupRecord {
   const { version, parser } = openRecord(value, VERSION);
-  const named = decodePlaces(parser.bytes());
-  if (version > 1) return { named, owed: decodePlaces(parser.bytes()), memberIds: readMembers(parser) };
+  const overrides = decodePlaces(parser.bytes());
+  if (version > 1)
+    return { named: overrides, owed: decodePlaces(parser.bytes()), memberIds: readMembers(parser) };
   try {
-    return { named, owed: decodePlaces(parser.bytes()), memberIds: readMembers(parser) };
+    return { named: overrides, owed: decodePlaces(parser.bytes()), memberIds: readMembers(parser) };
   } catch (error) {
     if (!(error instanceof RecordUnreadable)) throw error;
   }
-  const { parser: again } = openRecord(value, VERSION);
-  again.bytes();
-  return { named, owed: [], memberIds: readMembers(again) };
+  const { parser: legacy } = openRecord(value, VERSION);
+  legacy.bytes();
+  return { named: overrides, owed: [], memberIds: readMembers(legacy) };
 }
 
 function readMembers(parser: RecordParser): Set<string> {
   const memberIds = new Set<string>();
   for (let rest = parser.count(1); rest > 0; rest--) memberIds.add(parser.string());
-  if (parser.remaining > 0) throw new RecordUnreadable('it goes on behind its end');
+  if (parser.remaining > 0) throw new RecordUnreadable('Shared group record has trailing bytes');
   return memberIds;
 }
 
-/** Records of groups; see sessions/session-store.ts. */
+/** Storage for group records; see persistence/session-store.ts. */
 export interface GroupRecords {
-  /** What there was at the start; given away once. */
+  /** Returns the records loaded at startup. Later calls return nothing. */
   take(): Iterable<readonly [filter: string, values: GroupValues]>;
-  /** null removes one, undefined leaves it. Never rejects. */
+  /** `null` deletes a record and `undefined` leaves it unchanged. Never rejects. */
   write(filter: string, changes: GroupChanges): Promise<undefined | Refused>;
 }

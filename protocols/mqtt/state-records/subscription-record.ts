@@ -1,9 +1,7 @@
-// A record of `__mqtt_sessions` that holds some of a session's subscriptions: so many and no more, so that one which comes or
-// goes writes those that share its record with it, and not all. Key: `u`, the record's number in two bytes, then the client
-// identifier.
+// One chunk of a session's subscriptions in `__mqtt_sessions`; see persistence/subscription-chunks.ts.
 //
-//   version = 1
-//   each subscription: filter, QoS and options, identifier, where it begins
+//   key: `u`; two-byte chunk number; client ID
+//   value: version = 1; count; per subscription: filter, QoS and option bits, identifier, start positions
 import type { QoS } from '../packets/publish.ts';
 import type { Place } from './log-positions.ts';
 import { openRecord, readList, readPlaces, writePlaces } from './log-positions.ts';
@@ -17,19 +15,18 @@ export interface StoredSubscription {
   readonly qos: QoS;
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
-  /** 0 = none. */
+  /** Subscription Identifier; 0 if absent. */
   readonly identifier: number;
   /** Retained messages of the filter have not all been sent. */
   readonly isRetainedPending?: boolean;
-  /** Where it begins, in partitions in which the session's cursor may be before that. */
+  /** The subscription's first offset in partitions where the session's cursor may be earlier. */
   readonly starts: readonly Place[];
 }
 
-/** Of the two bytes behind a key's kind. */
+/** Chunk numbers are two bytes. */
 export const SUBSCRIPTION_RECORDS_MAX = 0x1_0000;
 const KEY_HEAD_BYTES = 3;
 
-/** @param kind first byte of the key. */
 export function subscriptionsKey(kind: number, number: number, clientId: string): Buffer {
   const key = Buffer.allocUnsafe(KEY_HEAD_BYTES + Buffer.byteLength(clientId));
   key[0] = kind;
@@ -39,7 +36,7 @@ export function subscriptionsKey(kind: number, number: number, clientId: string)
 }
 
 export function placeOfSubscriptionsKey(key: Buffer): { readonly number: number; readonly clientId: string } {
-  if (key.length < KEY_HEAD_BYTES) throw new RecordUnreadable('its key ends too early');
+  if (key.length < KEY_HEAD_BYTES) throw new RecordUnreadable('Subscription record key is truncated');
   return { number: key.readUInt16BE(1), clientId: key.toString('utf8', KEY_HEAD_BYTES) };
 }
 
@@ -51,13 +48,11 @@ export function encodeSubscriptions(subscriptions: readonly StoredSubscription[]
   return writer.finish();
 }
 
-/** @throws RecordUnreadable */
 export function decodeSubscriptions(value: Buffer): StoredSubscription[] {
   const { parser } = openRecord(value, VERSION);
   return readList(parser, 4, () => readSubscription(parser));
 }
 
-/** How many there are, without their being made. @throws RecordUnreadable */
 export function countSubscriptions(value: Buffer): number {
   return openRecord(value, VERSION).parser.count(4);
 }
@@ -88,6 +83,6 @@ export function readSubscription(parser: RecordParser): StoredSubscription {
 
 export function qosOf(bits: number): QoS {
   const qos = bits & 3;
-  if (qos === 3) throw new RecordUnreadable('QoS 3');
-  return qos as QoS; // 0 to 2
+  if (qos === 3) throw new RecordUnreadable('State record has invalid QoS 3');
+  return qos as QoS;
 }

@@ -1,5 +1,5 @@
-// Who gets a message, and how: the subscriptions that match its topic, merged to one delivery per client
-// [MQTT-3.3.4-2], and remembered until a subscription changes.
+// Merges the subscriptions matching a topic into one delivery per client [MQTT-3.3.4-2], and caches the result until a
+// subscription changes.
 import { ByteKeyedCache } from '../byte-keyed-cache.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
@@ -8,12 +8,14 @@ import type { Subscription, SubscriptionTree } from './subscription-tree.ts';
 
 export interface Delivery<Subscriber> {
   readonly subscriber: Subscriber;
-  /** Highest of the subscriptions that match. */
+  /** The highest QoS of the matching subscriptions. */
   readonly qos: QoS;
   readonly retainAsPublished: boolean;
-  /** Of all subscriptions that match and have one [MQTT-3.3.4-3] [MQTT-3.3.4-4]. */
+  /** Subscription Identifiers of all matching subscriptions [MQTT-3.3.4-3] [MQTT-3.3.4-4]. */
   readonly identifiers: readonly number[];
-  /** What the client's own messages get: null = nothing, undefined = the same as those of others [MQTT-3.8.3-3]. */
+  /**
+   * Override for the client's own publishes under No Local [MQTT-3.8.3-3]: null skips them; undefined is no override.
+   */
   readonly own: Delivery<Subscriber> | null | undefined;
 }
 
@@ -22,52 +24,52 @@ export interface Match<Subscriber> {
   readonly key: Buffer;
   readonly seed: number;
   readonly topic: string;
-  /** The topic name behind its two bytes of length, as PUBLISH has it. */
+  /** The topic name with its two-byte length prefix. */
   readonly encodedTopic: Buffer;
   readonly deliveries: readonly Delivery<Subscriber>[];
-  /** False: a mapping rule keeps the topic from subscribers. */
+  /** False if the mapping rule has `direction = "in"`. */
   readonly delivers: boolean;
-  /** A mapping rule says that nothing is retained, whoever asks for it. */
+  /** True if the mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
-  /** Of records that MQTT did not write. */
+  /** QoS of records that were not published over MQTT. */
   readonly foreignQos: QoS;
-  /** Of the tree when this was found. */
+  /** The subscription tree's version at the time of the match. */
   readonly version: number;
-  /** The same deliveries by subscriber, made when first asked for. */
+  /** Lazily built index of `deliveries`. */
   bySubscriber: Map<Subscriber, Delivery<Subscriber>> | undefined;
 }
 
-/** If no mapping rule says otherwise. */
+/** QoS of records not published over MQTT, unless a mapping rule sets one. */
 export const FOREIGN_QOS = 1;
 const SLOTS = 16_384;
 const TOPIC_BYTES_MAX = 512;
-/** Deliveries that all remembered matches hold together, before they are forgotten. */
-const REMEMBERED_MAX = 1_000_000;
+/** The cache is cleared after this many deliveries have been added. */
+const CACHED_DELIVERIES_MAX = 1_000_000;
 
 export class Matches<Subscriber> {
   readonly #tree: SubscriptionTree<Subscription<Subscriber>>;
   readonly #cache = new ByteKeyedCache<Match<Subscriber>>(SLOTS, TOPIC_BYTES_MAX);
   readonly #mappings: Mappings;
-  #remembered = 0;
+  #cachedDeliveries = 0;
 
   constructor(tree: SubscriptionTree<Subscription<Subscriber>>, mappings: Mappings = NO_MAPPINGS) {
     this.#tree = tree;
     this.#mappings = mappings;
-    mappings.onReplaced(() => this.#forget());
+    mappings.onReplaced(() => this.#clearCache());
   }
 
-  /** Undefined when it is not remembered: then the topic has to be decoded for {@link find}. */
+  /** Returns the cached match, or undefined if the caller must use {@link find}. */
   recall(bytes: Uint8Array, start: number, end: number): Match<Subscriber> | undefined {
     const match = this.#cache.get(bytes, start, end, 0);
     return match !== undefined && this.isCurrent(match) ? match : undefined;
   }
 
-  /** Nobody has subscribed or unsubscribed since it was found. */
+  /** Whether the subscriptions are unchanged since the match. */
   isCurrent(match: Match<Subscriber>): boolean {
     return match.version === this.#tree.version;
   }
 
-  /** @param bytes a topic name: valid, and not empty. */
+  /** Computes and caches the match for a valid topic name. */
   find(bytes: Uint8Array, start: number, end: number): Match<Subscriber> {
     const encodedTopic = Buffer.allocUnsafe(2 + end - start);
     encodedTopic.writeUInt16BE(end - start, 0);
@@ -88,19 +90,19 @@ export class Matches<Subscriber> {
       version: this.#tree.version,
       bySubscriber: undefined,
     };
-    this.#remember(match);
+    this.#addToCache(match);
     return match;
   }
 
-  #remember(match: Match<Subscriber>): void {
-    this.#remembered += 1 + match.deliveries.length;
-    if (this.#remembered > REMEMBERED_MAX) this.#forget();
+  #addToCache(match: Match<Subscriber>): void {
+    this.#cachedDeliveries += 1 + match.deliveries.length;
+    if (this.#cachedDeliveries > CACHED_DELIVERIES_MAX) this.#clearCache();
     this.#cache.set(match);
   }
 
-  #forget(): void {
+  #clearCache(): void {
     this.#cache.clear();
-    this.#remembered = 0;
+    this.#cachedDeliveries = 0;
   }
 }
 
@@ -112,7 +114,7 @@ export function deliveryOf<Subscriber>(
   return match.bySubscriber.get(subscriber);
 }
 
-/** One delivery per subscriber, in the order in which subscribers first come. */
+/** Returns one delivery per subscriber, in order of first appearance. */
 export function mergeSubscriptions<Subscriber>(
   subscriptions: readonly Subscription<Subscriber>[],
 ): Delivery<Subscriber>[] {
@@ -123,11 +125,11 @@ export function mergeSubscriptions<Subscriber>(
     if (others) others.push(subscription);
     else bySubscriber.set(subscription.subscriber, [subscription]);
   }
-  return [...bySubscriber].map(([subscriber, own]) => {
-    const foreign = own.filter((subscription) => !subscription.noLocal);
-    const all = mergeOf(subscriber, own);
-    if (foreign.length === own.length) return all;
-    return { ...all, own: foreign.length === 0 ? null : mergeOf(subscriber, foreign) };
+  return [...bySubscriber].map(([subscriber, matching]) => {
+    const allowingLocal = matching.filter((subscription) => !subscription.noLocal);
+    const all = mergeOf(subscriber, matching);
+    if (allowingLocal.length === matching.length) return all;
+    return { ...all, own: allowingLocal.length === 0 ? null : mergeOf(subscriber, allowingLocal) };
   });
 }
 

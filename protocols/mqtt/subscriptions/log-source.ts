@@ -1,41 +1,41 @@
-// A partition as the delivering side sees it, and where a session is in it.
+// Delivery's view of a partition and of a session's position in it.
 import type { Partition } from '../../port/index.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
 
 export interface LogSource {
   readonly partition: Partition;
   readonly name: KafkaTopicName;
-  /** Offset of the next record that goes to live sessions; all before it have been dealt with. */
+  /** Offset of the next record to dispatch to live sessions. */
   readonly position: number;
-  /** The topic is gone, or nobody is subscribed to anything. */
+  /** The topic was deleted, or there are no subscriptions. */
   readonly closed: boolean;
 }
 
-/** Where a session is behind the live stream of a partition; see catch-up.ts. */
+/** A session's position in the partitions where it lags behind live delivery; see delivery/catch-up.ts. */
 export interface Lag {
   covers(source: LogSource): boolean;
-  /** Next offset to send of a partition that is behind. */
+  /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
   begin(source: LogSource, offset: number): void;
-  /** As `begin`, of a session that may be further already: history has been asked for. */
+  /** Moves the cursor back for a replay. */
   rewind(source: LogSource, offset: number): void;
-  /** As `begin`, of a session whose client has been away; nothing is sent before {@link start}. */
+  /** Restores an offline session's cursor. Nothing is sent until {@link start}. */
   beginMissed(source: LogSource, offset: number): void;
   start(): void;
-  /** Partitions that are behind, and the next offset of each; not those of which history has been asked for. */
+  /** The lagging partitions and their next offsets, excluding replays. */
   behind(): readonly (readonly [LogSource, number])[];
-  /** @returns false when it is there already, or was sent back for history meanwhile. */
+  /** Advances the cursor. Returns false if it is already there or a replay has started. */
   skipTo(source: LogSource, offset: number): boolean;
   /** The session can take messages again. */
   resume(): void;
   close(): void;
 }
 
-/** Where a message that is sent lies in the log. Looked at before `deliver` returns, and not kept. */
+/** A message's log position. Valid only until `deliver` returns. */
 export interface Origin {
   readonly source: { readonly topicId: string; readonly partition: number };
   readonly sourceOffset: number;
-  /** Where it is read, of what is delivered in the order of its log. */
+  /** Set for messages delivered in log order; absent for retained messages. */
   readonly logSource?: LogSource | undefined;
 }
 

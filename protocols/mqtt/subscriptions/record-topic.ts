@@ -1,6 +1,5 @@
-// Which MQTT topic a record belongs to, and with it who gets it. In order: the topic it was published to, the header
-// `mqtt.topic`, what a mapping rule makes of topic and key, a key that continues the Kafka topic's name as a topic, that
-// name itself.
+// Determines a record's MQTT topic and subscribers. In order of precedence: the topic it was published to, the
+// `mqtt.topic` header, a reverse mapping rule, a key that starts with `<Kafka topic>/`, and the Kafka topic name.
 import type { RecordCursor } from '../../port/index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
@@ -29,7 +28,6 @@ export class RecordTopics<Subscriber> {
     return this.#mappings.nameOf(kafkaTopic);
   }
 
-  /** How far those read who follow a Kafka topic. */
   visibilityOf(kafkaTopic: string): 'lastStable' | 'highWatermark' {
     return this.#mappings.visibilityOf(kafkaTopic);
   }
@@ -46,7 +44,6 @@ export class RecordTopics<Subscriber> {
     );
   }
 
-  /** Nobody has subscribed or unsubscribed since it was found. */
   isCurrent(match: Match<Subscriber>): boolean {
     return this.#matches.isCurrent(match);
   }
@@ -65,8 +62,11 @@ export class RecordTopics<Subscriber> {
     return undefined;
   }
 
-  #fromRules({ bytes, keyStart, keyEnd }: RecordCursor, wayBack: WayBack): Match<Subscriber> | undefined {
-    const topic = this.#mappings.mqttTopicOf(wayBack, bytes, keyStart, keyEnd);
+  #fromRules(
+    { bytes, keyStart, keyEnd }: RecordCursor,
+    reverseMapping: WayBack,
+  ): Match<Subscriber> | undefined {
+    const topic = this.#mappings.mqttTopicOf(reverseMapping, bytes, keyStart, keyEnd);
     return topic === undefined ? undefined : this.#untrusted(topic, 0, topic.length);
   }
 
@@ -84,10 +84,10 @@ export class RecordTopics<Subscriber> {
     return this.#matches.recall(bytes, start, end) ?? this.#matches.find(bytes, start, end);
   }
 
-  /** Undefined when the bytes are no topic name that a client might have published to. */
+  /** Returns undefined if the bytes are not a publishable topic name. */
   #untrusted(bytes: Buffer, start: number, end: number): Match<Subscriber> | undefined {
-    const known = this.#matches.recall(bytes, start, end);
-    if (known) return known;
+    const cached = this.#matches.recall(bytes, start, end);
+    if (cached) return cached;
     return this.#isTopic(bytes, start, end) ? this.#matches.find(bytes, start, end) : undefined;
   }
 
@@ -96,7 +96,7 @@ export class RecordTopics<Subscriber> {
   }
 }
 
-/** Whether bytes that a record holds are a topic name that a client might have published to. */
+/** Whether the bytes are a topic name that a client could publish to. */
 export function mayNameTopic(bytes: Buffer, start: number, end: number, levelsMax: number): boolean {
   if (end - start > TOPIC_BYTES_MAX || !isMqttUtf8(bytes, start, end, 'refused')) return false;
   const topic = bytes.toString('utf8', start, end);

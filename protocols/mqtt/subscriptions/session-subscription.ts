@@ -1,7 +1,7 @@
-// When a subscription begins, and what it matches, looked at one by one: for sessions that read the log themselves.
+// Tests a single subscription against a record, without the subscription tree.
 import type { LogSource } from './log-source.ts';
 
-/** Whether a record is not older than a subscription. */
+/** Whether the subscription starts at or before `offset`. */
 export function hasBegun(
   subscription: { readonly starts: ReadonlyMap<LogSource, number> },
   source: LogSource,
@@ -11,7 +11,7 @@ export function hasBegun(
   return start === undefined || offset >= start;
 }
 
-/** The rule of section 4.7 for one filter; all filters at once are in subscription-tree.ts. */
+/** Topic matching as defined in section 4.7. */
 export function matchesFilter(filter: string, topic: string): boolean {
   const filterLevels = filter.split('/');
   const topicLevels = topic.split('/');

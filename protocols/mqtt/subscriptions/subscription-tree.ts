@@ -1,7 +1,5 @@
-// All subscriptions, found by topic name: a tree whose edges are the levels of filters (section 4.7). Matching is a walk
-// with a list instead of recursion; a topic of n levels meets at most as many nodes as filters share its shape.
-// Most nodes have one child, or none, and nobody subscribed: they are small. Memory and time that filters take are
-// counted, since clients choose both.
+// A trie of all subscriptions, keyed by filter level (section 4.7). `+` and `#` are stored as ordinary levels. Memory
+// use and matching steps are counted, because clients control both.
 
 import type { QoS } from '../packets/publish.ts';
 import { levelCount } from '../topic-filter.ts';
@@ -12,27 +10,27 @@ export interface Subscription<Subscriber> {
   readonly qos: QoS;
   readonly noLocal: boolean;
   readonly retainAsPublished: boolean;
-  /** 0 = none. */
+  /** Subscription Identifier; 0 if absent. */
   readonly identifier: number;
 }
 
 interface Node<Item> {
   readonly parent: Node<Item> | undefined;
   readonly level: string;
-  /** The one level below, while there is one; `+` and `#` are levels like others, under their own names. */
+  /** The only child, which avoids a Map for most nodes. */
   child: Node<Item> | undefined;
-  /** Instead of `child`, once there have been more. */
+  /** Replaces `child` once there are several children. */
   children: Map<string, Node<Item>> | undefined;
   /** Subscriptions whose filter ends here, one per subscriber [MQTT-3.8.4-3]; never empty. */
   subscriptions: Map<unknown, Item> | undefined;
 }
 
-/** What a node takes, about, as measured. */
+/** Measured approximate memory per node. */
 const NODE_BYTES = 128;
-/** What a subscription takes beside its filter, with all that its session keeps of it. */
+/** Approximate memory per subscription, including session state but not the filter text. */
 const SUBSCRIPTION_BYTES = 512;
 
-/** What a filter takes at most in {@link SubscriptionTree.heldBytes}: no level of it is there yet. */
+/** Upper bound on how much a filter adds to {@link SubscriptionTree.heldBytes}. */
 export function subscriptionBytesMax(filter: string): number {
   return SUBSCRIPTION_BYTES + filter.length + NODE_BYTES * levelCount(filter);
 }
@@ -48,22 +46,22 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     return this.#size;
   }
 
-  /** Changes with every change of what matches. */
+  /** Incremented on every change. */
   get version(): number {
     return this.#version;
   }
 
-  /** Memory that the subscriptions take, about. */
+  /** Estimated memory used by all subscriptions. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
 
-  /** How much matching there has been: nodes looked at, and subscriptions found. */
+  /** Cumulative matching work: nodes visited plus subscriptions found. */
   get steps(): number {
     return this.#steps;
   }
 
-  /** Replaces what the same subscriber had under the same filter, and returns it. */
+  /** Adds a subscription. Returns the one it replaces, if any. */
   set(subscription: Item): Item | undefined {
     let node = this.#root;
     for (const level of subscription.filter.split('/')) {
@@ -86,7 +84,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     return previous;
   }
 
-  /** Undefined when there was none. */
+  /** Returns the removed subscription, if any. */
   delete(filter: string, subscriber: Item['subscriber']): Item | undefined {
     let node: Node<Item> | undefined = this.#root;
     for (const level of filter.split('/')) {
@@ -103,15 +101,15 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     return previous;
   }
 
-  /** Every subscription whose filter matches, in no order. */
+  /** Returns all matching subscriptions, in no particular order. */
   match(topic: string): Item[] {
     const found: Item[] = [];
-    const take = (node: Node<Item> | undefined) => {
+    const collect = (node: Node<Item> | undefined) => {
       if (node?.subscriptions)
         for (const subscription of node.subscriptions.values()) found.push(subscription);
     };
     const levels = topic.split('/');
-    // [MQTT-4.7.2-1]: a wildcard in front does not see topics of the server's own.
+    // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
     const hidden = topic.startsWith('$');
     let nodes: Node<Item>[] = [this.#root];
     for (let depth = 0; depth < levels.length && nodes.length > 0; depth++) {
@@ -124,14 +122,14 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
         if (!wildcards) continue;
         const plus = childOf(node, '+');
         if (plus) next.push(plus);
-        take(childOf(node, '#'));
+        collect(childOf(node, '#'));
       }
       nodes = next;
     }
     for (const node of nodes) {
-      take(node);
+      collect(node);
       // `a/#` matches `a` too (section 4.7.1.2).
-      take(childOf(node, '#'));
+      collect(childOf(node, '#'));
     }
     this.#steps += nodes.length + found.length;
     return found;
@@ -161,7 +159,7 @@ function addChild<Item>(node: Node<Item>, child: Node<Item>): void {
   }
 }
 
-/** Removes nodes that hold nothing any more, from the leaf up. @returns how many */
+/** Removes empty nodes from the leaf up and returns their count. */
 function prune<Item>(leaf: Node<Item>): number {
   let removed = 0;
   let node = leaf;

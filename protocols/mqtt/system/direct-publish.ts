@@ -1,5 +1,4 @@
-// A message that no PUBLISH of a connection brings, on its way to the log: a will, or what an operator publishes. It goes
-// where a client's would go, under the same rules.
+// Publishes a will or an admin API message, with the same routing, access rules and limits as a client's PUBLISH.
 import type { Hub, Partition, Principal, Published, Refused } from '../../port/index.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { Route, Routes } from '../publish/routes.ts';
@@ -14,7 +13,6 @@ export interface DirectTarget {
   readonly retained: RetainedMessages;
 }
 
-/** Whose message it is. */
 export interface Author {
   readonly clientId: string;
   readonly principal: Principal;
@@ -23,7 +21,7 @@ export interface Author {
 export interface DirectRefusal {
   readonly reasonCode: number;
   readonly message: string;
-  /** What MQTT has one reason code for, and others tell apart. */
+  /** Distinguishes an oversized message from other causes of Quota exceeded. */
   readonly isTooLarge?: boolean;
 }
 
@@ -31,17 +29,17 @@ export interface DirectlyPublished {
   readonly reasonCode?: undefined;
   readonly partition: Partition;
   readonly offset: number;
-  /** Resolves when the log has it, or never will. Never rejects. */
+  /** Resolves when the log write has succeeded or failed. Never rejects. */
   readonly stored: Promise<Published | Refused>;
-  /** The same of the retained message that it is to be; of any other as `stored`. */
+  /** Like `stored`, but also waits for the retained table if the message is retained. */
   readonly settled: Promise<Published | Refused>;
 }
 
 type Outcome = DirectlyPublished | DirectRefusal;
 
 /**
- * At once, unless the Kafka topic has to be made first: so messages keep the order of the calls.
- * @throws MqttError when no client may send such a topic name.
+ * Appends synchronously, preserving call order, unless the Kafka topic has to be created first.
+ * @throws MqttError if the topic name is invalid.
  */
 export function publishDirectly(
   target: DirectTarget,
@@ -50,14 +48,17 @@ export function publishDirectly(
 ): Outcome | Promise<Outcome> {
   const { hub } = target;
   const route = routeOf(target, author, message.topic);
-  if (route.refusal !== 0) return refusal(route.refusal, `nobody publishes to ${message.topic}`);
+  if (route.refusal !== 0) return rejection(route.refusal, `Publishing to "${message.topic}" is not allowed`);
   if (!hub.access.allows(author.principal, 'write', 'topic', route.kafkaTopic)) {
-    return refusal(REASON.NOT_AUTHORIZED, `${author.principal.name} may not write to ${route.kafkaTopic}`);
+    return rejection(
+      REASON.NOT_AUTHORIZED,
+      `${author.principal.name} is not authorized to write to topic "${route.kafkaTopic}"`,
+    );
   }
   const partition = route.partition();
   if (partition !== undefined) return publishTo(target, author, message, route, partition);
-  return partitionOf(hub, route, author).then((made) =>
-    'reasonCode' in made ? made : publishTo(target, author, message, route, made),
+  return partitionOf(hub, route, author).then((result) =>
+    'reasonCode' in result ? result : publishTo(target, author, message, route, result),
   );
 }
 
@@ -70,25 +71,21 @@ function publishTo(
 ): Outcome {
   const { payload, bytes } = message;
   if (bytes.length + payload.length > route.messageBytesMax) {
-    const why = `larger than max.message.bytes of ${route.kafkaTopic}`;
-    return { ...refusal(REFUSAL_REASON['too-large'], why), isTooLarge: true };
+    const reason = `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`;
+    return { ...rejection(REFUSAL_REASON['too-large'], reason), isTooLarge: true };
   }
   const record = recordOf(hub, author, message, route);
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
     return { partition, offset: record.offset, stored, settled: stored };
   }
-  const retainRefusal = retained.refusalOf(
-    message.topic,
-    bytes.length + payload.length,
-    payload.length === 0,
-  );
-  if (retainRefusal !== 0) return refusal(retainRefusal, 'beyond a limit of retained messages');
+  const reasonCode = retained.refusalOf(message.topic, bytes.length + payload.length, payload.length === 0);
+  if (reasonCode !== 0) return rejection(reasonCode, 'Retained message limit exceeded');
   const appended = retained.append(message.topic, partition, record.fill);
   return { partition, offset: record.offset, stored: appended.stored, settled: appended.retained };
 }
 
-function refusal(reasonCode: number, message: string): DirectRefusal {
+function rejection(reasonCode: number, message: string): DirectRefusal {
   return { reasonCode, message };
 }
 
@@ -100,11 +97,13 @@ function routeOf({ routes }: DirectTarget, { clientId }: Author, name: string): 
 
 async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Partition | DirectRefusal> {
   if (!hub.access.allows(author.principal, 'create', 'topic', route.kafkaTopic)) {
-    return refusal(REASON.NOT_AUTHORIZED, `${route.kafkaTopic} does not exist`);
+    return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
-  const made = await hub.topics.ensure(route.kafkaTopic);
-  if ('error' in made) return refusal(REFUSAL_REASON[made.error], made.message);
-  return route.partition() ?? refusal(REFUSAL_REASON['unknown-topic'], `${route.kafkaTopic} is gone`);
+  const result = await hub.topics.ensure(route.kafkaTopic);
+  if ('error' in result) return rejection(REFUSAL_REASON[result.error], result.message);
+  return (
+    route.partition() ?? rejection(REFUSAL_REASON['unknown-topic'], `Topic "${route.kafkaTopic}" was deleted`)
+  );
 }
 
 function recordOf(hub: Hub, author: Author, message: WillPacket, route: Route): RecordFill {
@@ -120,7 +119,6 @@ function recordOf(hub: Hub, author: Author, message: WillPacket, route: Route): 
     {
       topic: route.key,
       clientId: Buffer.from(author.clientId),
-      // There is no packet identifier: the server publishes it once.
       qos: message.qos,
       retain: message.retain && !route.ignoresRetain,
       packetId: 0,

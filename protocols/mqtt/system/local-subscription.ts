@@ -9,7 +9,7 @@ import { FROM_PROPERTY } from '../replay.ts';
 const MQTT_5 = { protocolVersion: 5 } as const;
 const FILTER_BYTES_MAX = 65_535;
 
-const REFUSALS: Readonly<Record<number, SubscriptionRefused['refused']>> = {
+const ERROR_BY_REASON: Readonly<Record<number, SubscriptionRefused['refused']>> = {
   [REASON.NOT_AUTHORIZED]: 'forbidden',
   [REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED]: 'forbidden',
   [REASON.QUOTA_EXCEEDED]: 'limit',
@@ -40,7 +40,7 @@ export async function subscribeLocally(
   const code = reply?.cmd === 'suback' ? Number(reply.granted[0]) : REASON.UNSPECIFIED_ERROR;
   if (!isFailure(code)) return { messages: client.messages(), close: () => client.close() };
   client.close();
-  return { refused: REFUSALS[code] ?? 'invalid', message: reasonOf(reply) };
+  return { refused: ERROR_BY_REASON[code] ?? 'invalid', message: reasonOf(reply) };
 }
 
 class LocalClient {

@@ -1,5 +1,4 @@
-// How fast counters rise, a minute, as Mosquitto says it under `$SYS/broker/load/…`: averages of the last 1, 5 and 15
-// minutes in which what is older counts for exponentially less, as with the load of a Unix system.
+// Per-minute rates for `$SYS/broker/load/…`, as in Mosquitto: exponential moving averages over 1, 5 and 15 minutes.
 
 const MINUTE_MS = 60_000;
 const WINDOWS_MINUTES = [1, 5, 15] as const;
@@ -7,7 +6,7 @@ const WINDOWS_MINUTES = [1, 5, 15] as const;
 interface Load {
   readonly read: () => number;
   last: number;
-  /** One per window, a minute. */
+  /** One per-minute rate for each window. */
   readonly averages: number[];
 }
 
@@ -15,7 +14,7 @@ export class LoadAverages {
   readonly #loads = new Map<string, Load>();
   #updatedMs: number;
 
-  /** @param nowMs of a clock that never goes back. */
+  /** @param nowMs monotonic time. */
   constructor(counts: Readonly<Record<string, () => number>>, nowMs: number) {
     this.#updatedMs = nowMs;
     for (const [name, read] of Object.entries(counts)) {
@@ -29,16 +28,16 @@ export class LoadAverages {
     this.#updatedMs = nowMs;
     for (const load of this.#loads.values()) {
       const current = load.read();
-      const aMinute = (current - load.last) / minutes;
+      const perMinute = (current - load.last) / minutes;
       load.last = current;
       for (const [index, window] of WINDOWS_MINUTES.entries()) {
-        const before = load.averages[index]!; // one per window
-        load.averages[index] = aMinute + Math.exp(-minutes / window) * (before - aMinute);
+        const before = load.averages[index]!;
+        load.averages[index] = perMinute + Math.exp(-minutes / window) * (before - perMinute);
       }
     }
   }
 
-  /** By `<name>/<window>min`. */
+  /** Yields one entry per average, named `<name>/<window>min`. */
   *values(): Iterable<readonly [name: string, read: () => string]> {
     for (const [name, { averages }] of this.#loads) {
       for (const [index, window] of WINDOWS_MINUTES.entries()) {

@@ -1,5 +1,5 @@
-// `$SYS/broker/…`: what the front end counts, as messages under the names that Mosquitto has for them. They come from
-// here and never from the log; nobody can publish to them, and a wildcard in front does not match them (section 4.7.2).
+// Publishes broker statistics under Mosquitto's `$SYS/broker/…` topic names. They are generated here and never stored.
+// Clients cannot publish to them, and a leading wildcard does not match them (section 4.7.2).
 import type { Clock, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { messagesDropped, packetsReceived, packetsSent } from '../counters.ts';
@@ -12,18 +12,16 @@ import { LoadAverages } from './sys-load.ts';
 
 const ROOT = '$SYS/broker/';
 
-/** What is not counted but looked at. */
 export interface SysSources {
   readonly clock: Clock;
   readonly counters: MqttCounters;
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly connected: () => number;
-  /** Sessions that outlive their connections, of clients that are connected or not. */
+  /** The number of persistent sessions, connected or offline. */
   readonly sessions: () => number;
   readonly retained: () => number;
-  /** Bytes that sockets were given. */
   readonly bytesSent: () => number;
-  /** 0 = there are no such topics. Looked at anew each time. */
+  /** 0 disables the topics. Read on every use, because it can be reconfigured. */
   readonly intervalMs: number;
 }
 
@@ -31,8 +29,8 @@ export class SysTopics {
   readonly #sources: SysSources;
   readonly #message = new MessageView();
   readonly #values: ReadonlyMap<string, () => number | string>;
-  /** What was told last, by topic: only what has changed is told again. */
-  readonly #told = new Map<string, string>();
+  /** The last value published per topic. Unchanged values are not published again. */
+  readonly #lastValues = new Map<string, string>();
   readonly #startedMs: number;
   readonly #loads: LoadAverages;
   #connectedMax = 0;
@@ -46,13 +44,12 @@ export class SysTopics {
     this.#schedule();
   }
 
-  /** What is waited for is waited for anew. */
   intervalChanged(): void {
     this.#timer?.cancel();
     this.#schedule();
   }
 
-  /** A subscription gets what there is at once, as it gets retained messages. */
+  /** Sends the current values to new subscriptions, like retained messages. */
   greet(session: Session, requests: readonly RetainedRequest[]): void {
     if (this.#sources.intervalMs === 0) return;
     for (const { filter, identifier } of requests) {
@@ -61,8 +58,8 @@ export class SysTopics {
       for (const [topic, value] of this.#values) {
         if (!matchesFilter(filter, topic)) continue;
         this.#compose(topic, String(value()), true);
-        const form = { qos: 0, retainAsPublished: true, identifiers, own: undefined } as const;
-        session.deliver(this.#message, { subscriber: session, ...form });
+        const options = { qos: 0, retainAsPublished: true, identifiers, own: undefined } as const;
+        session.deliver(this.#message, { subscriber: session, ...options });
       }
     }
   }
@@ -74,22 +71,22 @@ export class SysTopics {
   #schedule(): void {
     if (this.#sources.intervalMs === 0) return;
     this.#timer = this.#sources.clock.setTimer(this.#sources.intervalMs, () => {
-      this.#tell();
+      this.#publishChanges();
       this.#schedule();
     });
   }
 
-  #tell(): void {
+  #publishChanges(): void {
     this.#noteConnected();
     this.#loads.update(this.#sources.clock.monotonic());
     for (const [topic, read] of this.#values) {
       const value = String(read());
-      if (this.#told.get(topic) === value) continue;
-      this.#told.set(topic, value);
+      if (this.#lastValues.get(topic) === value) continue;
+      this.#lastValues.set(topic, value);
       const deliveries = mergeSubscriptions<Session>(this.#sources.tree.match(topic));
       if (deliveries.length === 0) continue;
       this.#compose(topic, value, true);
-      // A slow client loses some: the next ones say more.
+      // A slow client may miss an update at QoS 0. Later updates supersede it.
       for (const delivery of deliveries) delivery.subscriber.deliver(this.#message, { ...delivery, qos: 0 });
     }
   }

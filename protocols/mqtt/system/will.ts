@@ -1,6 +1,5 @@
-// Wills (section 3.1.2.5): published when a connection ends and its client has not said goodbye; where a Will Delay Interval
-// says so, when that has passed and nobody has come back, or when the session ends, whatever is first (section 3.1.3.2.2).
-// Of those that wait sessions/sessions.ts decides when it is; here they are published.
+// Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
+// its delay elapses or its session ends (section 3.1.3.2.2); persistence/sessions.ts schedules those.
 import type { Principal } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
@@ -18,34 +17,29 @@ export interface WillTarget extends DirectTarget {
   readonly hooks: Hooks;
 }
 
-/** A client that is not connected is still who it was. */
-export function absentAuthor(clientId: string, { principal = NOBODY }: StoredWill): Author {
+export function absentAuthor(clientId: string, { principal = ANONYMOUS }: StoredWill): Author {
   return { clientId, principal };
 }
 
-/** Records of before wills said whose they are. */
-const NOBODY: Principal = { name: 'ANONYMOUS', listener: '', remoteAddress: '' };
+/** The principal for version 1 session records, which store none. */
+const ANONYMOUS: Principal = { name: 'ANONYMOUS', listener: '', remoteAddress: '' };
 
-/** A will that was stored with its session. */
 export function willPacketOf({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
   const properties = new MessageProperties();
   properties.read(bytes, 0, bytes.length, PLACE.WILL);
   return { topic, payload, qos, retain, bytes, properties };
 }
 
-/** The wills that are on their way to the log: nobody else waits for them. */
+/** Publishes wills and tracks their writes, so that shutdown can wait for them. */
 export class Wills {
   readonly #target: WillTarget;
-  readonly #underWay = new Set<Promise<void>>();
+  readonly #pending = new Set<Promise<void>>();
 
   constructor(target: WillTarget) {
     this.#target = target;
   }
 
-  /**
-   * Publishes now what does not wait; what does, comes later by what is written of the session.
-   * @param will undefined = there is none, or the client said goodbye
-   */
+  /** Publishes the will now, unless it is delayed. `will` is undefined after a normal DISCONNECT. */
   connectionEnded(session: Session, will: WillPacket | undefined): Promise<void> | undefined {
     const { durable } = session;
     const delaySeconds = Math.min(will?.properties.willDelaySeconds ?? 0, durable?.expirySeconds ?? 0);
@@ -54,35 +48,38 @@ export class Wills {
     return will && this.publish(session, will);
   }
 
-  /** Resolves when the log has it, or never will. Never rejects. */
+  /** Resolves when the will has been stored or has failed. Never rejects. */
   publish(author: Author, will: WillPacket): Promise<void> {
     const { hub, counters } = this.#target;
-    const lost = (why: object) => {
+    const reportFailure = (details: object) => {
       counters.publishesRefused++;
-      hub.log.warn('mqtt-will-refused', { clientId: author.clientId, ...why });
+      hub.log.warn('mqtt-will-refused', { clientId: author.clientId, ...details });
     };
     const work = publishWill(this.#target, author, will)
       .then(
         (reasonCode) => {
-          if (isFailure(reasonCode)) lost({ reasonCode });
+          if (isFailure(reasonCode)) reportFailure({ reasonCode });
         },
-        (error: unknown) => lost({ error }),
+        (error: unknown) => reportFailure({ error }),
       )
-      .finally(() => this.#underWay.delete(work));
-    this.#underWay.add(work);
+      .finally(() => this.#pending.delete(work));
+    this.#pending.add(work);
     return work;
   }
 
   async settled(): Promise<void> {
-    await Promise.all(this.#underWay);
+    await Promise.all(this.#pending);
   }
 }
 
-/** @returns why it was not stored, as a reason code; SUCCESS when it was. */
+/** Returns the outcome as a reason code. */
 async function publishWill(target: WillTarget, author: Author, will: WillPacket): Promise<number> {
   const { topic, qos, retain } = will;
-  const verdict = target.hooks.authorizePublish?.({ ...author, ...author.principal }, { topic, qos, retain });
-  if (verdict !== undefined) return verdict;
+  const reasonCode = target.hooks.authorizePublish?.(
+    { ...author, ...author.principal },
+    { topic, qos, retain },
+  );
+  if (reasonCode !== undefined) return reasonCode;
   const direct = await publishDirectly(target, author, will);
   if (direct.reasonCode !== undefined) return direct.reasonCode;
   const stored = await direct.stored;
