@@ -1,5 +1,4 @@
-// The admin API before a real hub on a real store, with real groups; what a hub cannot be brought to quickly (transactions
-// that hang, names that nobody may see) is put in front of it.
+// Starts the admin API on a real hub, store and group coordinator. Transactions and access rules can be stubbed.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -20,7 +19,7 @@ export interface Answer {
   readonly status: number;
   readonly headers: Headers;
   readonly text: string;
-  /** Parsed, when it is JSON. */
+  /** The parsed body of a JSON response. */
   readonly body: unknown;
 }
 
@@ -30,7 +29,7 @@ export interface Call {
   /** Sent as JSON, unless it is text or bytes. */
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Of an answer that does not end by itself: it is left after so many events. */
+  /** Closes an event stream after this many events. */
   readonly events?: number;
 }
 
@@ -42,9 +41,9 @@ export interface AdminFixture {
   call(call: Call | string): Promise<Answer>;
   /** Appends records to a partition, and waits until they are on disk. */
   append(topic: string, partition: number, records: readonly FixtureRecord[]): Promise<void>;
-  /** Commits offsets of a group as a client without members does: so the group is there. */
+  /** Commits an offset without joining, which creates the group. */
   commit(groupId: string, topic: string, partition: number, offset: number): Promise<void>;
-  /** Lets a member join the group and be subscribed to the topic. */
+  /** Adds a group member that subscribes to the topic. */
   join(groupId: string, topic: string): Promise<void>;
   close(): Promise<void>;
 }
@@ -58,12 +57,12 @@ export interface FixtureRecord {
 }
 
 export interface AdminFixtureOptions {
-  /** More of the configuration file. */
+  /** Appended to the configuration file. */
   readonly toml?: string;
-  /** Names that nobody may do anything with. */
+  /** Resource names to which all access is denied. */
   readonly hidden?: readonly string[];
   readonly transactions?: readonly TransactionView[];
-  /** Changes what is shown before it is. */
+  /** Wraps the target before the server starts. */
   wrap?(target: AdminTarget): AdminTarget;
 }
 
@@ -74,21 +73,21 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
   const config = sound(text);
   const operations = await openOperations(directory, text);
   let kafka: Awaited<ReturnType<typeof openKafkaContext>> | undefined;
-  const directoryOf = (): GroupDirectory => {
+  const groupAdmin = (): GroupDirectory => {
     if (kafka === undefined) throw new Error('groups are not open yet');
     const { groups, offsets, groupAdministration: administration, hub } = kafka;
     return groupDirectory({ store: groups.store, offsets, administration, topics: hub.topics });
   };
   const broker = await startBroker(config.broker, SILENT, {
     startAdmin: async (target, listeners) => {
-      const shown = overlaid<AdminTarget>(target, {
-        hub: () => hiding(target.hub, options.hidden ?? []),
-        groups: directoryOf,
+      const stubbed = overlaid<AdminTarget>(target, {
+        hub: () => denyAccess(target.hub, options.hidden ?? []),
+        groups: groupAdmin,
         ...(options.transactions === undefined
           ? {}
-          : { transactions: () => transactionsOf(options.transactions ?? []) }),
+          : { transactions: () => stubTransactions(options.transactions ?? []) }),
       });
-      const wrapped = options.wrap?.(shown) ?? shown;
+      const wrapped = options.wrap?.(stubbed) ?? stubbed;
       return startAdmin({ target: wrapped, listeners, version: '1.2.3', log: SILENT, operations });
     },
   });
@@ -99,7 +98,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
     url,
     broker,
     hub: broker.hub,
-    groups: directoryOf(),
+    groups: groupAdmin(),
     call: (call) => request(url, typeof call === 'string' ? { path: call } : call),
     append: (topic, partition, records) => appendTo(broker.hub, topic, partition, records),
     commit: async (groupId, topic, partition, offset) => {
@@ -122,7 +121,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
 async function request(url: string, call: Call): Promise<Answer> {
   const { method = 'GET', path, body, headers, events } = call;
   const isPlain = body === undefined || typeof body === 'string' || body instanceof Uint8Array;
-  const answer = await fetch(url + path, {
+  const response = await fetch(url + path, {
     method,
     ...(body === undefined
       ? {}
@@ -130,11 +129,13 @@ async function request(url: string, call: Call): Promise<Answer> {
     headers: { ...(isPlain ? {} : { 'content-type': 'application/json' }), ...headers },
   });
   const text =
-    events === undefined || answer.status !== 200 ? await answer.text() : await firstEvents(answer, events);
-  const isJson = answer.headers.get('content-type')?.startsWith('application/json') === true;
+    events === undefined || response.status !== 200
+      ? await response.text()
+      : await firstEvents(response, events);
+  const isJson = response.headers.get('content-type')?.startsWith('application/json') === true;
   return {
-    status: answer.status,
-    headers: answer.headers,
+    status: response.status,
+    headers: response.headers,
     text,
     body: isJson && text !== '' ? JSON.parse(text) : undefined,
   };
@@ -160,7 +161,7 @@ async function appendTo(
   records: readonly FixtureRecord[],
 ): Promise<void> {
   const handle = hub.topics.partition(topic, partition);
-  if (handle === undefined) throw new Error(`there is no ${topic}-${partition}`);
+  if (handle === undefined) throw new Error(`unknown partition ${topic}-${partition}`);
   const appended = handle.append({ acks: 'flushed' }, (writer) => {
     for (const record of records) {
       const { key = null, value = null, headers = [], attributes = null } = record;
@@ -186,8 +187,8 @@ async function appendTo(
       );
     }
   });
-  const refused = appended.refused ?? (await appended.acknowledged).refused;
-  if (refused !== undefined) throw new Error(`appending to ${topic}-${partition}: ${refused}`);
+  const rejection = appended.refused ?? (await appended.acknowledged).refused;
+  if (rejection !== undefined) throw new Error(`appending to ${topic}-${partition}: ${rejection}`);
 }
 
 async function joinGroup(groups: GroupCoordinator, groupId: string, topic: string): Promise<void> {
@@ -197,7 +198,7 @@ async function joinGroup(groups: GroupCoordinator, groupId: string, topic: strin
     name,
     Buffer.from([0xff, 0xff, 0xff, 0xff]),
   ]);
-  const answer = await groups.join(groupId, {
+  const response = await groups.join(groupId, {
     memberId: '',
     newMemberId: `${groupId}-member`,
     groupInstanceId: null,
@@ -210,11 +211,10 @@ async function joinGroup(groups: GroupCoordinator, groupId: string, topic: strin
     requiresKnownMemberId: false,
     supportsSkippingAssignment: false,
   });
-  if (answer.errorCode !== 0) throw new Error(`joining ${groupId}: ${answer.errorCode}`);
+  if (response.errorCode !== 0) throw new Error(`joining ${groupId}: ${response.errorCode}`);
 }
 
-/** The hub, but for what its access rules say. */
-function hiding(hub: Hub, hidden: readonly string[]): Hub {
+function denyAccess(hub: Hub, hidden: readonly string[]): Hub {
   const access: Hub['access'] = {
     allows: (principal, operation, kind, name) =>
       !hidden.includes(name) && hub.access.allows(principal, operation, kind, name),
@@ -222,22 +222,22 @@ function hiding(hub: Hub, hidden: readonly string[]): Hub {
   return overlaid(hub, { access: () => access });
 }
 
-/** An object with some properties of its own in front of it. */
-export function overlaid<Shown extends object>(
-  behind: Shown,
-  inFront: Readonly<Partial<Record<keyof Shown, () => unknown>>>,
-): Shown {
-  return new Proxy(behind, {
+/** Returns a proxy that overrides some properties of `base`. */
+export function overlaid<Base extends object>(
+  base: Base,
+  overrides: Readonly<Partial<Record<keyof Base, () => unknown>>>,
+): Base {
+  return new Proxy(base, {
     get: (target, name) => {
-      const own = inFront[name as keyof Shown]; // any name may be asked for
-      if (own !== undefined) return own();
+      const override = overrides[name as keyof Base];
+      if (override !== undefined) return override();
       const value: unknown = Reflect.get(target, name, target);
       return typeof value === 'function' ? value.bind(target) : value;
     },
   });
 }
 
-function transactionsOf(transactions: readonly TransactionView[]): AdminTarget['transactions'] {
+function stubTransactions(transactions: readonly TransactionView[]): AdminTarget['transactions'] {
   const get = (id: string) => transactions.find(({ transactionalId }) => transactionalId === id);
   return {
     list: () => transactions,

@@ -1,4 +1,4 @@
-// A hub of plain values behind the port's types, and an admin server on a free port in front of it.
+// Starts the admin API on a fake hub built from plain values.
 import type {
   GroupError,
   GroupOffset,
@@ -24,36 +24,36 @@ interface FakePartition {
   readonly logStart?: number;
   readonly highWatermark?: number;
   readonly logEnd?: number;
-  /** Record timestamps by offset from the log start on. */
+  /** Record timestamps, from the log start offset. */
   readonly timesMs?: readonly number[];
   readonly broken?: boolean;
 }
 
-export function fakePartition(topic: string, partition: number, shape: FakePartition = {}): Partition {
-  const logStart = shape.logStart ?? 0;
-  const timesMs = shape.timesMs ?? [];
-  const highWatermark = shape.highWatermark ?? logStart + timesMs.length;
-  const at = (index: number): TimestampedOffset | undefined => {
-    if (shape.broken) throw new Error('a disk fault with /secret/paths in it');
+export function fakePartition(topic: string, partition: number, options: FakePartition = {}): Partition {
+  const logStart = options.logStart ?? 0;
+  const timesMs = options.timesMs ?? [];
+  const highWatermark = options.highWatermark ?? logStart + timesMs.length;
+  const recordAt = (index: number): TimestampedOffset | undefined => {
+    if (options.broken) throw new Error('a disk fault with /secret/paths in it');
     return index < 0 || index >= timesMs.length
       ? undefined
       : { offset: logStart + index, timestampMs: timesMs[index]!, leaderEpoch: 1 };
   };
-  // A cast: what the admin API never calls is left out.
+  // Omits members that the admin API does not use.
   return {
     topic,
     topicId: `id-of-${topic}`,
     partition,
     leaderEpoch: 1,
     logStartOffset: logStart,
-    logEndOffset: shape.logEnd ?? highWatermark,
+    logEndOffset: options.logEnd ?? highWatermark,
     highWatermark,
     lastStableOffset: highWatermark,
     deleted: false,
     byteSize: 100,
     segmentCount: 2,
-    offsetForTime: async (timestampMs: number) => at(timesMs.findIndex((time) => time >= timestampMs)),
-    offsetOfMaxTimestamp: async () => at(timesMs.indexOf(Math.max(...timesMs))),
+    offsetForTime: async (timestampMs: number) => recordAt(timesMs.findIndex((time) => time >= timestampMs)),
+    offsetOfMaxTimestamp: async () => recordAt(timesMs.indexOf(Math.max(...timesMs))),
   } as Partial<Partition> as Partition;
 }
 
@@ -75,7 +75,7 @@ export interface FakeHub {
   offsets?: Record<string, GroupOffset[]>;
   transactions?: TransactionView[];
   failing?: string[];
-  /** Names that nobody may see. */
+  /** Resource names to which all access is denied. */
   hidden?: string[];
 }
 
@@ -83,17 +83,16 @@ export interface FakeAdmin {
   readonly url: string;
   readonly port: number;
   readonly logged: { readonly event: string; readonly fields: object | undefined }[];
-  /** Status and parsed body. */
   get(path: string, init?: RequestInit): Promise<{ status: number; body: unknown; headers: Headers }>;
-  /** The configuration of its listener is another one. */
+  /** Reconfigures the listener. */
   change(changes: Partial<ListenerConfig>): void;
   close(): Promise<void>;
 }
 
 export async function openFakeAdmin(fake: FakeHub, authorize?: Authorize): Promise<FakeAdmin> {
   const logged: { event: string; fields: object | undefined }[] = [];
-  const note = (event: string, fields?: object) => void logged.push({ event, fields });
-  const log: Log = { debug: note, info: note, warn: note, error: note };
+  const capture = (event: string, fields?: object) => void logged.push({ event, fields });
+  const log: Log = { debug: capture, info: capture, warn: capture, error: capture };
   const listeners: ListenerView[] = [];
   const target: AdminTarget = {
     hub: fakeHub(fake, log),
@@ -141,12 +140,12 @@ export async function openFakeAdmin(fake: FakeHub, authorize?: Authorize): Promi
     port,
     logged,
     get: async (path, init) => {
-      const answer = await fetch(url + path, init);
-      const text = await answer.text();
+      const response = await fetch(url + path, init);
+      const text = await response.text();
       return {
-        status: answer.status,
+        status: response.status,
         body: text === '' ? undefined : JSON.parse(text),
-        headers: answer.headers,
+        headers: response.headers,
       };
     },
     change: (changes) => admin.changeListener({ ...listener, ...changes }),
@@ -160,7 +159,7 @@ async function noGroup(id: string): Promise<GroupError> {
 
 function fakeHub(fake: FakeHub, log: Log): Hub {
   const topics = () => [...(fake.topics ?? [])].sort((left, right) => (left.name < right.name ? -1 : 1));
-  // A cast: what the admin API never calls is left out.
+  // Omits members that the admin API does not use.
   return {
     topics: {
       get: (name: string) => topics().find((topic) => topic.name === name),

@@ -1,4 +1,4 @@
-// A configuration and levels as a hub that was started by a file has, for the admin API to show and change.
+// A reloadable configuration and log levels for admin API tests.
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import type { Operations } from '../../../src/admin/http/operations.ts';
@@ -9,7 +9,7 @@ import { LogLevels } from '../../../src/logging/levels.ts';
 
 const SILENT = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** Nothing is put into effect: what a broker does with it is the broker's. */
+/** Reloads succeed without being applied to a broker. */
 export async function openOperations(directory: string, text: string): Promise<Operations> {
   const file = path.join(directory, 'polylog.toml');
   await writeFile(file, text);

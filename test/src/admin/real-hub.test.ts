@@ -1,4 +1,4 @@
-// The admin API before a real hub on a real store: what it says agrees with what was written.
+// Offset lookups and topic listing against a real store.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -46,8 +46,8 @@ async function append(topic: string, partition: number, timestampsMs: readonly n
 }
 
 async function offsets(topic: string, at: string, partition = 0): Promise<unknown> {
-  const answer = await fetch(`${url}/api/v1/topics/${topic}/offsets?partition=${partition}&at=${at}`);
-  return ((await answer.json()) as { partitions: { at: unknown }[] }).partitions[0]?.at;
+  const response = await fetch(`${url}/api/v1/topics/${topic}/offsets?partition=${partition}&at=${at}`);
+  return ((await response.json()) as { partitions: { at: unknown }[] }).partitions[0]?.at;
 }
 
 it('finds the first record at or after a time, inside a batch and across batches', async () => {
@@ -93,10 +93,10 @@ it('finds the first record at or after a time, inside a batch and across batches
   ]);
 });
 
-it('answers for all partitions of a topic at once', async () => {
+it('returns all partitions in one response', async () => {
   await append('many', 42, [FIRST_MS]);
-  const answer = await fetch(`${url}/api/v1/topics/many/offsets?at=earliest,latest,2026-01-01T00:00:00Z`);
-  const { partitions } = (await answer.json()) as {
+  const response = await fetch(`${url}/api/v1/topics/many/offsets?at=earliest,latest,2026-01-01T00:00:00Z`);
+  const { partitions } = (await response.json()) as {
     partitions: { partition: number; at: { offset: number; reason: string }[] }[];
   };
   expect(partitions).toHaveLength(100);
@@ -107,7 +107,7 @@ it('answers for all partitions of a topic at once', async () => {
   }
 });
 
-it('is ready, and lists what the configuration declared', async () => {
+it('reports readiness and lists declared topics', async () => {
   expect((await fetch(`${url}/health/ready`)).status).toBe(200);
   const { items } = (await (await fetch(`${url}/api/v1/topics`)).json()) as {
     items: { topic: string; partitions: number }[];

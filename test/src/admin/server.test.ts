@@ -1,4 +1,4 @@
-// What holds for every route: health, paging, limits, bad bytes, the access seam, stopping.
+// Behaviour common to all routes: request guards, pagination, limits, authorization and shutdown.
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -22,7 +22,7 @@ async function open(hub: FakeHub = {}): Promise<FakeAdmin> {
   return admin;
 }
 
-/** Sends bytes, gives everything that comes back until the server closes. */
+/** Sends raw bytes and returns everything received until the server closes. */
 async function exchange({ port }: Pick<FakeAdmin, 'port'>, bytes: string): Promise<string> {
   const socket = connect(port, '127.0.0.1');
   await once(socket, 'connect');
@@ -30,11 +30,11 @@ async function exchange({ port }: Pick<FakeAdmin, 'port'>, bytes: string): Promi
   return text(socket);
 }
 
-describe('web pages', () => {
+describe('browser protection', () => {
   const get = (headers: string) => `GET /api/v1/info HTTP/1.1\r\n${headers}Connection: close\r\n\r\n`;
 
   it.each(['127.0.0.1:9640', 'localhost', 'LOCALHOST.:80', '[::1]:9640', '127.8.8.8'])(
-    'a request for %s is one for a loopback listener',
+    'accepts Host %s on a loopback listener',
     async (host) => {
       expect(await exchange(await open(), get(`Host: ${host}\r\n`))).toMatch(/^HTTP\/1.1 200/);
     },
@@ -47,22 +47,22 @@ describe('web pages', () => {
     '192.168.1.1',
     '127.0.0.1.evil.example',
     '',
-  ])('a request for "%s", whose name may have been made to point here, is refused', async (host) => {
-    const answer = await exchange(await open(), get(`Host: ${host}\r\n`));
-    expect(answer).toMatch(/^HTTP\/1.1 421[\s\S]*"code":"misdirected_request"/);
+  ])('rejects Host "%s" to prevent DNS rebinding', async (host) => {
+    const response = await exchange(await open(), get(`Host: ${host}\r\n`));
+    expect(response).toMatch(/^HTTP\/1.1 421[\s\S]*"code":"misdirected_request"/);
   });
 
-  it.each(['/api/v1/info', '/nothing'])('two headers Host are refused, at %s', async (path) => {
+  it.each(['/api/v1/info', '/nothing'])('rejects duplicate Host headers at %s', async (path) => {
     const hosts = 'Host: localhost\r\nhost: localhost\r\n';
-    const answer = await exchange(await open(), `GET ${path} HTTP/1.1\r\n${hosts}\r\n`);
-    expect(answer).toMatch(/^HTTP\/1.1 400[\s\S]*"code":"invalid_request"[\s\S]*"field":"host"/);
+    const response = await exchange(await open(), `GET ${path} HTTP/1.1\r\n${hosts}\r\n`);
+    expect(response).toMatch(/^HTTP\/1.1 400[\s\S]*"code":"invalid_request"[\s\S]*"field":"host"/);
   });
 
-  it('a client without a Host is no browser', async () => {
+  it('accepts a request without Host', async () => {
     expect(await exchange(await open(), 'GET /health/live HTTP/1.0\r\n\r\n')).toMatch(/^HTTP\/1.1 200/);
   });
 
-  it('further names are those of the configuration, by now', async () => {
+  it('applies a reloaded Host allowlist', async () => {
     const { change, ...server } = await open();
     expect(await exchange(server, get('Host: hub.example\r\n'))).toMatch(/ 421 /);
     change({ hosts: ['Hub.example'] });
@@ -70,10 +70,10 @@ describe('web pages', () => {
     expect(await exchange(server, get('Host: localhost\r\n'))).toMatch(/ 200 /);
   });
 
-  it('elsewhere any name is as good, unless it is said which', () => {
+  it('accepts any Host on a non-loopback listener without an allowlist', () => {
     expect(isOwnHost('any.example', { host: '0.0.0.0' })).toBe(true);
-    const named = { host: '0.0.0.0', hosts: ['hub.example'] };
-    const asked = [
+    const restricted = { host: '0.0.0.0', hosts: ['hub.example'] };
+    const checked = [
       'hub.example',
       'hub.example:1',
       '10.0.0.7:9640',
@@ -81,11 +81,11 @@ describe('web pages', () => {
       'localhost',
       'any.example',
     ];
-    expect(asked.map((host) => isOwnHost(host, named))).toEqual([true, true, true, true, true, false]);
+    expect(checked.map((host) => isOwnHost(host, restricted))).toEqual([true, true, true, true, true, false]);
     expect(isOwnHost('10.0.0.7', { host: '10.0.0.8', hosts: [] })).toBe(false);
   });
 
-  it('may change nothing; from elsewhere they may not read either', async () => {
+  it('rejects browser writes and cross-site reads', async () => {
     const server = await open();
     const outcome = async (method: string, headers: string) => {
       const head = `${method} /api/v1/topics HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n`;
@@ -101,7 +101,7 @@ describe('web pages', () => {
 });
 
 describe('health', () => {
-  it('ready: 200; not ready: 503 with what fails, and alive all the same', async () => {
+  it('returns 503 with reasons when not ready, and stays live', async () => {
     const failing: string[] = [];
     const { get } = await open({ failing });
     expect(await get('/health/ready')).toMatchObject({ status: 200, body: { ready: true } });
@@ -119,7 +119,7 @@ describe('health', () => {
 });
 
 describe('info', () => {
-  it('tells version, cluster, uptime and listeners', async () => {
+  it('reports the version, cluster, uptime and listeners', async () => {
     const { get, port } = await open();
     expect((await get('/api/v1/info')).body).toEqual({
       version: '1.2.3',
@@ -145,7 +145,7 @@ describe('topics', () => {
     return { names: items.map(({ topic }) => topic), next };
   };
 
-  it('come page by page, each once, though others come and go between', async () => {
+  it('paginates consistently while topics are created and deleted', async () => {
     const hub = { topics: topics() };
     const server = await open(hub);
     const first = await listed(server, 'limit=2');
@@ -157,17 +157,17 @@ describe('topics', () => {
     expect(third).toEqual({ names: ['gamma'], next: null });
   });
 
-  it('end exactly at a full page', async () => {
+  it('returns no cursor after a full last page', async () => {
     expect(await listed(await open({ topics: topics() }), 'limit=5')).toEqual({ names, next: null });
   });
 
-  it('are found by a part of their name', async () => {
+  it('filters by substring', async () => {
     const server = await open({ topics: topics() });
     expect(await listed(server, 'search=ALPHA&limit=1')).toMatchObject({ names: ['alpha'] });
     expect((await listed(server, 'search=%5Bz')).names).toEqual([]);
   });
 
-  it('say what is internal and how large it is', async () => {
+  it('reports the internal flag and size', async () => {
     const { get } = await open({ topics: topics() });
     const { body } = await get('/api/v1/topics?search=state');
     expect(body).toMatchObject({
@@ -184,7 +184,7 @@ describe('topics', () => {
     });
   });
 
-  it('that the caller may not see are not there', async () => {
+  it('omits unauthorized topics', async () => {
     expect((await listed(await open({ topics: topics(), hidden: ['alpha'] }), '')).names).not.toContain(
       'alpha',
     );
@@ -192,29 +192,29 @@ describe('topics', () => {
 });
 
 describe('limits', () => {
-  it('a body that is too large is refused unread', async () => {
+  it('rejects an oversized body without reading it', async () => {
     const head = `GET /health/live HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${2 ** 31}\r\n\r\n`;
-    const answer = await exchange(await open(), head);
-    expect(answer).toMatch(/^HTTP\/1\.1 413 /);
-    expect(answer).toContain('"code":"payload_too_large"');
+    const response = await exchange(await open(), head);
+    expect(response).toMatch(/^HTTP\/1\.1 413 /);
+    expect(response).toContain('"code":"payload_too_large"');
   });
 
-  it('a body without an end is not waited for', async () => {
+  it('does not wait for an unfinished chunked body', async () => {
     const head =
       'GET /health/live HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n';
     expect(await exchange(await open(), head)).toMatch(/^HTTP\/1\.1 200 [\s\S]*connection: close/i);
   });
 
-  it('headers that are too large', async () => {
-    const answer = await exchange(
+  it('rejects oversized headers', async () => {
+    const response = await exchange(
       await open(),
       `GET / HTTP/1.1\r\nHost: x\r\nX: ${'y'.repeat(200_000)}\r\n\r\n`,
     );
-    expect(answer).toMatch(/^HTTP\/1\.1 431 [\s\S]*"code":"headers_too_large"/);
+    expect(response).toMatch(/^HTTP\/1\.1 431 [\s\S]*"code":"headers_too_large"/);
   });
 
   it.each(['\0\0\0\x12garbage\r\n\r\n', 'GET\r\n\r\n', '\x16\x03\x01\x02\0\x01\0', 'GET / HTTP/9.9\r\n\r\n'])(
-    'bytes that are no HTTP: %j',
+    'rejects malformed HTTP %j',
     async (bytes) => {
       const server = await open();
       expect(await exchange(server, bytes)).toMatch(
@@ -225,8 +225,8 @@ describe('limits', () => {
   );
 });
 
-describe('faults of ours', () => {
-  it('are told as such and no more; the log has the reason', async () => {
+describe('internal errors', () => {
+  it('logs the cause and returns a generic message', async () => {
     const hub: FakeHub = {};
     Object.defineProperty(hub, 'topics', {
       get: () => {
@@ -237,7 +237,7 @@ describe('faults of ours', () => {
     const { status, body } = await get('/api/v1/topics');
     expect(status).toBe(500);
     expect(body).toEqual({
-      error: { code: 'internal', message: 'the hub failed to answer; its log has the reason' },
+      error: { code: 'internal', message: "internal error; see the hub's log" },
     });
     expect(logged).toMatchObject([
       {
@@ -247,7 +247,7 @@ describe('faults of ours', () => {
     ]);
   });
 
-  it('an answer that is not what the document promises is one', async () => {
+  it('returns 500 if a response violates its schema', async () => {
     const { get, logged } = await open({
       topics: [fakeTopic('t', [{ ...fakePartition('t', 0), byteSize: -1 }])],
     });
@@ -257,22 +257,22 @@ describe('faults of ours', () => {
 });
 
 describe('access', () => {
-  it('every request is asked for its role, from loopback too', async () => {
-    const asked: string[] = [];
+  it('authorizes every request, including from loopback', async () => {
+    const checked: string[] = [];
     admin = await openFakeAdmin({}, ({ name, listener, remoteAddress }, role) => {
-      asked.push([name, listener, remoteAddress, role].join(' '));
+      checked.push([name, listener, remoteAddress, role].join(' '));
       if (role === 'viewer') throw new AdminError('forbidden', 'no');
     });
     expect((await admin.get('/api/v1/info')).status).toBe(403);
     expect((await admin.get('/api/v1/topics/t/offsets')).status).toBe(403);
     expect((await admin.get('/health/live')).status).toBe(200);
-    expect(asked[0]).toBe('ANONYMOUS admin 127.0.0.1 viewer');
-    expect(asked[2]).toBe('ANONYMOUS admin 127.0.0.1 anyone');
+    expect(checked[0]).toBe('ANONYMOUS admin 127.0.0.1 viewer');
+    expect(checked[2]).toBe('ANONYMOUS admin 127.0.0.1 anyone');
   });
 });
 
 describe('stopping', () => {
-  it('closes at once though a client keeps its connection', async () => {
+  it('closes idle keep-alive connections', async () => {
     const server = await open();
     const socket = connect(server.port, '127.0.0.1');
     await once(socket, 'connect');
@@ -282,7 +282,7 @@ describe('stopping', () => {
     await expect(fetch(server.url)).rejects.toThrow();
   });
 
-  it('closes though a request never ends', async () => {
+  it('closes connections with an incomplete request', async () => {
     const server = await open();
     const socket = connect(server.port, '127.0.0.1');
     await once(socket, 'connect');

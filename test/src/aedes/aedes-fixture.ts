@@ -1,5 +1,4 @@
-// A hub in the test's own process for aedes, as its applications have it: no MQTT listener, one partition of state.
-// What a hub imports when it starts: before the first test, not within its time.
+// An in-process hub without an MQTT listener. The first imports keep module loading out of the first test's timeout.
 import '../../../protocols/kafka/front-end.ts';
 import '../../../protocols/mqtt/front-end.ts';
 import '../../../src/broker.ts';
@@ -10,9 +9,9 @@ import path from 'node:path';
 import { type Polylog, startPolylog } from '../../../src/polylog.ts';
 
 export interface AedesFixture extends Polylog {
-  /** The hub stops and starts again on what it has on disk. */
+  /** Restarts the hub on the same data directory. */
   restart(): Promise<AedesFixture>;
-  /** And its files are gone. */
+  /** Also deletes the data directory. */
   close(): Promise<void>;
 }
 

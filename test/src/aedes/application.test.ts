@@ -1,5 +1,4 @@
-// An application of aedes whose broker is given the hub's store: the two lines of the README, real MQTT clients in front and
-// a real Kafka client behind.
+// An aedes application on the hub's store, with real MQTT and Kafka clients.
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { Aedes } from 'aedes';
@@ -36,7 +35,7 @@ async function application(polylog: Polylog): Promise<Application> {
         ...options,
       });
       onTestFinished(() => void client.end(true));
-      // Before it is connected: what waits comes right behind CONNACK.
+      // Listen before connecting, because queued messages follow CONNACK immediately.
       const messages = new Queue<string>();
       client.on('message', (topic, payload) => messages.push(`${topic} ${payload}`));
       await new Promise<void>((resolve, reject) =>
@@ -54,14 +53,14 @@ async function application(polylog: Polylog): Promise<Application> {
 
 const quiet = { logLevel: logLevel.NOTHING, clientId: 'kafka' };
 
-it('sessions, what waits for them and retained messages are there after a restart', async () => {
+it('keeps sessions, queued messages and retained messages across a restart', async () => {
   let polylog = await openAedesFixture();
   onTestFinished(() => polylog.close());
   let running = await application(polylog);
   const subscriber = await running.client('subscriber');
   await subscriber.subscribeAsync('plant/#', { qos: 1 });
   await subscriber.endAsync();
-  // At QoS 2: aedes answers a publish at QoS 1 before it has stored it.
+  // Uses QoS 2 because aedes acknowledges QoS 1 before storing the message.
   const publisher = await running.client('publisher', { clean: true });
   await publisher.publishAsync('plant/1/temp', '20', { qos: 2 });
   await publisher.publishAsync('plant/1/state', 'on', { qos: 2, retain: true });
@@ -74,21 +73,21 @@ it('sessions, what waits for them and retained messages are there after a restar
   const later = await running.client('later', { clean: true });
   await later.subscribeAsync('plant/+/state');
   expect(await later.messages.next()).toBe('plant/1/state on');
-  const back = await running.client('subscriber');
-  expect([await back.messages.next(), await back.messages.next()].sort()).toEqual([
+  const resumed = await running.client('subscriber');
+  expect([await resumed.messages.next(), await resumed.messages.next()].sort()).toEqual([
     'plant/1/state on',
     'plant/1/temp 20',
   ]);
 });
 
-it('Kafka reads what clients publish, and they hear what Kafka writes, those that were away too', async () => {
+it('delivers MQTT messages to Kafka, and Kafka records to connected and offline clients', async () => {
   const polylog = await openAedesFixture();
   onTestFinished(() => polylog.close());
   const running = await application(polylog);
   onTestFinished(() => running.stop());
-  const away = await running.client('away');
-  await away.subscribeAsync('plant/#', { qos: 1 });
-  await away.endAsync();
+  const offline = await running.client('away');
+  await offline.subscribeAsync('plant/#', { qos: 1 });
+  await offline.endAsync();
   const live = await running.client('live', { clean: true });
   await live.subscribeAsync('plant/#', { qos: 1 });
   await live.publishAsync('plant/1/temp', 'from mqtt', { qos: 1 });
@@ -115,21 +114,21 @@ it('Kafka reads what clients publish, and they hear what Kafka writes, those tha
     'plant/2/temp from kafka ',
   ]);
 
-  const back = await running.client('away');
-  const got = [await back.messages.next(), await back.messages.next()];
-  expect(got.sort()).toEqual(['plant/1/temp from mqtt', 'plant/2/temp from kafka']);
+  const resumed = await running.client('away');
+  const received = [await resumed.messages.next(), await resumed.messages.next()];
+  expect(received.sort()).toEqual(['plant/1/temp from mqtt', 'plant/2/temp from kafka']);
 });
 
-it('nothing is lost or repeated when messages of all kinds overtake each other on their way to the disk', async () => {
+it('neither loses nor duplicates concurrent messages of mixed QoS', async () => {
   const polylog = await openAedesFixture();
   onTestFinished(() => polylog.close());
   const running = await application(polylog);
   onTestFinished(() => running.stop());
   const live = await running.client('live');
-  // Two that match: one message each all the same.
+  // Overlapping subscriptions must not duplicate messages.
   await live.subscribeAsync(['many/#', 'many/+/a'], { qos: 2 });
   const sent = Array.from({ length: 60 }, (_, index) => `many/${index % 7}/a ${index}`);
-  // At QoS 1 a message is queued for the client before it goes to the log: those at QoS 0 behind it are there first.
+  // QoS 1 messages need an additional queue write, so they take longer than QoS 0 messages.
   for (const [index, message] of sent.entries()) {
     const [topic, payload] = message.split(' ') as [string, string];
     const packet = {
@@ -142,10 +141,10 @@ it('nothing is lost or repeated when messages of all kinds overtake each other o
     } as const;
     running.aedes.publish(packet, (error) => expect(error ?? undefined).toBeUndefined());
   }
-  const got: string[] = [];
-  for (const _ of sent) got.push(await live.messages.next());
-  expect(got.sort()).toEqual([...sent].sort());
-  // What is acknowledged does not wait any more.
+  const received: string[] = [];
+  for (const _ of sent) received.push(await live.messages.next());
+  expect(received.sort()).toEqual([...sent].sort());
+  // No duplicate may precede this final message.
   await live.publishAsync('many/last/a', 'end', { qos: 2 });
   expect(await live.messages.next()).toBe('many/last/a end');
 });

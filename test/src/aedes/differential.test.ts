@@ -10,7 +10,7 @@ import { openAedesFixture } from './aedes-fixture.ts';
 
 type Qos = 0 | 1 | 2;
 
-/** Polylog with a hook before each append. The append is refused if the hook returns false. */
+/** Polylog with a hook before each append. The append is rejected if the hook returns false. */
 async function openHub(beforeAppend: () => boolean | Promise<boolean> = () => true): Promise<AedesHub> {
   const polylog = await openAedesFixture();
   onTestFinished(() => polylog.close());
@@ -152,8 +152,8 @@ describe.each(['memory', 'polylog'])('aedes with the %s store', (store) => {
   });
 });
 
-describe('aedes with a log that delays or refuses appends', () => {
-  it('does not acknowledge, retain or queue a refused QoS 2 message', async () => {
+describe('aedes with a log that delays or rejects appends', () => {
+  it('does not acknowledge, retain or queue a rejected QoS 2 message', async () => {
     let accepts = false;
     const broker = await startBroker(await openHub(() => accepts));
     await disconnect(await broker.subscribe('away'));

@@ -1,5 +1,4 @@
-// The abstract suites of aedes' packages are written for node:test; this runs them here, with the numbers of assertions that
-// they plan.
+// Adapts node:test, including `plan`, so that the abstract suites of the aedes packages run under vitest.
 import assert from 'node:assert';
 import { it } from 'vitest';
 
@@ -10,7 +9,7 @@ export interface NodeTestContext {
   fail(message?: string): void;
 }
 
-/** Some of them write a thousand times, one after another. */
+/** Some tests perform a thousand sequential writes. */
 const TIMEOUT_MS = 120_000;
 
 export type NodeTest = (title: string, body: (context: NodeTestContext) => Promise<void>) => void;
@@ -18,13 +17,13 @@ export type NodeTest = (title: string, body: (context: NodeTestContext) => Promi
 export const nodeTest: NodeTest = (title, body) => {
   it(title, { timeout: TIMEOUT_MS }, async () => {
     let planned: number | undefined;
-    let made = 0;
+    let assertions = 0;
     const counting = new Proxy(assert, {
       get: (target, name) => {
         const value: unknown = Reflect.get(target, name);
         if (typeof value !== 'function') return value;
         return (...values: unknown[]) => {
-          made++;
+          assertions++;
           return value.apply(target, values);
         };
       },
@@ -37,6 +36,6 @@ export const nodeTest: NodeTest = (title, body) => {
       diagnostic: () => undefined,
       fail: (message) => assert.fail(message),
     });
-    if (planned !== undefined) assert.equal(made, planned, 'assertions made, and planned');
+    if (planned !== undefined) assert.equal(assertions, planned, 'assertion count differs from the plan');
   });
 };

@@ -1,4 +1,4 @@
-// Subscriptions of aedes' clients on disk: what changes is written, and no more.
+// Storage of aedes subscriptions.
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { LogPersistence } from '../../../src/aedes/aedes-persistence.ts';
 import { type AedesFixture, openAedesFixture } from './aedes-fixture.ts';
@@ -14,7 +14,7 @@ const subscription = (topic: string, qos: 0 | 1 | 2 = 1) => ({ topic, qos, rh: 0
 const topicsOf = async (persistence: LogPersistence) =>
   (await persistence.subscriptionsByClient(client)).map(({ topic }) => topic).sort();
 
-it('one more costs as much as the first, however many there are', async () => {
+it('writes only the subscription that changed', async () => {
   const persistence = await LogPersistence.open(fixture.hub, '__aedes_many');
   const partition = fixture.hub.topics.partition('__aedes_many', 0)!;
   const costs: number[] = [];
@@ -31,7 +31,7 @@ it('one more costs as much as the first, however many there are', async () => {
   expect(partition.byteSize).toBeGreaterThan(before);
 });
 
-it('what is asked for at once is as if it came one after the other, after a restart too', async () => {
+it('applies concurrent changes in order and keeps them across a restart', async () => {
   const persistence = await LogPersistence.open(fixture.hub, '__aedes_at_once');
   await Promise.all([
     persistence.addSubscriptions(client, [subscription('a'), subscription('b'), subscription('c', 0)]),
@@ -41,32 +41,35 @@ it('what is asked for at once is as if it came one after the other, after a rest
   expect(await topicsOf(persistence)).toEqual(['a', 'c', 'd']);
   expect(await persistence.countOffline()).toEqual({ subsCount: 2, clientsCount: 1 });
   fixture = await fixture.restart();
-  const again = await LogPersistence.open(fixture.hub, '__aedes_at_once');
-  expect(await topicsOf(again)).toEqual(['a', 'c', 'd']);
+  const reopened = await LogPersistence.open(fixture.hub, '__aedes_at_once');
+  expect(await topicsOf(reopened)).toEqual(['a', 'c', 'd']);
   await Promise.all([
-    again.removeSubscriptions(client, ['a']),
-    again.addSubscriptions(client, [subscription('a', 2)]),
+    reopened.removeSubscriptions(client, ['a']),
+    reopened.addSubscriptions(client, [subscription('a', 2)]),
   ]);
-  expect((await again.subscriptionsByTopic('a')).map(({ qos }) => qos)).toEqual([2]);
-  await Promise.all([again.addSubscriptions(client, [subscription('e')]), again.cleanSubscriptions(client)]);
-  expect(await topicsOf(again)).toEqual([]);
-  expect(await again.countOffline()).toEqual({ subsCount: 0, clientsCount: 0 });
+  expect((await reopened.subscriptionsByTopic('a')).map(({ qos }) => qos)).toEqual([2]);
+  await Promise.all([
+    reopened.addSubscriptions(client, [subscription('e')]),
+    reopened.cleanSubscriptions(client),
+  ]);
+  expect(await topicsOf(reopened)).toEqual([]);
+  expect(await reopened.countOffline()).toEqual({ subsCount: 0, clientsCount: 0 });
 });
 
-it('subscriptions as earlier versions stored them are there, and none comes back once it was given up', async () => {
+it('migrates legacy subscriptions without resurrecting removed ones', async () => {
   const topic = '__aedes_earlier';
   const table = await fixture.hub.stateTable({ topic, apply: () => undefined });
-  // Letter, length of the identifier, identifier; then a filter, where one was stored by itself.
-  const list = Buffer.from('73000163', 'hex');
-  const one = Buffer.from('73000163622f23', 'hex');
+  // Key layout: kind, client ID length, client ID and an optional filter.
+  const listKey = Buffer.from('73000163', 'hex');
+  const singleKey = Buffer.from('73000163622f23', 'hex');
   await table.write(0, [
     {
-      key: list,
+      key: listKey,
       value: Buffer.from(
         '[{"topic":"a","qos":1,"rh":0,"rap":false,"nl":false},{"topic":"d","qos":0,"rh":0,"rap":false,"nl":false}]',
       ),
     },
-    { key: one, value: Buffer.from('{"topic":"b/#","qos":2,"rh":0,"rap":false,"nl":false}') },
+    { key: singleKey, value: Buffer.from('{"topic":"b/#","qos":2,"rh":0,"rap":false,"nl":false}') },
     { key: Buffer.from('7a', 'hex'), value: Buffer.from('of a later version') },
   ]);
   fixture = await fixture.restart();
@@ -82,7 +85,7 @@ it('subscriptions as earlier versions stored them are there, and none comes back
     apply: (_partition, key, value) => void kept.set(key.toString('hex'), value !== null),
   });
   expect(stored.partitions).toBe(1);
-  expect([kept.get(list.toString('hex')), kept.get(one.toString('hex'))]).toEqual([false, false]);
+  expect([kept.get(listKey.toString('hex')), kept.get(singleKey.toString('hex'))]).toEqual([false, false]);
   fixture = await fixture.restart();
   expect(await topicsOf(await LogPersistence.open(fixture.hub, topic))).toEqual(['b/#', 'd']);
 });

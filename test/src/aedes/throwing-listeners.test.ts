@@ -1,4 +1,4 @@
-// Listeners of the emitter that throw: nobody else is kept from a message by them, and whoever emitted it is told.
+// Error handling in the emitter.
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { openEmitter } from '../../../src/aedes/aedes-store.ts';
 import type { EmittedMessage, LogEmitter } from '../../../src/aedes/log-emitter.ts';
@@ -13,24 +13,27 @@ afterAll(() => fixture.close());
 const emit = (mq: LogEmitter, message: EmittedMessage): Promise<Error | undefined> =>
   new Promise((resolve) => mq.emit(message, resolve));
 
-it.each(['thrown/a', '$thrown/a'])('is told to who emitted %s, and others hear of it', async (topic) => {
-  const mq = openEmitter(fixture, { concurrency: 1 });
-  const heard: unknown[] = [];
-  mq.on('+/a', () => {
-    throw new Error('mine');
-  });
-  mq.on(topic, ({ payload }, done) => {
-    heard.push(payload);
-    done();
-  });
-  const told = await Promise.all(['1', '2'].map((payload) => emit(mq, { topic, payload })));
-  expect(told.map((error) => error?.message)).toEqual(['mine', 'mine']);
-  expect(heard).toEqual(['1', '2']);
-  expect([mq.current, mq.length]).toEqual([0, 0]);
-  await new Promise<void>((resolve) => mq.close(resolve));
-});
+it.each(['thrown/a', '$thrown/a'])(
+  "reports a listener's error for %s and still calls other listeners",
+  async (topic) => {
+    const mq = openEmitter(fixture, { concurrency: 1 });
+    const received: unknown[] = [];
+    mq.on('+/a', () => {
+      throw new Error('mine');
+    });
+    mq.on(topic, ({ payload }, done) => {
+      received.push(payload);
+      done();
+    });
+    const errors = await Promise.all(['1', '2'].map((payload) => emit(mq, { topic, payload })));
+    expect(errors.map((error) => error?.message)).toEqual(['mine', 'mine']);
+    expect(received).toEqual(['1', '2']);
+    expect([mq.current, mq.length]).toEqual([0, 0]);
+    await new Promise<void>((resolve) => mq.close(resolve));
+  },
+);
 
-it('what cannot be stored is told, and the emitter goes on', async () => {
+it('reports an unserializable payload and keeps working', async () => {
   const mq = openEmitter(fixture);
   const circular: { self?: unknown } = {};
   circular.self = circular;

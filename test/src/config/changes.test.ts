@@ -1,4 +1,4 @@
-// What another file changes: at once, after a restart, or not at all; and what is in use then.
+// Classification of configuration changes on reload.
 import { describe, expect, it } from 'vitest';
 import { changesBetween } from '../../../src/config/changes.ts';
 import { configSchema } from '../../../src/config/schema.ts';
@@ -17,7 +17,7 @@ const listener = (name: string, bind: string, more = '') =>
   `[[listener]]\nname = "${name}"\nprotocol = "mqtt"\nbind = "${bind}"\n${more}\n`;
 
 describe('keys', () => {
-  it('that mean the same in other words are unchanged', () => {
+  it('treats equivalent values as unchanged', () => {
     const { applied, needsRestart, unchanged } = changes(
       '[kafka]\nrequest_size_max = "1MiB"\n',
       '[storage]\nflush_interval = "1000ms"\n[kafka]\nrequest_size_max = "1024KiB"\n',
@@ -27,7 +27,7 @@ describe('keys', () => {
     expect(unchanged).toContain('listener.kafka.limits.connections');
   });
 
-  it('take effect at once, or wait and stay as they are', () => {
+  it('applies reloadable keys and defers the others', () => {
     const { applied, needsRestart, merged } = changes(
       '',
       `[server]\nnode_id = 4\nrack = "a"\n[storage]\nflush_messages = 5\ntail_cache_size = "1MiB"
@@ -57,7 +57,7 @@ describe('keys', () => {
     expect('rack' in merged.server).toBe(false);
   });
 
-  it('that are taken out go back to what counts without them', () => {
+  it('resets removed keys to their defaults', () => {
     const text = '[kafka]\ngroups_max = 5\n[topics.config]\n"retention.ms" = 5';
     const { applied, merged } = changes(text, '');
     expect(applied).toEqual(['topics.config."retention.ms"', 'kafka.groups_max']);
@@ -65,9 +65,9 @@ describe('keys', () => {
     expect(merged.topics.config).toEqual({});
   });
 
-  it('that wait for a restart are these', () => {
-    const waiting = [...schemaValues(schemaTree(configSchema))].filter(({ node }) => node.restart);
-    expect(waiting.map(({ path }) => path.join('.'))).toEqual([
+  it('marks exactly these keys as requiring a restart', () => {
+    const restartKeys = [...schemaValues(schemaTree(configSchema))].filter(({ node }) => node.restart);
+    expect(restartKeys.map(({ path }) => path.join('.'))).toEqual([
       'server.data_dir',
       'server.node_id',
       'server.rack',
@@ -86,7 +86,7 @@ describe('keys', () => {
 });
 
 describe('topics and mapping rules', () => {
-  it('are compared one by one, and as a whole', () => {
+  it('reports each added, removed or changed entry', () => {
     const topic = (name: string, partitions: number) =>
       `[[topic]]\nname = "${name}"\npartitions = ${partitions}\n`;
     const { applied, unchanged } = changes(
@@ -97,8 +97,9 @@ describe('topics and mapping rules', () => {
     expect(unchanged).toContain('topic.b');
   });
 
-  it('rules are named by what they match: those that change, come and go, and another order of them', () => {
-    const rules = (...all: string[]) => all.map((each) => `[[mapping]]\nmatch = "${each}"\n`).join('');
+  it('identifies rules by match and detects reordering', () => {
+    const rules = (...filters: string[]) =>
+      filters.map((filter) => `[[mapping]]\nmatch = "${filter}"\n`).join('');
     const differing = (before: string, after: string) => changes(before, after).applied;
     expect(differing(rules('a/#', 'b/#'), rules('c/#', 'a/#'))).toEqual(['mapping."c/#"', 'mapping."b/#"']);
     expect(differing(rules('a/#', 'b/#'), rules('b/#', 'a/#'))).toEqual(['mapping']);
@@ -108,7 +109,7 @@ describe('topics and mapping rules', () => {
 });
 
 describe('listeners', () => {
-  it('are opened, changed and closed', () => {
+  it('applies added, changed and removed listeners', () => {
     const { applied, needsRestart, merged } = changes(
       listener('a', '127.0.0.1:1') + listener('b', '127.0.0.1:2'),
       listener('b', '127.0.0.1:2', 'limits.connections = 5') + listener('c', '127.0.0.1:3'),
@@ -118,7 +119,7 @@ describe('listeners', () => {
     expect(merged.listener.map(({ name }) => name)).toEqual(['kafka', 'b', 'c']);
   });
 
-  it('with another address stay as a whole', () => {
+  it('defers all changes to a listener whose address changed', () => {
     const { applied, needsRestart, merged } = changes(
       listener('a', '127.0.0.1:1'),
       listener('a', '127.0.0.1:2', 'limits.connections = 5'),
@@ -128,7 +129,7 @@ describe('listeners', () => {
     expect(merged.listener[1]).toMatchObject({ bind: { port: 1 }, limits: { connections: 10_000 } });
   });
 
-  it('whose port another one still has wait with it', () => {
+  it("requires a restart when a new listener reuses a removed listener's port", () => {
     const { applied, needsRestart, merged } = changes(
       listener('old', '127.0.0.1:1'),
       listener('new', '127.0.0.1:1'),

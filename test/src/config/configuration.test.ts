@@ -1,5 +1,5 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: configurations are full of them.
-// The configuration of a hub that runs: read again, refused whole, or put into effect; and what is in effect, by whom.
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are configuration variables.
+// Reloading and checking the configuration of a running hub.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -21,29 +21,29 @@ async function open(text: string, environment: Record<string, string> = {}) {
   if (config === undefined) throw new Error(issues.map(formatIssue).join('\n'));
   const log = new TestLog();
   const applied: BrokerConfig[] = [];
-  const faults: Error[] = [];
+  const applyErrors: Error[] = [];
   const configuration = new Configuration({
     loaded: config,
     options,
     log,
     apply: async (broker) => {
-      const fault = faults.pop();
-      if (fault !== undefined) throw fault;
+      const error = applyErrors.pop();
+      if (error !== undefined) throw error;
       applied.push(broker);
     },
   });
   const value = (key: string) => {
-    const found = configuration.values().find((each) => each.key === key);
+    const found = configuration.values().find((entry) => entry.key === key);
     return found && { ...found, source: formatSource(found.source) };
   };
   const reload = async () => {
     const { issues: problems, ...lists } = await configuration.reload();
     return problems === undefined ? { ...lists, unchanged: 0 } : problems.map(formatIssue);
   };
-  return { configuration, write, reload, value, applied, faults, log, workingDirectory };
+  return { configuration, write, reload, value, applied, applyErrors, log, workingDirectory };
 }
 
-it('a file that is read again takes effect, and what waits is shown beside what is in effect', async () => {
+it('applies a reload and shows pending values beside effective ones', async () => {
   const hub = await open(`${LISTENER}[mqtt]\nreceive_maximum = 5\n`);
   hub.write(`${LISTENER}[mqtt]\nreceive_maximum = 6\n[server]\nnode_id = 9\n`);
   expect(await hub.reload()).toMatchObject({
@@ -53,7 +53,7 @@ it('a file that is read again takes effect, and what waits is shown beside what 
   expect(hub.applied).toMatchObject([{ nodeId: 1, mqtt: { receiveMaximum: 6 } }]);
   expect(hub.value('mqtt.receive_maximum')).toMatchObject({ value: 6, source: 'polylog.toml:6' });
   expect(hub.value('server.node_id')).toMatchObject({ value: 1, source: 'default', pending: 9 });
-  // Until a restart it is told again and again; what has taken effect is not.
+  // Pending keys are reported on every reload, applied keys only once.
   expect(await hub.reload()).toMatchObject({ applied: [], needsRestart: ['server.node_id'] });
   expect(hub.log.events('info')).toEqual(['config-reloaded', 'config-reloaded']);
   hub.write(`${LISTENER}[mqtt]\nreceive_maximum = 6\n`);
@@ -62,37 +62,37 @@ it('a file that is read again takes effect, and what waits is shown beside what 
   expect(hub.configuration.reloads).toEqual({ applied: 3, refused: 0 });
 });
 
-it('a file with anything wrong in it changes nothing, and says what', async () => {
+it('rejects an invalid file without changing anything', async () => {
   const hub = await open(LISTENER);
   hub.write(`${LISTENER}[mqtt]\nreceive_maximum = 6\nrecieve_maximum = 7\n`);
   expect(await hub.reload()).toEqual([
     'polylog.toml:7: mqtt.recieve_maximum: unknown key (did you mean receive_maximum?)',
   ]);
   rmSync(path.join(hub.workingDirectory, 'polylog.toml'));
-  expect(await hub.reload()).toEqual(['polylog.toml: there is no such file']);
+  expect(await hub.reload()).toEqual(['polylog.toml: no such file']);
   expect(hub.applied).toEqual([]);
   expect(hub.value('mqtt.receive_maximum')).toMatchObject({ value: 1024, source: 'default' });
   expect(hub.log.events('error')).toEqual(['config-refused', 'config-refused']);
   expect(hub.configuration.reloads).toEqual({ applied: 0, refused: 2 });
 });
 
-it('what cannot be put into effect is a problem like others, and is tried again with the next reload', async () => {
+it('reports an apply failure and retries on the next reload', async () => {
   const hub = await open(LISTENER);
   hub.write(`${LISTENER}[mqtt]\nreceive_maximum = 6\n`);
-  hub.faults.push(new Error('listener "x" cannot listen'));
+  hub.applyErrors.push(new Error('listener "x" cannot listen'));
   expect(await hub.reload()).toEqual(['polylog.toml: listener "x" cannot listen']);
   expect(hub.value('mqtt.receive_maximum')).toMatchObject({ value: 1024 });
   expect(await hub.reload()).toMatchObject({ applied: ['mqtt.receive_maximum'] });
 });
 
-it('reloads come one after another', async () => {
+it('serializes reloads', async () => {
   const hub = await open(LISTENER);
   hub.write(`${LISTENER}[mqtt]\nreceive_maximum = 6\n`);
   const both = await Promise.all([hub.reload(), hub.reload()]);
   expect(both).toMatchObject([{ applied: ['mqtt.receive_maximum'] }, { applied: [] }]);
 });
 
-it('listeners that come and go have their keys, one that waits has those of before', async () => {
+it('tracks the values of added, deferred and removed listeners', async () => {
   const extra = '[[listener]]\nname = "b"\nprotocol = "mqtt"\nbind = "127.0.0.1:1"\n';
   const hub = await open(LISTENER);
   hub.write(LISTENER + extra);
@@ -106,7 +106,7 @@ it('listeners that come and go have their keys, one that waits has those of befo
   expect(hub.value('listener.b.bind')).toBeUndefined();
 });
 
-it('what declares a topic or a rule is told to the hub with its line', async () => {
+it('passes the source of declared topics and rules to the hub', async () => {
   const environment = { POLYLOG__TOPIC__t__PARTITIONS: '4' };
   const hub = await open(`${LISTENER}[[topic]]\nname = "t"\n`, environment);
   hub.write(`${LISTENER}[[topic]]\nname = "t"\nconfig."retention.ms" = 1\n[[mapping]]\nmatch = "a/#"\n`);
@@ -127,7 +127,7 @@ it('what declares a topic or a rule is told to the hub with its line', async () 
   });
 });
 
-it('another text is checked with the variables of the file in use, and with no others', async () => {
+it('exposes only already referenced variables to a dry run', async () => {
   const environment = { POLYLOG_RACK: 'a', DATABASE_PASSWORD: 'hunter2', POLYLOG__LOG__LEVEL: 'warn' };
   const { configuration } = await open(`${LISTENER}[server]\nrack = "\${POLYLOG_RACK}"\n`, environment);
   const check = (text: string) => configuration.check(text).issues?.map(formatIssue);
@@ -136,8 +136,8 @@ it('another text is checked with the variables of the file in use, and with no o
     applied: [],
     needsRestart: ['server.rack'],
   });
-  const told = check(`${LISTENER}[mqtt]\nreceive_maximum = "\${DATABASE_PASSWORD}"\n`);
-  expect(told).toEqual([
+  const issues = check(`${LISTENER}[mqtt]\nreceive_maximum = "\${DATABASE_PASSWORD}"\n`);
+  expect(issues).toEqual([
     'polylog.toml:6: mqtt.receive_maximum: environment variable DATABASE_PASSWORD is not set (set it or write "${DATABASE_PASSWORD:default}")',
   ]);
 });

@@ -1,4 +1,4 @@
-// Whatever a file, a variable or a flag holds: an answer, never an exception, and each problem on one line.
+// Loading arbitrary input never throws, and each issue is one line.
 import { readFileSync } from 'node:fs';
 import { fc, test } from '@fast-check/vitest';
 import { expect } from 'vitest';
@@ -45,15 +45,21 @@ const edit = fc.record({
   ),
 });
 
-test.prop([fc.array(edit, { minLength: 1, maxLength: 4 })], { numRuns: 300 })('a damaged file', (edits) => {
-  let text = SHIPPED;
-  for (const { at, remove, insert } of edits) text = text.slice(0, at) + insert + text.slice(at + remove);
-  expectLines(text);
-});
+test.prop([fc.array(edit, { minLength: 1, maxLength: 4 })], { numRuns: 300 })(
+  'handles random edits of the default file',
+  (edits) => {
+    let text = SHIPPED;
+    for (const { at, remove, insert } of edits) text = text.slice(0, at) + insert + text.slice(at + remove);
+    expectLines(text);
+  },
+);
 
-test.prop([fc.string({ unit: 'binary', maxLength: 64 })], { numRuns: 300 })('any text as a file', (text) => {
-  expectLines(text);
-});
+test.prop([fc.string({ unit: 'binary', maxLength: 64 })], { numRuns: 300 })(
+  'handles arbitrary text',
+  (text) => {
+    expectLines(text);
+  },
+);
 
 const segment = fc.oneof(
   fc.constantFrom(
@@ -76,7 +82,7 @@ const segment = fc.oneof(
 );
 
 test.prop([fc.array(segment, { maxLength: 5 }), fc.string({ maxLength: 12 })], { numRuns: 300 })(
-  'any override',
+  'handles arbitrary overrides',
   (segments, value) => {
     expectLines(LISTENER, { [`POLYLOG__${segments.join('__')}`]: value }, [`${segments.join('.')}=${value}`]);
   },
@@ -85,7 +91,7 @@ test.prop([fc.array(segment, { maxLength: 5 }), fc.string({ maxLength: 12 })], {
 const json = fc.json({ maxDepth: 3 }).map((text) => text.replaceAll('null', '0'));
 
 test.prop([fc.constantFrom('server', 'listener', 'topics', 'topic', 'kafka', 'x'), json], { numRuns: 300 })(
-  'any value in the place of a section',
+  'handles arbitrary values in place of a section',
   (section, value) => {
     expectLines(`${section} = ${value}\n`);
     expectLines(`${section}.x = ${value}\n${LISTENER}`);

@@ -1,8 +1,8 @@
-// Every mistake in a configuration, with the exact line that tells it.
+// The exact message for each configuration error.
 import { describe, expect, it } from 'vitest';
 import { type Around, complaints, LISTENER } from './fixtures.ts';
 
-type Case = readonly [what: string, text: string, lines: readonly string[], around?: Around];
+type Case = readonly [title: string, text: string, lines: readonly string[], overrides?: Around];
 
 const DURATIONS = 'such as "250ms", "30s", "5m", "12h", "7d" or "2w"';
 const SIZES = 'such as "512B", "64KiB", "64MiB", "1GiB" (powers of 1024) or "64MB" (powers of 1000)';
@@ -11,47 +11,54 @@ function listener(more: string, bind = '127.0.0.1:1', protocol = 'kafka', name =
   return `[[listener]]\nname = "${name}"\nprotocol = "${protocol}"\nbind = "${bind}"\n${more}`;
 }
 
-function hold(cases: readonly Case[]): void {
-  it.each(cases.map(([what, ...rest]) => ({ what, rest })))('$what', ({ rest: [text, lines, around] }) => {
-    expect(complaints(text, around)).toEqual(lines);
-  });
+function testCases(cases: readonly Case[]): void {
+  it.each(cases.map(([title, ...rest]) => ({ title, rest })))(
+    '$title',
+    ({ rest: [text, lines, overrides] }) => {
+      expect(complaints(text, overrides)).toEqual(lines);
+    },
+  );
 }
 
 describe('the document', () => {
-  hold([
+  testCases([
     [
       'an empty list of listeners',
       'listener = []',
-      ['polylog.toml:1: listener: is missing (at least one [[listener]] with name, protocol and bind)'],
+      ['polylog.toml:1: listener: is missing (add a [[listener]] with name, protocol and bind)'],
     ],
     [
-      'not TOML',
+      'invalid TOML',
       '[server]\nnode_id = = 1\n',
-      [expect.stringMatching(/^polylog\.toml:2: is not TOML: .+ \(column \d+\)$/) as unknown as string],
+      [expect.stringMatching(/^polylog\.toml:2: invalid TOML: .+ \(column \d+\)$/) as unknown as string],
     ],
     [
-      'a key twice',
+      'a duplicate key',
       'a = 1\na = 2',
-      ['polylog.toml:2: is not TOML: trying to redefine an already defined table or value (column 1)'],
+      ['polylog.toml:2: invalid TOML: trying to redefine an already defined table or value (column 1)'],
     ],
     [
-      'a value for a table',
+      'a table instead of a value',
       `${LISTENER}[log]\nlevel.x = 1`,
       ['polylog.toml:6: log.level: must be one of debug, info, warn, error, not a table'],
     ],
     [
-      'a table for an array of tables',
+      'a table instead of an array of tables',
       '[listener]\nname = "x"',
       ['polylog.toml:1: listener: must be an array of tables, not a table'],
     ],
-    ['a value for a section', `kafka = 3\n${LISTENER}`, ['polylog.toml:1: kafka: must be a table, not 3']],
+    [
+      'a value instead of a section',
+      `kafka = 3\n${LISTENER}`,
+      ['polylog.toml:1: kafka: must be a table, not 3'],
+    ],
   ]);
 });
 
 describe('unknown keys', () => {
-  hold([
+  testCases([
     [
-      'a slip',
+      'a typo',
       `${LISTENER}[mqtt]\nmax_paket_size = "1MiB"`,
       ['polylog.toml:6: mqtt.max_paket_size: unknown key (did you mean max_packet_size?)'],
     ],
@@ -66,14 +73,14 @@ describe('unknown keys', () => {
       ['polylog.toml:6: server.flush_timeout: unknown key (did you mean storage.flush_timeout?)'],
     ],
     [
-      'the beginning of one',
+      'a prefix of a key',
       `${LISTENER}[mqtt]\nkeepalive = "5m"`,
       ['polylog.toml:6: mqtt.keepalive: unknown key (did you mean keepalive_max?)'],
     ],
     [
-      'nothing like it',
+      'no similar key',
       `${LISTENER}[log]\ncolour = true`,
-      ['polylog.toml:6: log.colour: unknown key (known here: level, format)'],
+      ['polylog.toml:6: log.colour: unknown key (valid keys: level, format)'],
     ],
     ['a section', `${LISTENER}[mqt]\nx = 1\n`, ['polylog.toml:5: mqt: unknown key (did you mean mqtt?)']],
     [
@@ -95,22 +102,22 @@ describe('unknown keys', () => {
       'prototype names',
       `${LISTENER}[log]\nconstructor = 1\n__proto__ = 2`,
       [
-        'polylog.toml:6: log.constructor: unknown key (known here: level, format)',
-        'polylog.toml:7: log.__proto__: unknown key (known here: level, format)',
+        'polylog.toml:6: log.constructor: unknown key (valid keys: level, format)',
+        'polylog.toml:7: log.__proto__: unknown key (valid keys: level, format)',
       ],
     ],
   ]);
 });
 
 describe('values', () => {
-  hold([
+  testCases([
     [
       'a duration without a unit',
       `${LISTENER}[kafka]\nfetch_max_wait = 30`,
       [`polylog.toml:6: kafka.fetch_max_wait: must be a duration, not 30 (${DURATIONS})`],
     ],
     [
-      'no duration',
+      'an invalid duration',
       `${LISTENER}[kafka]\nfetch_max_wait = "30 moons"`,
       [`polylog.toml:6: kafka.fetch_max_wait: must be a duration ${DURATIONS}, not "30 moons"`],
     ],
@@ -120,7 +127,7 @@ describe('values', () => {
       ['polylog.toml:6: kafka.fetch_max_wait: must be from 1ms to 1d, not "90d"'],
     ],
     [
-      'no size',
+      'a size without a unit',
       `${LISTENER}[kafka]\nrequest_size_max = "100"`,
       [`polylog.toml:6: kafka.request_size_max: must be a size ${SIZES}, not "100"`],
     ],
@@ -130,26 +137,26 @@ describe('values', () => {
       ['polylog.toml:6: kafka.request_size_max: must be from 1KiB to 1GiB, not "3B"'],
     ],
     [
-      'a Kafka size',
+      'an invalid topic config size',
       `${LISTENER}[topics]\nconfig = { "segment.bytes" = "x" }`,
       [`polylog.toml:6: topics.config.segment.bytes: must be bytes or a size ${SIZES}, not "x"`],
     ],
     [
-      'a Kafka time',
+      'an invalid topic config duration',
       `${LISTENER}[topics]\nconfig = { "retention.ms" = "a week" }`,
       [
         `polylog.toml:6: topics.config.retention.ms: must be milliseconds or a duration ${DURATIONS}, not "a week"`,
       ],
     ],
     [
-      'a Kafka time below what there is',
+      'a topic config duration below the minimum',
       `${LISTENER}[topics]\nconfig = { "retention.ms" = -2 }`,
       [
         'polylog.toml:6: topics.config.retention.ms: must be from -1 to 9223372036854775807 milliseconds, not -2',
       ],
     ],
     [
-      'a dial below every record',
+      'flush_messages below 1',
       `${LISTENER}[storage]\nflush_messages = 0`,
       ['polylog.toml:6: storage.flush_messages: must be at least 1, not 0'],
     ],
@@ -171,26 +178,30 @@ describe('values', () => {
     [
       'a fraction',
       `${LISTENER}[topics]\npartitions = 1.5`,
-      ['polylog.toml:6: topics.partitions: must be a whole number, not 1.5'],
+      ['polylog.toml:6: topics.partitions: must be an integer, not 1.5'],
     ],
     [
-      'no boolean',
+      'an invalid boolean',
       `${LISTENER}[topics]\nauto_create = "yes"`,
       ['polylog.toml:6: topics.auto_create: must be true or false, not "yes"'],
     ],
-    ['no text', `${LISTENER}[server]\nrack = 5`, ['polylog.toml:6: server.rack: must be text, not 5']],
     [
-      'empty text',
+      'a number instead of a string',
+      `${LISTENER}[server]\nrack = 5`,
+      ['polylog.toml:6: server.rack: must be a string, not 5'],
+    ],
+    [
+      'an empty string',
       `${LISTENER}[server]\ndata_dir = ""`,
       ['polylog.toml:6: server.data_dir: must not be empty'],
     ],
     [
       'a date',
       `${LISTENER}[server]\nnode_id = 1979-05-27`,
-      ['polylog.toml:6: server.node_id: must be a whole number, not a date'],
+      ['polylog.toml:6: server.node_id: must be an integer, not a date'],
     ],
     [
-      'no choice',
+      'an unknown enum value',
       `${LISTENER}[log]\nlevel = "inf"\nformat = "xml"`,
       [
         'polylog.toml:6: log.level: must be one of debug, info, warn, error, not "inf" (did you mean info?)',
@@ -201,7 +212,7 @@ describe('values', () => {
       'an illegal topic name',
       `${LISTENER}[[topic]]\nname = "a/b"`,
       [
-        'polylog.toml:6: topic.a/b.name: must be 1 to 249 of A-Z a-z 0-9 . _ - and neither "." nor "..", not "a/b"',
+        'polylog.toml:6: topic.a/b.name: must be 1 to 249 characters from A-Z a-z 0-9 . _ - and neither "." nor "..", not "a/b"',
       ],
     ],
     [
@@ -213,129 +224,127 @@ describe('values', () => {
 });
 
 describe('listeners', () => {
-  hold([
+  testCases([
     [
-      'nothing but mistakes: each is told',
+      'several errors in one listener',
       '[[listener]]\nnam = "x"\nprotocol = "amqp"\nbind = "9092"',
       [
         'polylog.toml:1: listener[0].name: is missing',
         'polylog.toml:2: listener[0].nam: unknown key (did you mean name?)',
         'polylog.toml:3: listener[0].protocol: must be one of kafka, mqtt, mqtt-ws, http, not "amqp"',
-        'polylog.toml:4: listener[0].bind: must be "host:port", not "9092" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 takes any free one)',
+        'polylog.toml:4: listener[0].bind: must be "host:port", not "9092" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 selects a free port)',
       ],
     ],
     [
-      'reachable from elsewhere',
+      'a public address without anonymous',
       listener('', '0.0.0.0:9092'),
       [
-        'polylog.toml:4: listener.a.bind: 0.0.0.0:9092 can be reached from other machines, and there is no authentication yet (bind 127.0.0.1, or let everyone in with anonymous = true)',
+        'polylog.toml:4: listener.a.bind: 0.0.0.0:9092 is reachable from other machines without authentication (bind 127.0.0.1, or allow all clients with anonymous = true)',
       ],
     ],
     [
-      'reachable from elsewhere, IPv6',
+      'a public IPv6 address without anonymous',
       listener('', '[::]:9092', 'mqtt'),
       [
-        'polylog.toml:4: listener.a.bind: [::]:9092 can be reached from other machines, and there is no authentication yet (bind 127.0.0.1, or let everyone in with anonymous = true)',
+        'polylog.toml:4: listener.a.bind: [::]:9092 is reachable from other machines without authentication (bind 127.0.0.1, or allow all clients with anonymous = true)',
       ],
     ],
     [
-      'authentication asked for',
+      'anonymous = false',
       listener('anonymous = false'),
       [
-        'polylog.toml:5: listener.a.anonymous: false would let nobody in (there is no authentication yet; leave it out and bind a loopback address to keep others away)',
+        'polylog.toml:5: listener.a.anonymous: false would reject every client (authentication is not supported yet; remove this key and bind a loopback address)',
       ],
     ],
     [
       'a wildcard advertised',
       listener('anonymous = true\nadvertised = "0.0.0.0:9092"'),
       [
-        'polylog.toml:6: listener.a.advertised: no client can connect to 0.0.0.0:9092 (write the name or address that clients use, or leave it out to tell each the one it reached)',
+        'polylog.toml:6: listener.a.advertised: cannot advertise the wildcard address 0.0.0.0:9092 (set the address that clients use, or remove this key to advertise the address they connected to)',
       ],
     ],
     [
       'port 0 advertised',
       listener('advertised = "x:0"'),
       [
-        'polylog.toml:5: listener.a.advertised: must have a port other than 0 (leave it out to tell each client the one it reached)',
+        'polylog.toml:5: listener.a.advertised: must have a port other than 0 (remove this key to advertise the address that each client connected to)',
       ],
     ],
     [
-      'no address advertised',
+      'an invalid advertised address',
       listener('advertised = "https://x:1"'),
       [
-        'polylog.toml:5: listener.a.advertised: must be "host:port", not "https://x:1" (as clients reach it, such as "broker.example:9092")',
+        'polylog.toml:5: listener.a.advertised: must be "host:port", not "https://x:1" (the address that clients use, such as "broker.example:9092")',
       ],
     ],
     [
-      'advertised to MQTT',
+      'advertised on an MQTT listener',
       listener('advertised = "x:1"', '127.0.0.1:1', 'mqtt'),
-      [
-        'polylog.toml:5: listener.a.advertised: means nothing to mqtt (Kafka clients alone are told an address)',
-      ],
+      ['polylog.toml:5: listener.a.advertised: does not apply to mqtt (Kafka listeners only)'],
     ],
     [
-      'names of Hosts',
+      'invalid hosts',
       listener('hosts = ["hub.example", "::1"]\n') +
         listener('hosts = ["10.0.0.7", "hub.example:80"]', '127.0.0.1:2', 'http', 'b'),
       [
-        'polylog.toml:5: listener.a.hosts: means nothing to kafka (requests of HTTP alone have a Host)',
-        'polylog.toml:10: listener.b.hosts: "hub.example:80" is no name of a host (such as "hub.example", without a port)',
+        'polylog.toml:5: listener.a.hosts: does not apply to kafka (HTTP listeners only)',
+        'polylog.toml:10: listener.b.hosts: "hub.example:80" is not a valid host name (such as "hub.example", without a port)',
       ],
     ],
     [
-      'the same name',
+      'a duplicate name',
       listener('') + listener('', '127.0.0.1:2'),
-      ['polylog.toml:6: listener.a.name: another [[listener]] is named "a" too'],
+      ['polylog.toml:6: listener.a.name: duplicate [[listener]] name "a"'],
     ],
     [
-      'the same port',
+      'a port conflict',
       listener('') + listener('anonymous = true', '0.0.0.0:1', 'mqtt', 'b'),
       [
-        'polylog.toml:8: listener.b.bind: 0.0.0.0:1 is taken by listener a (127.0.0.1:1) (each listener needs a port of its own)',
+        'polylog.toml:8: listener.b.bind: 0.0.0.0:1 conflicts with listener a (127.0.0.1:1) (use a different port)',
       ],
     ],
     [
       'one mistake does not hide another',
       `${listener('', '0.0.0.0:1')}[[listener]]\nname = "b"\nbind = "x"`,
       [
-        'polylog.toml:4: listener.a.bind: 0.0.0.0:1 can be reached from other machines, and there is no authentication yet (bind 127.0.0.1, or let everyone in with anonymous = true)',
+        'polylog.toml:4: listener.a.bind: 0.0.0.0:1 is reachable from other machines without authentication (bind 127.0.0.1, or allow all clients with anonymous = true)',
         'polylog.toml:5: listener.b.protocol: is missing (one of kafka, mqtt, mqtt-ws, http)',
-        'polylog.toml:7: listener.b.bind: must be "host:port", not "x" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 takes any free one)',
+        'polylog.toml:7: listener.b.bind: must be "host:port", not "x" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 selects a free port)',
       ],
     ],
   ]);
 });
 
 describe('topics and groups', () => {
-  hold([
+  testCases([
     [
       'more partitions than allowed',
       `${LISTENER}[topics]\npartitions = 20\npartitions_max = 10`,
       ['polylog.toml:6: topics.partitions: must be at most partitions_max, which is 10'],
     ],
     [
-      'the same topic',
+      'a duplicate topic',
       `${LISTENER}[[topic]]\nname = "x"\npartitions = 10001\n[[topic]]\nname = "x"`,
       [
         'polylog.toml:7: topic.x.partitions: must be at most topics.partitions_max, which is 10000',
-        'polylog.toml:9: topic.x.name: another [[topic]] is named "x" too',
+        'polylog.toml:9: topic.x.name: duplicate [[topic]] name "x"',
       ],
     ],
     [
-      'names that cannot be',
+      'reserved and colliding names',
       `${LISTENER}[[topic]]\nname = "__mqtt_x"\n[[topic]]\nname = "a.b"\n[[topic]]\nname = "a_b"`,
       [
-        'polylog.toml:6: topic.__mqtt_x.name: "__mqtt_x" is the hub\'s own (choose another name)',
-        'polylog.toml:10: topic.a_b.name: "a_b" collides with "a.b" (to Kafka "." and "_" are the same here)',
+        'polylog.toml:6: topic.__mqtt_x.name: "__mqtt_x" is reserved for internal use (choose another name)',
+        'polylog.toml:10: topic.a_b.name: "a_b" collides with "a.b" (Kafka treats "." and "_" in topic names as equivalent)',
       ],
     ],
     [
-      'session timeouts the wrong way round',
+      'a minimum session timeout above the maximum',
       `${LISTENER}[kafka]\ngroup_min_session_timeout = "2h"`,
       ['polylog.toml:6: kafka.group_min_session_timeout: must not be longer than group_max_session_timeout'],
     ],
     [
-      'heartbeats that come too late',
+      'a heartbeat interval equal to the session timeout',
       `${LISTENER}[kafka]\ngroup_consumer_heartbeat_interval = "45s"`,
       [
         'polylog.toml:6: kafka.group_consumer_heartbeat_interval: must be shorter than group_consumer_session_timeout',
@@ -345,25 +354,25 @@ describe('topics and groups', () => {
 });
 
 describe('the environment', () => {
-  hold([
+  testCases([
     [
-      'a variable that is missing',
+      'an unset variable',
       `${LISTENER}[server]\ndata_dir = "\${NOPE}/x"`,
       [
         `polylog.toml:6: server.data_dir: environment variable NOPE is not set (set it or write "\${NOPE:default}")`,
       ],
     ],
     [
-      'a variable half written',
+      'an unterminated variable',
       `${LISTENER}[server]\nrack = "\${oops"`,
       [
-        `polylog.toml:6: server.rack: "\${" opens no variable (write "\${NAME}", "\${NAME:default}", or "$\${" for the characters)`,
+        `polylog.toml:6: server.rack: "\${" does not start a valid variable reference (write "\${NAME}" or "\${NAME:default}", or escape it as "$\${")`,
       ],
     ],
     [
-      'a variable that is no number',
+      'a non-numeric variable',
       `${LISTENER}[server]\nnode_id = "\${ID}"`,
-      ['polylog.toml:6: server.node_id: must be a whole number, not "x7"'],
+      ['polylog.toml:6: server.node_id: must be an integer, not "x7"'],
       { environment: { ID: 'x7' } },
     ],
     [
@@ -376,10 +385,10 @@ describe('the environment', () => {
       { environment: { POLYLOG__MQT__KEEPALIVE_MAX: '5s', POLYLOG__LISTENER__kafka__BND: 'x' } },
     ],
     [
-      'an element that is not there',
+      'an unknown array element',
       LISTENER,
       [
-        'POLYLOG__LISTENER__mqtt__BIND: no [[listener]] is named "mqtt" (named are kafka)',
+        'POLYLOG__LISTENER__mqtt__BIND: no [[listener]] is named "mqtt" (valid names: kafka)',
         'POLYLOG__TOPIC__a__PARTITIONS: no [[topic]] is named "a" (the file has none)',
       ],
       { environment: { POLYLOG__LISTENER__mqtt__BIND: 'x', POLYLOG__TOPIC__a__PARTITIONS: '3' } },
@@ -387,20 +396,20 @@ describe('the environment', () => {
     [
       'a table',
       LISTENER,
-      ['POLYLOG__LOG: is a table, not a value (set one in it: level, format)'],
+      ['POLYLOG__LOG: is a table, not a value (set one of its keys: level, format)'],
       { environment: { POLYLOG__LOG: 'debug' } },
     ],
     [
       'a wrong value',
       LISTENER,
-      ['POLYLOG__TOPICS__PARTITIONS: topics.partitions: must be a whole number, not "many"'],
+      ['POLYLOG__TOPICS__PARTITIONS: topics.partitions: must be an integer, not "many"'],
       { environment: { POLYLOG__TOPICS__PARTITIONS: 'many' } },
     ],
   ]);
 });
 
 describe('flags', () => {
-  hold([
+  testCases([
     [
       'an unknown key',
       LISTENER,
@@ -410,9 +419,9 @@ describe('flags', () => {
       },
     ],
     [
-      'nothing like it',
+      'no similar key',
       LISTENER,
-      ['--set log.colour: unknown key (known here: level, format)'],
+      ['--set log.colour: unknown key (valid keys: level, format)'],
       { settings: ['log.colour=x'] },
     ],
     [
@@ -437,13 +446,13 @@ describe('flags', () => {
 describe('mappings', () => {
   const rule = (more: string) => `[[mapping]]\n${more}\n`;
   const first = rule('match = "device/{id}/state"\ntopic = "states"\nkey = "{id}"');
-  hold([
-    ['sound', `${LISTENER}${first}${rule('preset = "dotted"')}`, []],
+  testCases([
+    ['valid rules', `${LISTENER}${first}${rule('preset = "dotted"')}`, []],
     [
       'no match',
       `${LISTENER}${rule('topic = "a"')}`,
       [
-        'polylog.toml:5: mapping[0].match: is missing (a topic filter such as "plant/{site}/#"; only a preset goes without)',
+        'polylog.toml:5: mapping[0].match: is missing (set a topic filter such as "plant/{site}/#", or use a preset)',
       ],
     ],
     [
@@ -459,21 +468,21 @@ describe('mappings', () => {
       ['polylog.toml:7: mapping[0].topic: "a/{b}" makes no legal topic name (A-Z a-z 0-9 . _ -)'],
     ],
     [
-      'a rule that never counts',
+      'an unreachable rule',
       `${LISTENER}${rule('match = "#"')}${first}`,
       [
         'polylog.toml:8: mapping[1].match: "device/{id}/state" never counts: [[mapping]] 1 ("#") matches all of it and comes first (the first rule that matches wins; put the narrower one before it)',
       ],
     ],
     [
-      'two topics under one key',
+      'an ambiguous reverse mapping',
       `${LISTENER}${first}${rule('match = "sensor/{id}/state"\ntopic = "states"\nkey = "{id}"')}`,
       [
         'polylog.toml:11: mapping[1].topic: a record of Kafka could be of this rule or of [[mapping]] 1 ("device/{id}/state"): topic and key may be the same (let topic or key tell them apart, or say direction = "in" for one of them)',
       ],
     ],
     [
-      'a QoS that is none',
+      'an invalid QoS',
       `${LISTENER}${rule('match = "a"\nqos = 3')}`,
       ['polylog.toml:7: mapping[0].qos: must be 0, 1 or 2, not 3'],
     ],

@@ -1,5 +1,5 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: configurations are full of them.
-// What a configuration comes out as: defaults, units, variables, overrides and which of them wins.
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are configuration variables.
+// Defaults, units, variables and override precedence.
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -25,7 +25,7 @@ describe('resolved values', () => {
     expect(sound(LISTENER).log).toEqual({ level: 'info', format: 'text' });
   });
 
-  it('turns units into numbers, and Kafka configs into Kafka text', () => {
+  it('converts units to numbers and topic configs to strings', () => {
     const { broker } = sound(`${LISTENER}
       [kafka]
       fetch_max_wait = "1m30s"
@@ -58,7 +58,7 @@ describe('resolved values', () => {
     ]);
   });
 
-  it("takes Kafka's times and sizes with a unit, bare, and with -1 where Kafka does", () => {
+  it('accepts topic configs with a unit, without one, or as -1', () => {
     const { broker } = sound(`${LISTENER}
       [topics.config]
       "retention.ms" = "7d"
@@ -87,7 +87,7 @@ describe('resolved values', () => {
     expect(checkTopicConfig(broker.topics.config)).toBeUndefined();
   });
 
-  it("gives topics the store's dial, unless they have their own", () => {
+  it('uses the storage flush policy as the topic default', () => {
     const storage = '[storage]\nflush_messages = 100\nflush_interval = "250ms"';
     expect(sound(`${LISTENER}${storage}`).broker.topics.config).toEqual({
       'flush.messages': '100',
@@ -99,7 +99,7 @@ describe('resolved values', () => {
     });
   });
 
-  it("hands the store's bounds on", () => {
+  it('resolves storage limits', () => {
     const storage = '[storage]\ndisk_reserve_size = "0B"\ncheck_interval = "30s"';
     expect(sound(`${LISTENER}${storage}`).broker.storage).toMatchObject({
       diskReserveBytes: 0,
@@ -111,13 +111,13 @@ describe('resolved values', () => {
     ['[::1]:5', '::1', 5],
     ['localhost:0', 'localhost', 0],
     ['127.8.9.1:65535', '127.8.9.1', 65_535],
-  ])('takes the loopback address %s without being asked twice', (bind, host, port) => {
+  ])('accepts loopback address %s without anonymous = true', (bind, host, port) => {
     const [listener] = sound(`[[listener]]\nname = "a"\nprotocol = "mqtt"\nbind = "${bind}"`).broker
       .listeners;
     expect(listener).toMatchObject({ host, port });
   });
 
-  it('lets everyone in where that was said', () => {
+  it('accepts a public address with anonymous = true', () => {
     const [listener] = sound(LISTENER.replace('127.0.0.1', '0.0.0.0').concat('anonymous = true')).broker
       .listeners;
     expect(listener).toMatchObject({ host: '0.0.0.0' });
@@ -139,12 +139,12 @@ describe('variables', () => {
     expect(read(written, environment as Record<string, string>)).toBe(expected);
   });
 
-  it('are not read twice: what one holds is text', () => {
+  it("does not expand or parse a variable's value", () => {
     expect(read('${A}', { A: '${B}' })).toBe('${B}');
     expect(read('${A}', { A: '"\n[x]' })).toBe('"\n[x]');
   });
 
-  it('may be numbers and booleans', () => {
+  it('converts numbers and booleans', () => {
     const text = `${LISTENER}[topics]\npartitions = "\${N}"\nauto_create = "\${B:false}"`;
     expect(sound(text, { environment: { N: '7' } }).broker.topics).toMatchObject({
       partitions: 7,
@@ -154,7 +154,7 @@ describe('variables', () => {
 });
 
 describe('overrides', () => {
-  it('flag over environment over file over default', () => {
+  it('prefers flags, then the environment, the file and defaults', () => {
     const text = `${LISTENER}[topics]\npartitions = 2\nauto_create_limit = 2\nstate_partitions = 2`;
     const environment = { POLYLOG__TOPICS__PARTITIONS: '3', POLYLOG__TOPICS__AUTO_CREATE_LIMIT: '3' };
     const { topics } = sound(text, { environment, settings: ['topics.partitions=4'] }).broker;
@@ -166,7 +166,7 @@ describe('overrides', () => {
     });
   });
 
-  it('name an element of an array by its name, whatever its separators', () => {
+  it('addresses array elements whose names contain separators', () => {
     const text = `${LISTENER}[[topic]]\nname = "a.b"\n[[topic]]\nname = "a.b.config"\n[[topic]]\nname = "c__d"`;
     const environment = {
       POLYLOG__LISTENER__kafka__BIND: '127.0.0.1:1',
@@ -183,7 +183,7 @@ describe('overrides', () => {
     ]);
   });
 
-  it("reach Kafka's topic configs", () => {
+  it('sets topic configs', () => {
     const environment = { POLYLOG__TOPICS__CONFIG__SEGMENT_BYTES: '2MiB' };
     const settings = ['topics.config.message.timestamp.type=LogAppendTime'];
     expect(sound(LISTENER, { environment, settings }).broker.topics.config).toMatchObject({
@@ -192,7 +192,7 @@ describe('overrides', () => {
     });
   });
 
-  it('leave other variables of the environment alone', () => {
+  it('ignores unrelated environment variables', () => {
     expect(sound(LISTENER, { environment: { POLYLOG_ADMIN: 'x', polylog__y: 'z' } }).broker.nodeId).toBe(1);
   });
 });
@@ -213,39 +213,39 @@ describe('printing', () => {
     expect(lines).toContain('level = "warn" # polylog.toml:6');
   });
 
-  it('gives a configuration that means the same', () => {
+  it('prints an equivalent configuration', () => {
     const first = sound(
       `${LISTENER}limits = { connections = 3 }\n[topics]\nconfig = { "segment.bytes" = "1MiB" }`,
     );
-    const again = sound(printConfig(first.written));
-    expect(again.broker).toEqual(first.broker);
+    const reloaded = sound(printConfig(first.written));
+    expect(reloaded.broker).toEqual(first.broker);
   });
 });
 
-describe('the file', () => {
+describe('unreadable files', () => {
   let directory: string;
   beforeAll(async () => {
     directory = await mkdtemp(path.join(tmpdir(), 'polylog-config-'));
   });
   afterAll(() => rm(directory, { recursive: true }));
 
-  const complaint = async (file: string) => {
+  const errorsOf = async (file: string) => {
     const result = await loadConfig({ file, environment: {}, settings: [], workingDirectory: directory });
     return result.issues?.map(formatIssue);
   };
 
-  it('is missing', async () => {
+  it('reports a missing file', async () => {
     const file = path.join(directory, 'none.toml');
-    expect(await complaint(file)).toEqual([`${file}: there is no such file`]);
+    expect(await errorsOf(file)).toEqual([`${file}: no such file`]);
   });
 
-  it('is a directory', async () => {
-    expect(await complaint(directory)).toEqual([`${directory}: is a directory`]);
+  it('reports a directory', async () => {
+    expect(await errorsOf(directory)).toEqual([`${directory}: is a directory`]);
   });
 
-  it('is not text', async () => {
+  it('reports invalid UTF-8', async () => {
     const file = path.join(directory, 'binary.toml');
     await writeFile(file, Buffer.from([0x61, 0xff, 0xfe]));
-    expect(await complaint(file)).toEqual([`${file}:1: is not UTF-8 text (save the file as UTF-8)`]);
+    expect(await errorsOf(file)).toEqual([`${file}:1: is not UTF-8 text (save the file as UTF-8)`]);
   });
 });

@@ -1,4 +1,4 @@
-// The line of every key, in every way that TOML has of writing one.
+// Key line numbers for every TOML key syntax.
 import { parse } from 'smol-toml';
 import { expect, it } from 'vitest';
 import { locateKeys, pathKey } from '../../../src/config/toml-positions.ts';
@@ -36,25 +36,25 @@ deep = true
 it('finds every key', () => {
   parse(DOCUMENT);
   const lines = locateKeys(DOCUMENT);
-  const at = (...path: (string | number)[]) => lines.get(pathKey(path));
-  expect(at('top')).toBe(2);
-  expect(at('dotted', 'quoted.key')).toBe(3);
-  expect(at('long')).toBe(4);
-  expect(at('literal')).toBe(8);
-  expect(at('abc')).toBe(10);
-  expect(at('abc', 0)).toBe(11);
-  expect(at('abc', 1, 'inner')).toBe(12);
-  expect(at('abc', 1, 'x', 0)).toBe(13);
-  expect(at('table')).toBe(17);
-  expect(at('table', 'inline', 'b', 'c')).toBe(19);
-  expect(at('list', 0, 'name')).toBe(21);
-  expect(at('list', 0, 'sub', 'deep')).toBe(23);
-  expect(at('list', 1)).toBe(24);
-  expect(at('list', 1, 'nested', 0, 'name')).toBe(26);
-  expect(at('list', 1, 'nested', 1)).toBe(27);
+  const lineOf = (...path: (string | number)[]) => lines.get(pathKey(path));
+  expect(lineOf('top')).toBe(2);
+  expect(lineOf('dotted', 'quoted.key')).toBe(3);
+  expect(lineOf('long')).toBe(4);
+  expect(lineOf('literal')).toBe(8);
+  expect(lineOf('abc')).toBe(10);
+  expect(lineOf('abc', 0)).toBe(11);
+  expect(lineOf('abc', 1, 'inner')).toBe(12);
+  expect(lineOf('abc', 1, 'x', 0)).toBe(13);
+  expect(lineOf('table')).toBe(17);
+  expect(lineOf('table', 'inline', 'b', 'c')).toBe(19);
+  expect(lineOf('list', 0, 'name')).toBe(21);
+  expect(lineOf('list', 0, 'sub', 'deep')).toBe(23);
+  expect(lineOf('list', 1)).toBe(24);
+  expect(lineOf('list', 1, 'nested', 0, 'name')).toBe(26);
+  expect(lineOf('list', 1, 'nested', 1)).toBe(27);
 });
 
-it('knows the same keys as the parser', () => {
+it('finds the same keys as the parser', () => {
   const lines = locateKeys(DOCUMENT);
   const missing: string[] = [];
   const visit = (value: unknown, path: (string | number)[]): void => {
@@ -69,7 +69,7 @@ it('knows the same keys as the parser', () => {
   expect(missing).toEqual([]);
 });
 
-it('ends on any text, though the parser refuses it', () => {
+it('terminates on invalid TOML', () => {
   for (let end = 0; end <= DOCUMENT.length; end++) locateKeys(DOCUMENT.slice(0, end));
   for (const text of ['= = =', '[', '[[[', '{', '"""', "'", '\\', ']]', 'a = [,', 'a = {,='])
     locateKeys(text);

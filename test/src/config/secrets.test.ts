@@ -1,4 +1,4 @@
-// `POLYLOG__…_FILE`: a value from a file, which is shown nowhere.
+// Secrets read through `POLYLOG__…_FILE` variables.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -14,12 +14,12 @@ function secretFile(content: string): string {
   return file;
 }
 
-it("is read without the line's end of its last line", () => {
+it('strips the trailing newline', () => {
   const environment = { POLYLOG__SERVER__RACK_FILE: secretFile('a secret rack\n') };
   expect(sound(LISTENER, { environment }).broker.rack).toBe('a secret rack');
 });
 
-it('has the type of its key, and an element of an array has its name', () => {
+it('converts types and addresses array elements by name', () => {
   const environment = {
     POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: secretFile('7'),
     POLYLOG__LISTENER__kafka__BIND_FILE: secretFile('127.0.0.1:5\r\n'),
@@ -28,39 +28,39 @@ it('has the type of its key, and an element of an array has its name', () => {
   expect([broker.mqtt.receiveMaximum, broker.listeners[0]?.port]).toEqual([7, 5]);
 });
 
-it('is not shown, and neither is what is wrong with it', () => {
+it('redacts the value in output and errors', () => {
   const file = secretFile('hunter2');
-  const shown = printConfig(sound(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } }).written);
-  expect(shown).toMatch(/^rack = "\(a secret\)" +# POLYLOG__SERVER__RACK_FILE$/m);
-  expect(shown).not.toContain('hunter2');
-  const wrong = complaints(LISTENER, { environment: { POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: file } });
-  expect(wrong).toEqual([
-    `POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: mqtt.receive_maximum: ${file} does not hold what this key takes`,
+  const output = printConfig(sound(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } }).written);
+  expect(output).toMatch(/^rack = "\(a secret\)" +# POLYLOG__SERVER__RACK_FILE$/m);
+  expect(output).not.toContain('hunter2');
+  const errors = complaints(LISTENER, { environment: { POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: file } });
+  expect(errors).toEqual([
+    `POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: mqtt.receive_maximum: ${file} contains an invalid value for this key`,
   ]);
 });
 
 it.each([
-  ['a file that is not there', '/nowhere/secret', /names a file that cannot be read: ENOENT/],
-  ['a directory', tmpdir(), /names a file that cannot be read: EISDIR/],
-])('that names %s stops the start', (_, file, message) => {
+  ['a missing file', '/nowhere/secret', /cannot read the file: ENOENT/],
+  ['a directory', tmpdir(), /cannot read the file: EISDIR/],
+])('rejects %s', (_, file, message) => {
   expect(complaints(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } })).toEqual([
     expect.stringMatching(message),
   ]);
 });
 
-it('beside a variable for the same key stops the start', () => {
+it('rejects a second variable for the same key', () => {
   const environment = { POLYLOG__SERVER__RACK: 'a', POLYLOG__SERVER__RACK_FILE: secretFile('b') };
   expect(complaints(LISTENER, { environment })).toEqual([
-    'POLYLOG__SERVER__RACK_FILE: says the same key once more (unset it or POLYLOG__SERVER__RACK)',
+    'POLYLOG__SERVER__RACK_FILE: sets the same key as another variable (unset it or POLYLOG__SERVER__RACK)',
   ]);
 });
 
-it('of a key that nobody knows stops the start', () => {
-  const [complaint] = complaints(LISTENER, { environment: { POLYLOG__SERVER__ROCK_FILE: secretFile('b') } });
-  expect(complaint).toContain('did you mean POLYLOG__SERVER__RACK?');
+it('rejects an unknown key', () => {
+  const [error] = complaints(LISTENER, { environment: { POLYLOG__SERVER__ROCK_FILE: secretFile('b') } });
+  expect(error).toContain('did you mean POLYLOG__SERVER__RACK?');
 });
 
-it('gives way to a flag', () => {
+it('is overridden by a flag', () => {
   const environment = { POLYLOG__SERVER__RACK_FILE: secretFile('b') };
   expect(sound(LISTENER, { environment, settings: ['server.rack=c'] }).broker.rack).toBe('c');
 });

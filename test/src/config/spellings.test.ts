@@ -97,7 +97,7 @@ describe('listeners', () => {
 
   it('requires anonymous = true for an empty host, which means all interfaces', () => {
     expect(complaints(boundTo('PLAINTEXT://:1'))).toEqual([
-      expect.stringContaining('0.0.0.0:1 can be reached'),
+      expect.stringContaining('0.0.0.0:1 is reachable'),
     ]);
   });
 

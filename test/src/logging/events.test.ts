@@ -1,4 +1,4 @@
-// The list of events is that of the sources: none is missing, none is stale; and the README shows it.
+// The event catalogue matches the events in the source.
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { EVENTS, LOGGERS, loggerOf } from '../../../src/logging/events.ts';
@@ -33,7 +33,7 @@ it('lists no unused event', () => {
   expect(listed.filter((event) => !sources.some((text) => text.includes(`'${event}'`)))).toEqual([]);
 });
 
-it('an event belongs to its logger; one that nobody knows to the hub', () => {
+it('maps events to their loggers and unknown events to hub', () => {
   expect([loggerOf('mqtt-connected'), loggerOf('log.tail-cut'), loggerOf('who-knows')]).toEqual([
     'mqtt',
     'storage',

@@ -1,11 +1,11 @@
-// Levels by logger, at run time: for good, for a time, and back.
+// Permanent and temporary log level overrides.
 import { describe, expect, it } from 'vitest';
 import { type LevelName, LogLevels } from '../../../src/logging/levels.ts';
 
 function open(configured: 'debug' | 'info' | 'warn' | 'error' = 'info') {
   let now = 1_000;
   const timers = new Map<object, { atMs: number; callback: () => void }>();
-  const told: string[] = [];
+  const changes: string[] = [];
   const levels = new LogLevels(
     configured,
     {
@@ -16,7 +16,7 @@ function open(configured: 'debug' | 'info' | 'warn' | 'error' = 'info') {
         return timer;
       },
     },
-    ({ name, level, source }) => void told.push(`${name} ${level} ${source}`),
+    ({ name, level, source }) => void changes.push(`${name} ${level} ${source}`),
   );
   const advance = (ms: number) => {
     now += ms;
@@ -27,18 +27,18 @@ function open(configured: 'debug' | 'info' | 'warn' | 'error' = 'info') {
     }
   };
   const view = (name: LevelName) => levels.view(name);
-  return { levels, told, advance, view, timers };
+  return { levels, changes, advance, view, timers };
 }
 
 describe('levels', () => {
-  it('are those of the configuration, for every logger', () => {
+  it('defaults to the configured level', () => {
     const { levels, view } = open('warn');
     expect(view('root')).toEqual({ name: 'root', level: 'warn', source: 'config', untilMs: undefined });
     expect(view('mqtt')).toEqual({ name: 'mqtt', level: 'warn', source: 'root', untilMs: undefined });
     expect([levels.mayWrite('info'), levels.mayWrite('warn')]).toEqual([false, true]);
   });
 
-  it('are set for one logger, and the others stay', () => {
+  it('overrides one logger only', () => {
     const { levels } = open();
     levels.set('mqtt', 'debug');
     expect(levels.writes('mqtt', 'debug')).toBe(true);
@@ -48,7 +48,7 @@ describe('levels', () => {
     expect(levels.mayWrite('debug')).toBe(false);
   });
 
-  it('of root are those of every logger that has none of its own', () => {
+  it('inherits from root unless overridden', () => {
     const { levels } = open();
     levels.set('kafka', 'error');
     levels.set('root', 'debug');
@@ -56,8 +56,8 @@ describe('levels', () => {
     expect(levels.writes('kafka', 'warn')).toBe(false);
   });
 
-  it('go back by themselves after a time, to what was said for good', () => {
-    const { levels, advance, told, view } = open();
+  it('reverts to the permanent override when a temporary one expires', () => {
+    const { levels, advance, changes, view } = open();
     levels.set('storage', 'error');
     levels.set('storage', 'debug', 5_000);
     expect(view('storage')).toMatchObject({ level: 'debug', untilMs: 6_000 });
@@ -70,10 +70,10 @@ describe('levels', () => {
       source: 'runtime',
       untilMs: undefined,
     });
-    expect(told).toEqual(['storage error runtime', 'storage debug runtime', 'storage error runtime']);
+    expect(changes).toEqual(['storage error runtime', 'storage debug runtime', 'storage error runtime']);
   });
 
-  it('that are set anew end the time of those before', () => {
+  it('cancels the previous expiry when set again', () => {
     const { levels, advance, view, timers } = open();
     levels.set('root', 'debug', 1_000);
     levels.set('root', 'warn', 9_000);
@@ -84,7 +84,7 @@ describe('levels', () => {
     expect(timers.size).toBe(0);
   });
 
-  it('of the configuration change under what was said at run time', () => {
+  it('keeps overrides when the configured level changes', () => {
     const { levels, view } = open();
     levels.set('mqtt', 'debug');
     levels.configure('error');

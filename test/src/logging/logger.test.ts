@@ -1,4 +1,4 @@
-// The log: form of a line, levels, what a storm of repeats leaves, what an error shows.
+// Log formatting, filtering and rate limiting.
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { type HubLog, openLog } from '../../../src/logging/logger.ts';
 
@@ -29,7 +29,7 @@ describe('a line', () => {
     ]);
   });
 
-  it('is one line of text, whatever a client put into its fields', async () => {
+  it('escapes control characters in text format', async () => {
     const { log, lines } = await open('text');
     log.warn('refused', { clientId: 'x\r\nWARN: forged\u001b[31m\u009b31m' });
     log.info('started');
@@ -55,14 +55,14 @@ describe('a line', () => {
   });
 });
 
-describe('repeats', () => {
-  const storm = (log: HubLog, count: number, event = 'refused') => {
+describe('rate limiting', () => {
+  const warnRepeatedly = (log: HubLog, count: number, event = 'refused') => {
     for (let number = 0; number < count; number++) log.warn(event, { number });
   };
 
-  it('are counted past the tenth, and told at the end of the window though nothing more is logged', async () => {
+  it('suppresses repeats after ten and reports their count when the window ends', async () => {
     const { log, events } = await open('json');
-    storm(log, 1000);
+    warnRepeatedly(log, 1000);
     expect(events()).toHaveLength(10);
     vi.advanceTimersByTime(10_000);
     expect(events()).toHaveLength(11);
@@ -72,35 +72,35 @@ describe('repeats', () => {
       count: 990,
       last: { number: 999 },
     });
-    storm(log, 1);
+    warnRepeatedly(log, 1);
     expect(events()[11]).toMatchObject({ event: 'refused' });
   });
 
-  it('of one event do not hide another', async () => {
+  it('limits each event separately', async () => {
     const { log, events } = await open('json');
-    storm(log, 100);
+    warnRepeatedly(log, 100);
     log.error('disk-full');
     expect(events().at(-1)).toMatchObject({ event: 'disk-full' });
   });
 
-  it('are told when the log is closed, and before the last words', async () => {
+  it('reports suppressed counts on close and before a fatal event', async () => {
     const first = await open('json');
-    storm(first.log, 11);
+    warnRepeatedly(first.log, 11);
     first.log.close();
     expect(first.events().at(-1)).toMatchObject({ count: 1 });
     const second = await open('json');
-    storm(second.log, 12);
+    warnRepeatedly(second.log, 12);
     second.log.fatal('crashed');
     expect(second.events().slice(-2)).toMatchObject([{ count: 2 }, { event: 'crashed' }]);
   });
 
-  it('of what is no warning are all written', async () => {
+  it('does not limit debug events', async () => {
     const { log, events } = await open('json', 'debug');
     for (let number = 0; number < 50; number++) log.debug('connected', { number });
     expect(events()).toHaveLength(50);
   });
 
-  it('take bounded memory, however many names there are', async () => {
+  it('bounds the number of tracked event names', async () => {
     const { log, events } = await open('json');
     for (let number = 0; number < 10_000; number++) log.warn(`event ${number}`);
     expect(events().length).toBeLessThan(300);

@@ -1,10 +1,10 @@
-// A running hub gives every number that the table promises, in a form that Prometheus reads.
+// A running hub exposes every defined metric in Prometheus format.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { METRICS, PREFIX } from '../../../src/metrics/definitions.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 
-/** Nothing of it is there before something happens. */
-const AFTER_EVENTS = new Set(['group_lag_max', 'groups']);
+/** These have no samples until a group exists. */
+const GROUP_METRICS = new Set(['group_lag_max', 'groups']);
 
 const LINE = /^[a-z_0-9]+(?:\{(?:[a-z_]+="(?:[^"\\\n]|\\.)*",?)*\})? (?:[-+0-9.e]+|NaN|Nan|\+Inf)$/;
 
@@ -28,36 +28,36 @@ async function scrape(path = '/metrics'): Promise<string[]> {
 }
 
 describe('/metrics', () => {
-  it('has every metric of the table, with its type', async () => {
+  it('includes every defined metric with its type', async () => {
     await admin.call('/api/v1/topics');
     const lines = await scrape();
     const missing = Object.entries(METRICS)
-      .filter(([name]) => !AFTER_EVENTS.has(name))
+      .filter(([name]) => !GROUP_METRICS.has(name))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });
 
-  it('is lines that Prometheus reads', async () => {
+  it('uses valid exposition syntax', async () => {
     const lines = (await scrape()).filter((line) => line !== '' && !line.startsWith('#'));
     expect(lines.filter((line) => !LINE.test(line))).toEqual([]);
   });
 
-  it('says what the process takes', async () => {
+  it('includes process metrics', async () => {
     const lines = await scrape();
     expect(lines).toContain('# TYPE process_resident_memory_bytes gauge');
   });
 
-  it('tells in one way alone how late the event loop is', async () => {
+  it("omits prom-client's event loop metrics", async () => {
     expect((await scrape()).filter((line) => line.includes('eventloop'))).toEqual([]);
   });
 
-  it('tells how far behind a group is', async () => {
+  it('reports group lag', async () => {
     await admin.commit('readers', 'plants', 1, 1);
-    // The fixture's groups, which the hub shows; its records are two.
+    // The partition has two records.
     expect(await scrape()).toContain('polylog_group_lag_max{group="readers"} 1');
   });
 
-  it('counts what came over HTTP, and what went', async () => {
+  it('counts records produced and read over HTTP', async () => {
     await admin.call({
       method: 'POST',
       path: '/api/v1/topics/plants/records',
@@ -73,7 +73,7 @@ describe('/metrics', () => {
   });
 });
 
-it('/metrics/detailed tells of the partitions of the topics that the configuration names', async () => {
+it('/metrics/detailed defaults to the configured topics', async () => {
   const lines = await scrape('/metrics/detailed');
   expect(lines).toContain('polylog_topic_log_end_offset{topic="plants",partition="1"} 2');
   expect(lines.filter((line) => line.startsWith('polylog_topic_log_bytes{'))).toHaveLength(3);

@@ -1,22 +1,21 @@
-// What the contract test asks of each part of the admin API: a table of calls, right and wrong, for each of its routes.
+// Types and helpers for the contract test's request tables.
 import type { AdminFixture, Call } from '../admin-fixture.ts';
 
-export interface RightCall extends Call {
-  /** 200 unless told. */
+export interface ValidCall extends Call {
+  /** Default: 200. */
   readonly status?: number;
-  /** Of the answer; JSON unless told. */
+  /** The response's content type. Default: JSON. */
   readonly type?: string;
 }
 
-/** What is refused, with which code, and which field is to blame. */
-export interface WrongCall extends Call {
-  readonly refused: readonly [status: number, code: string, field?: string];
+export interface InvalidCall extends Call {
+  readonly rejected: readonly [status: number, code: string, field?: string];
 }
 
 export interface RouteCalls {
-  /** In this order. At least one. */
-  readonly right: readonly (RightCall | string)[];
-  readonly wrong: readonly WrongCall[];
+  /** At least one call. Calls run in order. */
+  readonly valid: readonly (ValidCall | string)[];
+  readonly invalid: readonly InvalidCall[];
 }
 
 /** Keys are method and path as in the document: `GET /api/v1/topics/{topic}`. */
@@ -25,19 +24,19 @@ export interface Area {
   readonly routes: Readonly<Record<string, RouteCalls>>;
 }
 
-export function refused(path: string, ...what: WrongCall['refused']): WrongCall {
-  return { path, refused: what };
+export function rejected(path: string, ...expected: InvalidCall['rejected']): InvalidCall {
+  return { path, rejected: expected };
 }
 
-/** What every list refuses. */
-export function pagedWrong(path: string): WrongCall[] {
+/** Invalid pagination parameters, which every list route rejects. */
+export function invalidPaging(path: string): InvalidCall[] {
   return [
-    refused(`${path}?limit=0`, 400, 'invalid_request', 'limit'),
-    refused(`${path}?limit=1001`, 400, 'invalid_request', 'limit'),
-    refused(`${path}?limit=x`, 400, 'invalid_request', 'limit'),
-    refused(`${path}?limit=`, 400, 'invalid_request', 'limit'),
-    refused(`${path}?limit=1&limit=2`, 400, 'invalid_request', 'limit'),
-    refused(`${path}?cursor=*`, 400, 'invalid_request', 'cursor'),
-    refused(`${path}?serach=x`, 400, 'invalid_request', 'serach'),
+    rejected(`${path}?limit=0`, 400, 'invalid_request', 'limit'),
+    rejected(`${path}?limit=1001`, 400, 'invalid_request', 'limit'),
+    rejected(`${path}?limit=x`, 400, 'invalid_request', 'limit'),
+    rejected(`${path}?limit=`, 400, 'invalid_request', 'limit'),
+    rejected(`${path}?limit=1&limit=2`, 400, 'invalid_request', 'limit'),
+    rejected(`${path}?cursor=*`, 400, 'invalid_request', 'cursor'),
+    rejected(`${path}?serach=x`, 400, 'invalid_request', 'serach'),
   ];
 }

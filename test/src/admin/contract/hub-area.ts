@@ -1,12 +1,12 @@
-// Calls of the contract test: health, what runs here, and the document itself.
+// Contract cases: health, node information and the OpenAPI document.
 import type { Area } from './area.ts';
 
 export const hubArea: Area = {
   routes: {
-    'GET /health/live': { right: ['/health/live'], wrong: [] },
-    'GET /health/ready': { right: ['/health/ready'], wrong: [] },
-    'GET /api/v1/info': { right: ['/api/v1/info'], wrong: [] },
-    'GET /api/v1/listeners': { right: ['/api/v1/listeners'], wrong: [] },
-    'GET /api/v1/openapi.json': { right: ['/api/v1/openapi.json'], wrong: [] },
+    'GET /health/live': { valid: ['/health/live'], invalid: [] },
+    'GET /health/ready': { valid: ['/health/ready'], invalid: [] },
+    'GET /api/v1/info': { valid: ['/api/v1/info'], invalid: [] },
+    'GET /api/v1/listeners': { valid: ['/api/v1/listeners'], invalid: [] },
+    'GET /api/v1/openapi.json': { valid: ['/api/v1/openapi.json'], invalid: [] },
   },
 };

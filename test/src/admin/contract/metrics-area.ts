@@ -1,15 +1,15 @@
-// Calls of the contract test: metrics.
+// Contract cases: metrics.
 import type { Area } from './area.ts';
-import { refused } from './area.ts';
+import { rejected } from './area.ts';
 
 export const metricsArea: Area = {
   routes: {
-    'GET /metrics': { right: [{ path: '/metrics', type: 'text/plain' }], wrong: [] },
+    'GET /metrics': { valid: [{ path: '/metrics', type: 'text/plain' }], invalid: [] },
     'GET /metrics/detailed': {
-      right: [{ path: '/metrics/detailed?topic=a', type: 'text/plain' }],
-      wrong: [
-        refused('/metrics/detailed?topic=nothing', 404, 'not_found', 'topic'),
-        refused(
+      valid: [{ path: '/metrics/detailed?topic=a', type: 'text/plain' }],
+      invalid: [
+        rejected('/metrics/detailed?topic=nothing', 404, 'not_found', 'topic'),
+        rejected(
           `/metrics/detailed?topic=${Array.from({ length: 101 }, (_, number) => `t${number}`)}`,
           400,
           'invalid_request',

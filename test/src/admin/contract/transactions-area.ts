@@ -1,6 +1,6 @@
-// Calls of the contract test: transactions.
+// Contract cases: transactions.
 import type { TransactionView } from '../../../../protocols/port/index.ts';
-import { type Area, pagedWrong, refused } from './area.ts';
+import { type Area, invalidPaging, rejected } from './area.ts';
 
 const STATES = [
   ['open', 'ongoing'],
@@ -26,21 +26,24 @@ const PATH = '/api/v1/transactions';
 
 export const transactionsArea: Area = {
   routes: {
-    [`GET ${PATH}`]: { right: [PATH, `${PATH}?limit=1`, `${PATH}?search=OPEN`], wrong: pagedWrong(PATH) },
+    [`GET ${PATH}`]: {
+      valid: [PATH, `${PATH}?limit=1`, `${PATH}?search=OPEN`],
+      invalid: invalidPaging(PATH),
+    },
     [`GET ${PATH}/{transaction}`]: {
-      right: [`${PATH}/open`, `${PATH}/a%2Fb%3Ac%20%C3%BC`],
-      wrong: [
-        refused(`${PATH}/none`, 404, 'not_found', 'transaction'),
-        refused(`${PATH}/hidden`, 403, 'forbidden'),
+      valid: [`${PATH}/open`, `${PATH}/a%2Fb%3Ac%20%C3%BC`],
+      invalid: [
+        rejected(`${PATH}/none`, 404, 'not_found', 'transaction'),
+        rejected(`${PATH}/hidden`, 403, 'forbidden'),
       ],
     },
     [`POST ${PATH}/{transaction}:abort`]: {
-      right: [`${PATH}/open:abort`, `${PATH}/a%2Fb%3Ac%20%C3%BC:abort`],
-      wrong: [
-        refused(`${PATH}/none:abort`, 404, 'not_found', 'transaction'),
-        refused(`${PATH}/hidden:abort`, 403, 'forbidden'),
-        refused(`${PATH}/closed:abort`, 409, 'conflict', 'transaction'),
-        refused(`${PATH}/ending:abort`, 503, 'not_ready', 'transaction'),
+      valid: [`${PATH}/open:abort`, `${PATH}/a%2Fb%3Ac%20%C3%BC:abort`],
+      invalid: [
+        rejected(`${PATH}/none:abort`, 404, 'not_found', 'transaction'),
+        rejected(`${PATH}/hidden:abort`, 403, 'forbidden'),
+        rejected(`${PATH}/closed:abort`, 409, 'conflict', 'transaction'),
+        rejected(`${PATH}/ending:abort`, 503, 'not_ready', 'transaction'),
       ],
     },
   },

@@ -1,4 +1,4 @@
-// Groups changed over HTTP: where they go on is where they are told to.
+// Offset resets and group deletion over HTTP.
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type AdminFixture, openAdmin } from '../admin-fixture.ts';
 
@@ -34,7 +34,7 @@ it.each([
   ['shift:-100', [2, 0]],
   ['time:1970-01-01T00:00:00.055Z', [6, 6]],
   ['time:-1h', [10, 10]],
-])('%s: what is committed goes there, within what there is', async (to, after) => {
+])('resets to %s, clamped to the log', async (to, after) => {
   const group = `to-${to.replaceAll(/\W/g, '-')}`;
   for (const partition of [0, 1]) await admin.commit(group, 't', partition, 5);
   const partitions = after.map((offset, partition) => ({ topic: 't', partition, before: 5, after: offset }));
@@ -47,7 +47,7 @@ it.each([
   expect(await committed(group)).toEqual(after.map((offset, partition) => [partition, offset, 10 - offset]));
 });
 
-it('topics and partitions that nothing is committed of get an offset too, but for a shift', async () => {
+it('resets partitions without a committed offset, except for a shift', async () => {
   await admin.commit('more', 't', 1, 5);
   expect(await reset('more', { to: 'shift:1', topics: ['t'] })).toMatchObject({
     partitions: [
@@ -64,7 +64,7 @@ it('topics and partitions that nothing is committed of get an offset too, but fo
   ]);
 });
 
-it('a group with members is shown with them, and keeps what it has', async () => {
+it("lists an active group's members and protects its offsets", async () => {
   await admin.commit('busy', 't', 0, 5);
   await admin.join('busy', 't');
   expect((await admin.call('/api/v1/groups/busy')).body).toMatchObject({
@@ -79,7 +79,7 @@ it('a group with members is shown with them, and keeps what it has', async () =>
   expect(await committed('busy')).toEqual([[0, 5, 5]]);
 });
 
-it('one that is deleted is gone with its offsets', async () => {
+it('deletes a group and its offsets', async () => {
   await admin.commit('gone', 't', 0, 5);
   expect((await admin.call({ method: 'DELETE', path: '/api/v1/groups/gone' })).status).toBe(204);
   expect(admin.groups.get('gone')).toBeUndefined();

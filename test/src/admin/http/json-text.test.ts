@@ -1,10 +1,10 @@
-// JSON that must stay as it was written.
+// Handling of JSON source text.
 import { test } from '@fast-check/vitest';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { jsonLine, memberTexts } from '../../../../src/admin/http/json-text.ts';
 
-describe('a JSON text', () => {
+describe('jsonLine', () => {
   it.each([
     ['1e400', '1e400'],
     ['  {"a":1}\n', '  {"a":1} '],
@@ -15,12 +15,12 @@ describe('a JSON text', () => {
     ['01', undefined],
     ['\ufeff1', undefined],
     ['"a\nb"', undefined],
-  ])('%j is kept as %j', (text, line) => {
+  ])('converts %j to %j', (text, line) => {
     expect(jsonLine(text)).toBe(line);
   });
 });
 
-describe('the members of an object', () => {
+describe('memberTexts', () => {
   it.each([
     ['{}', {}],
     [' { "a" : 1 } ', { a: '1' }],
@@ -30,12 +30,12 @@ describe('the members of an object', () => {
     ['{"\\u0061":true,"":null}', { a: 'true', '': 'null' }],
     [`{"a":${'1'.repeat(5000)},"b":1}`, { a: '1'.repeat(5000), b: '1' }],
     [`{"a":${'['.repeat(5000)}${']'.repeat(5000)}}`, { a: '['.repeat(5000) + ']'.repeat(5000) }],
-  ])('of %.40s', (text, members) => {
+  ])('splits %.40s', (text, members) => {
     expect(Object.fromEntries(memberTexts(text))).toEqual(members);
   });
 
   test.prop([fc.dictionary(fc.string(), fc.jsonValue()), fc.constantFrom(undefined, 1, '\t', '\n')])(
-    'are what JSON.parse has, however it is laid out',
+    'agrees with JSON.parse for any indentation',
     (object, space) => {
       const text = JSON.stringify(object, null, space);
       const parsed = JSON.parse(text) as Record<string, unknown>;

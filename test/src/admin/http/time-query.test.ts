@@ -1,10 +1,10 @@
-// The forms of `at=`, right and wrong.
+// Parsing of the `at` query parameter.
 import { describe, expect, it } from 'vitest';
 import { parseTimeQuery } from '../../../../src/admin/http/time-query.ts';
 
 const NOW_MS = Date.parse('2026-09-02T00:00:00Z');
 
-describe('a time', () => {
+describe('valid times', () => {
   it.each([
     ['-1h', NOW_MS - 3_600_000],
     ['-1h30m', NOW_MS - 5_400_000],
@@ -33,7 +33,7 @@ it.each(['earliest', 'latest', 'max-timestamp'])('%s', (query) => {
   expect(parseTimeQuery(query, NOW_MS)).toEqual({ kind: query, query });
 });
 
-describe('what is no time is told with what to write', () => {
+describe('invalid times', () => {
   it.each([
     [
       '1764000000',

@@ -1,4 +1,4 @@
-// What the admin API shows of MQTT and does to it, before a real hub with real clients.
+// The MQTT admin routes, with a real hub and real clients.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -38,23 +38,23 @@ afterAll(async () => {
   await rm(directory, { recursive: true });
 });
 
-interface Answered {
+interface JsonResponse {
   readonly status: number;
   readonly body: unknown;
 }
 
-async function call(method: string, url: string, body?: unknown): Promise<Answered> {
-  const answer = await fetch(`${hub.adminUrl}/api/v1${url}`, {
+async function call(method: string, url: string, body?: unknown): Promise<JsonResponse> {
+  const response = await fetch(`${hub.adminUrl}/api/v1${url}`, {
     method,
     ...(body === undefined
       ? {}
       : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
   });
-  const text = await answer.text();
-  return { status: answer.status, body: text === '' ? undefined : JSON.parse(text) };
+  const text = await response.text();
+  return { status: response.status, body: text === '' ? undefined : JSON.parse(text) };
 }
 
-const get = (url: string): Promise<Answered> => call('GET', url);
+const get = (url: string): Promise<JsonResponse> => call('GET', url);
 
 async function client(clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
   const connected = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
@@ -67,16 +67,14 @@ async function client(clientId: string, options: IClientOptions = {}): Promise<M
   return connected;
 }
 
-/** A session whose client has gone. */
-async function away(clientId: string, filters: readonly string[] = []): Promise<void> {
-  const gone = await client(clientId, { clean: false, properties: { sessionExpiryInterval: 3600 } });
-  for (const filter of filters) await gone.subscribeAsync(filter, { qos: 1 });
-  await gone.endAsync();
-  await settled(clientId);
+async function createOfflineSession(clientId: string, filters: readonly string[] = []): Promise<void> {
+  const subscriber = await client(clientId, { clean: false, properties: { sessionExpiryInterval: 3600 } });
+  for (const filter of filters) await subscriber.subscribeAsync(filter, { qos: 1 });
+  await subscriber.endAsync();
+  await waitUntilOffline(clientId);
 }
 
-/** The hub has seen that the client is gone. */
-async function settled(clientId: string): Promise<void> {
+async function waitUntilOffline(clientId: string): Promise<void> {
   const { messaging } = hub.broker;
   while (messaging?.clients.get(clientId) !== undefined)
     await new Promise((resolve) => setImmediate(resolve));
@@ -84,13 +82,13 @@ async function settled(clientId: string): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve));
 }
 
-const refused = (status: number, code: string, field?: string) => ({
+const errorResponse = (status: number, code: string, field?: string) => ({
   status,
   body: { error: { code, ...(field === undefined ? {} : { field }) } },
 });
 
 describe('clients', () => {
-  it('are shown with what they have said and have', async () => {
+  it('reports connection options and subscriptions', async () => {
     const alice = await client('alice', {
       keepalive: 30,
       clean: false,
@@ -117,14 +115,14 @@ describe('clients', () => {
     });
   });
 
-  it('have identifiers of any characters, percent-encoded', async () => {
+  it('accepts percent-encoded client IDs', async () => {
     const name = 'a/b c%ü:abort?x';
     await client(name);
-    const answer = await get(`/mqtt/clients/${encodeURIComponent(name)}`);
-    expect(answer).toMatchObject({ status: 200, body: { clientId: name } });
+    const response = await get(`/mqtt/clients/${encodeURIComponent(name)}`);
+    expect(response).toMatchObject({ status: 200, body: { clientId: name } });
   });
 
-  it('come page by page, in order', async () => {
+  it('paginates in client ID order', async () => {
     for (const name of ['p3', 'p1', 'p2']) await client(name);
     const first = (await get('/mqtt/clients?search=p&limit=2')).body as { items: object[]; next: string };
     const second = await get(`/mqtt/clients?search=p&limit=2&cursor=${first.next}`);
@@ -132,27 +130,33 @@ describe('clients', () => {
     expect(second.body).toMatchObject({ items: [{ clientId: 'p3' }], next: null });
   });
 
-  it('are disconnected with reason 0x98, and their sessions stay', async () => {
+  it('disconnects with reason code 0x98 and keeps the session', async () => {
     const bob = await client('bob', { clean: false, properties: { sessionExpiryInterval: 60 } });
     const reason = new Promise((resolve) => bob.once('disconnect', (packet) => resolve(packet.reasonCode)));
     expect(await call('DELETE', '/mqtt/clients/bob')).toEqual({ status: 204, body: undefined });
     expect(await reason).toBe(0x98);
-    expect(await get('/mqtt/clients/bob')).toMatchObject(refused(404, 'not_found', 'client'));
+    expect(await get('/mqtt/clients/bob')).toMatchObject(errorResponse(404, 'not_found', 'client'));
     expect(await get('/mqtt/sessions/bob')).toMatchObject({ body: { connected: false, expirySeconds: 60 } });
   });
 
-  it('that are not there are 404, and parameters that are not known 400', async () => {
-    expect(await get('/mqtt/clients/nobody')).toMatchObject(refused(404, 'not_found', 'client'));
-    expect(await call('DELETE', '/mqtt/clients/nobody')).toMatchObject(refused(404, 'not_found', 'client'));
-    expect(await get('/mqtt/clients?limit=0')).toMatchObject(refused(400, 'invalid_request', 'limit'));
-    expect(await get('/mqtt/clients?cursor=*')).toMatchObject(refused(400, 'invalid_request', 'cursor'));
-    expect(await get('/mqtt/clients?serach=x')).toMatchObject(refused(400, 'invalid_request', 'serach'));
+  it('returns 404 for unknown clients and 400 for invalid parameters', async () => {
+    expect(await get('/mqtt/clients/nobody')).toMatchObject(errorResponse(404, 'not_found', 'client'));
+    expect(await call('DELETE', '/mqtt/clients/nobody')).toMatchObject(
+      errorResponse(404, 'not_found', 'client'),
+    );
+    expect(await get('/mqtt/clients?limit=0')).toMatchObject(errorResponse(400, 'invalid_request', 'limit'));
+    expect(await get('/mqtt/clients?cursor=*')).toMatchObject(
+      errorResponse(400, 'invalid_request', 'cursor'),
+    );
+    expect(await get('/mqtt/clients?serach=x')).toMatchObject(
+      errorResponse(400, 'invalid_request', 'serach'),
+    );
   });
 });
 
 describe('sessions', () => {
-  it('of clients that are away are counted from memory, and read with their cursors', async () => {
-    await away('offline', ['s/#', 'also/+']);
+  it('lists offline sessions and reports their positions', async () => {
+    await createOfflineSession('offline', ['s/#', 'also/+']);
     const publisher = await client('publisher');
     await publisher.publishAsync('of-others/1', 'x', { qos: 1 });
     await publisher.publishAsync('s/1', 'missed', { qos: 1 });
@@ -168,45 +172,45 @@ describe('sessions', () => {
     };
     expect(body.expiresAtMs).toBeGreaterThan(Date.now());
     expect(body.filters).toMatchObject([{ filter: 's/#', connected: false, qos: 1 }, { filter: 'also/+' }]);
-    // Of what its subscriptions read, whatever other topics there are.
+    // Only the subscribed topics are reported.
     expect(body.partitions).toMatchObject([
       { topic: 's', partition: 0, committed: 0, logEnd: 1, lag: 1, clientId: 'offline', memberId: null },
     ]);
   });
 
-  it('are ended, whether or not their client is connected', async () => {
-    await away('ending', ['e']);
+  it('deletes offline and connected sessions', async () => {
+    await createOfflineSession('ending', ['e']);
     expect(await call('DELETE', '/mqtt/sessions/ending')).toEqual({ status: 204, body: undefined });
-    expect(await get('/mqtt/sessions/ending')).toMatchObject(refused(404, 'not_found', 'client'));
+    expect(await get('/mqtt/sessions/ending')).toMatchObject(errorResponse(404, 'not_found', 'client'));
 
     const live = await client('live', { clean: false, properties: { sessionExpiryInterval: 60 } });
     const closed = new Promise((resolve) => live.once('close', () => resolve(undefined)));
     expect(await call('DELETE', '/mqtt/sessions/live')).toEqual({ status: 204, body: undefined });
     await closed;
-    const back = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
+    const reconnected = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
       protocolVersion: 5,
       clientId: 'live',
       clean: false,
       reconnectPeriod: 0,
     });
-    onTestFinished(() => void back.end(true));
-    expect(await get('/mqtt/sessions/live')).toMatchObject(refused(404, 'not_found', 'client'));
+    onTestFinished(() => void reconnected.end(true));
+    expect(await get('/mqtt/sessions/live')).toMatchObject(errorResponse(404, 'not_found', 'client'));
   });
 
-  it('that end with their connection are none', async () => {
+  it('omits non-persistent sessions', async () => {
     await client('fleeting');
-    expect(await get('/mqtt/sessions/fleeting')).toMatchObject(refused(404, 'not_found', 'client'));
+    expect(await get('/mqtt/sessions/fleeting')).toMatchObject(errorResponse(404, 'not_found', 'client'));
     expect(await call('DELETE', '/mqtt/sessions/fleeting')).toMatchObject(
-      refused(404, 'not_found', 'client'),
+      errorResponse(404, 'not_found', 'client'),
     );
     expect(await get('/mqtt/clients/fleeting')).toMatchObject({ status: 200 });
-    expect(await get('/mqtt/sessions?limit=x')).toMatchObject(refused(400, 'invalid_request', 'limit'));
+    expect(await get('/mqtt/sessions?limit=x')).toMatchObject(errorResponse(400, 'invalid_request', 'limit'));
   });
 });
 
 describe('subscriptions', () => {
-  it('that get a topic are found: live, shared and of clients that are away', async () => {
-    await away('m-away', ['m/1', 'n/1']);
+  it('finds the connected, shared and offline subscriptions that match a topic', async () => {
+    await createOfflineSession('m-away', ['m/1', 'n/1']);
     const live = await client('m-live');
     await live.subscribeAsync('m/+', { qos: 2 });
     await live.subscribeAsync('other/#');
@@ -226,17 +230,17 @@ describe('subscriptions', () => {
     expect(await get('/mqtt/subscriptions?matches=nothing/at/all')).toMatchObject({ body: { items: [] } });
   });
 
-  it('of a topic that a rule keeps from subscribers get nothing', async () => {
-    const curious = await client('curious');
-    await curious.subscribeAsync('secret/#');
+  it('matches nothing for a topic mapped with direction "in"', async () => {
+    const subscriber = await client('curious');
+    await subscriber.subscribeAsync('secret/#');
     expect(await get('/mqtt/subscriptions?matches=secret/1')).toMatchObject({ body: { items: [] } });
   });
 
-  it('come page by page, within one client too', async () => {
+  it('paginates within and across clients', async () => {
     const many = await client('many');
     const filters = Array.from({ length: 7 }, (_, index) => `page/${index}/#`);
     await many.subscribeAsync(filters);
-    await away('pages-away', ['page/9/#']);
+    await createOfflineSession('pages-away', ['page/9/#']);
     const seen: string[] = [];
     let cursor: string | null = '';
     while (cursor !== null) {
@@ -253,21 +257,21 @@ describe('subscriptions', () => {
     expect(new Set(seen).size).toBe(seen.length);
   });
 
-  it('are not asked for with a filter or a foreign cursor', async () => {
+  it('rejects wildcards and invalid cursors', async () => {
     expect(await get('/mqtt/subscriptions?matches=m/%2B')).toMatchObject(
-      refused(400, 'invalid_request', 'matches'),
+      errorResponse(400, 'invalid_request', 'matches'),
     );
     const foreign = Buffer.from('x').toString('base64url');
     for (const cursor of ['*', foreign]) {
       expect(await get(`/mqtt/subscriptions?cursor=${cursor}`)).toMatchObject(
-        refused(400, 'invalid_request', 'cursor'),
+        errorResponse(400, 'invalid_request', 'cursor'),
       );
     }
   });
 });
 
 describe('retained messages', () => {
-  it('are found by filter, in order, with their payloads', async () => {
+  it('lists matching messages in order, with payloads', async () => {
     const publisher = await client('keeper');
     await publisher.publishAsync('kept/b', 'text ü', { retain: true, qos: 1 });
     await publisher.publishAsync('kept/a', Buffer.from([0xff, 0]), {
@@ -296,7 +300,7 @@ describe('retained messages', () => {
     });
   });
 
-  it('are cleared by filter, and nobody who subscribes later gets them', async () => {
+  it('clears matching messages so that new subscribers do not receive them', async () => {
     const publisher = await client('clearing');
     for (const name of ['clear/1', 'clear/2', 'keep/1'])
       await publisher.publishAsync(name, 'x', { retain: true, qos: 1 });
@@ -315,12 +319,14 @@ describe('retained messages', () => {
     expect(await messages.next()).toBe('keep/1');
   });
 
-  it('are not cleared without a filter, or by one that is none', async () => {
-    expect(await call('DELETE', '/mqtt/retained')).toMatchObject(refused(400, 'invalid_request', 'filter'));
+  it('rejects a missing or invalid filter', async () => {
+    expect(await call('DELETE', '/mqtt/retained')).toMatchObject(
+      errorResponse(400, 'invalid_request', 'filter'),
+    );
     for (const method of ['GET', 'DELETE']) {
       for (const filter of ['a/%23/b', 'a%2B', '$share/g/a']) {
         expect(await call(method, `/mqtt/retained?filter=${filter}`)).toMatchObject(
-          refused(400, 'invalid_request', 'filter'),
+          errorResponse(400, 'invalid_request', 'filter'),
         );
       }
     }
@@ -328,7 +334,7 @@ describe('retained messages', () => {
 });
 
 describe('publishing', () => {
-  it('reaches subscribers and the log with all that it says', async () => {
+  it('stores and delivers a message with all its properties', async () => {
     const subscriber = await client('subscriber');
     const received = new Promise<unknown>((resolve) =>
       subscriber.once('message', (topic, payload, { qos, properties }) =>
@@ -351,8 +357,8 @@ describe('publishing', () => {
         { name: 'n', value: '2' },
       ],
     };
-    const answer = await call('POST', '/mqtt/publish', message);
-    expect(answer).toEqual({ status: 200, body: { topic: 'orders', partition: 0, offset: 0 } });
+    const response = await call('POST', '/mqtt/publish', message);
+    expect(response).toEqual({ status: 200, body: { topic: 'orders', partition: 0, offset: 0 } });
     expect(hub.broker.hub.topics.partition('orders', 0)?.highWatermark).toBe(1);
     expect(await received).toMatchObject({
       topic: 'orders/1',
@@ -369,7 +375,7 @@ describe('publishing', () => {
     });
   });
 
-  it('retains, and clears', async () => {
+  it('sets and clears a retained message', async () => {
     await call('POST', '/mqtt/publish', { topic: 'r/1', payload: 'kept', retain: true });
     expect(await get('/mqtt/retained?filter=r/1')).toMatchObject({
       body: { items: [{ value: 'kept', clientId: '$admin' }] },
@@ -392,15 +398,15 @@ describe('publishing', () => {
     [{ topic: 'a', payload: '', retian: true }, 400, 'invalid_request', 'retian'],
     [{ topic: 'a', payload: 'x'.repeat(1_100_000) }, 413, 'payload_too_large'],
     [{ topic: 'a', payload: 'x'.repeat(9_000_000) }, 413, 'payload_too_large'],
-  ])('%#: is refused', async (message, status, code, field?: string) => {
-    expect(await call('POST', '/mqtt/publish', message)).toMatchObject(refused(status, code, field));
+  ])('rejects invalid message %#', async (message, status, code, field?: string) => {
+    expect(await call('POST', '/mqtt/publish', message)).toMatchObject(errorResponse(status, code, field));
   });
 });
 
 describe('mappings', () => {
-  const resolve = (question: object): Promise<Answered> => call('POST', '/mappings:resolve', question);
+  const resolve = (query: object): Promise<JsonResponse> => call('POST', '/mappings:resolve', query);
 
-  it('are listed in their order', async () => {
+  it('lists rules in order', async () => {
     expect(await get('/mappings')).toMatchObject({
       status: 200,
       body: {
@@ -422,9 +428,9 @@ describe('mappings', () => {
     expect(items.map(({ from }) => /^test\.toml:[1-9]\d*$/.test(from))).toEqual([true, true, true]);
   });
 
-  it('tell where an MQTT topic is stored', async () => {
+  it('resolves an MQTT topic to a Kafka topic', async () => {
     const mqttTopic = 'plant/7/x/telemetry/temp';
-    const unknown = {
+    const expected = {
       asked: 'topic',
       mqttTopic,
       rule: 0,
@@ -434,7 +440,7 @@ describe('mappings', () => {
     };
     expect(await resolve({ topic: mqttTopic })).toEqual({
       status: 200,
-      body: { ...unknown, publishes: true, delivers: true },
+      body: { ...expected, publishes: true, delivers: true },
     });
     await call('POST', '/mqtt/publish', { topic: mqttTopic, payload: '' });
     expect(await resolve({ topic: mqttTopic })).toMatchObject({ body: { partition: 0 } });
@@ -445,7 +451,7 @@ describe('mappings', () => {
     expect(await resolve({ topic: '$SYS/x' })).toMatchObject({ body: { publishes: false } });
   });
 
-  it('tell which topics a filter reads', async () => {
+  it('resolves a filter to Kafka topics', async () => {
     await hub.broker.hub.topics.create({
       name: 'machines',
       partitions: 3,
@@ -465,9 +471,9 @@ describe('mappings', () => {
     expect(await resolve({ filter: '$share/g/machines/+' })).toMatchObject({
       body: { topics: [{ topic: 'machines', partitions: [0, 1, 2] }] },
     });
-    const one = ((await resolve({ filter: 'machines/1' })).body as { topics: { partitions: number[] }[] })
+    const topics = ((await resolve({ filter: 'machines/1' })).body as { topics: { partitions: number[] }[] })
       .topics;
-    expect(one).toMatchObject([
+    expect(topics).toMatchObject([
       { topic: 'machines', partitions: [hub.broker.hub.partitionFor(Buffer.from('machines/1'), 3)] },
     ]);
     expect(await resolve({ filter: 'secret/#' })).toMatchObject({ body: { topics: [] } });
@@ -480,8 +486,8 @@ describe('mappings', () => {
     [{ kafkaTopic: 'jobs', key: 'am9icy8y', keyEncoding: 'base64' }, 'jobs/2', 'key', null, 1],
     [{ kafkaTopic: 'jobs', key: 'jobs/1', mqttTopicHeader: 'a/b' }, 'a/b', 'header', null, 1],
     [{ kafkaTopic: 'jobs', key: 'jobs/1', mqttTopicHeader: 'a/+' }, 'jobs/1', 'key', null, 1],
-  ])('tell which MQTT topic the record %j has', async (question, mqttTopic, by, rule, qos) => {
-    expect(await resolve(question)).toMatchObject({
+  ])('resolves the MQTT topic of record %j', async (query, mqttTopic, by, rule, qos) => {
+    expect(await resolve(query)).toMatchObject({
       status: 200,
       body: { asked: 'record', mqttTopic, by, rule, qos, delivers: true },
     });
@@ -494,7 +500,7 @@ describe('mappings', () => {
     [{ filter: 'a/#/b' }, 'filter'],
     [{ kafkaTopic: 'a', key: '*', keyEncoding: 'base64' }, 'key'],
     [{ tpoic: 'a' }, 'tpoic'],
-  ])('%j is refused', async (question, field) => {
-    expect(await resolve(question)).toMatchObject(refused(400, 'invalid_request', field));
+  ])('rejects %j', async (query, field) => {
+    expect(await resolve(query)).toMatchObject(errorResponse(400, 'invalid_request', field));
   });
 });

@@ -1,4 +1,4 @@
-// Reads of records within bounds: of memory, of what is looked through, of what may be seen.
+// Memory limits, scan limits and isolation of range reads.
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { Readable } from 'node:stream';
@@ -10,8 +10,7 @@ import { recordLines } from '../../../../src/admin/records/ndjson.ts';
 import { type ReadBudget, RecordSource } from '../../../../src/admin/records/source.ts';
 import { type AdminFixture, openAdmin } from '../admin-fixture.ts';
 
-/** A busy machine takes its time. */
-const PATIENT = { timeout: 15_000 };
+const POLL_OPTIONS = { timeout: 15_000 };
 
 let admin: AdminFixture;
 beforeAll(async () => {
@@ -33,19 +32,19 @@ async function values(query: string): Promise<unknown[]> {
   return lines.slice(0, -1).map(({ value }) => value);
 }
 
-/** Every read of a topic, through a merge of these bounds, until nothing is left. */
-async function mergedAll(
+/** Reads a whole topic, starting a new merge whenever the scan budget runs out. */
+async function readAll(
   name: string,
   bounds: { readonly heldBytesMax: number; readonly bytesMax: number },
   contains?: string,
-): Promise<{ readonly records: string[]; readonly heldBytes: number; readonly rounds: number }> {
+): Promise<{ readonly records: string[]; readonly heldBytes: number; readonly pages: number }> {
   const { partitions } = admin.hub.topics.get(name)!;
   const records: string[] = [];
   let heldBytes = 0;
-  let rounds = 0;
+  let pages = 0;
   let spans = partitions.map(({ partition, highWatermark }) => ({ partition, from: 0, to: highWatermark }));
   while (spans.length > 0) {
-    rounds++;
+    pages++;
     const budget: ReadBudget = { bytesLeft: bounds.bytesMax, heldBytes: 0, isCancelled: false };
     const filter = new RecordFilter(undefined, contains === undefined ? undefined : Buffer.from(contains));
     const shared = { upTo: 'highWatermark', filter, readBytes: 1, budget } as const;
@@ -64,11 +63,11 @@ async function mergedAll(
     expect(budget.heldBytes).toBe(0);
     spans = merge.places;
   }
-  return { records, heldBytes, rounds };
+  return { records, heldBytes, pages };
 }
 
 describe('many partitions with large batches', () => {
-  const ALL = { heldBytesMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
+  const UNLIMITED = { heldBytesMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY };
   beforeAll(async () => {
     await topic('large', 12);
     for (let partition = 0; partition < 12; partition++) {
@@ -83,28 +82,28 @@ describe('many partitions with large batches', () => {
     }
   });
 
-  it('come in the same order in little memory as in much', async () => {
-    const { records, heldBytes } = await mergedAll('large', ALL);
+  it('keeps the order under a tight memory limit', async () => {
+    const { records, heldBytes } = await readAll('large', UNLIMITED);
     expect(new Set(records).size).toBe(72);
     expect(heldBytes).toBeGreaterThan(12 * 40_000);
-    const little = await mergedAll('large', { ...ALL, heldBytesMax: 100_000 });
-    expect(little.records).toEqual(records);
-    expect(little.heldBytes).toBeLessThan(200_000);
+    const limited = await readAll('large', { ...UNLIMITED, heldBytesMax: 100_000 });
+    expect(limited.records).toEqual(records);
+    expect(limited.heldBytes).toBeLessThan(200_000);
   });
 
-  it('are looked through in as many goes as the bound makes, each record once', async () => {
-    const { records } = await mergedAll('large', ALL);
-    const goes = await mergedAll('large', { heldBytesMax: 100_000, bytesMax: 500_000 });
-    expect(goes.records).toEqual(records);
-    expect(goes.rounds).toBeGreaterThan(2);
-    const search = await mergedAll('large', { heldBytesMax: 100_000, bytesMax: 200_000 }, '7-1 ');
+  it('returns each record once across several scan budgets', async () => {
+    const { records } = await readAll('large', UNLIMITED);
+    const paged = await readAll('large', { heldBytesMax: 100_000, bytesMax: 500_000 });
+    expect(paged.records).toEqual(records);
+    expect(paged.pages).toBeGreaterThan(2);
+    const search = await readAll('large', { heldBytesMax: 100_000, bytesMax: 200_000 }, '7-1 ');
     expect(search.records).toEqual(['7:2', '7:3']);
-    expect(search.rounds).toBeGreaterThan(2);
+    expect(search.pages).toBeGreaterThan(2);
   });
 });
 
 describe('transactions', () => {
-  it('what is open or void is not shown, unless it is asked for; either way the read ends', async () => {
+  it('returns open and aborted records only with read_uncommitted', async () => {
     await topic('bank');
     const partition = admin.hub.topics.partition('bank', 0)!;
     const write = async (producerId: number, value: string): Promise<void> => {
@@ -145,7 +144,7 @@ describe('transactions', () => {
   });
 });
 
-it('records that are deleted between two pages are not waited for', async () => {
+it('skips records deleted between pages', async () => {
   await topic('overtaken');
   await admin.append(
     'overtaken',
@@ -160,7 +159,7 @@ it('records that are deleted between two pages are not waited for', async () => 
   expect(await values(`overtaken/records?cursor=${next}`)).toEqual([]);
 });
 
-it('what was published by MQTT says so', async () => {
+it('includes MQTT attributes', async () => {
   await topic('told');
   const publish = {
     topic: Buffer.from('told/a b'),
@@ -178,7 +177,7 @@ it('what was published by MQTT says so', async () => {
   });
 });
 
-it('nothing is read ahead of a client that takes nothing', async () => {
+it('applies backpressure when the client does not read', async () => {
   await topic('slow');
   const partition = admin.hub.topics.partition('slow', 0)!;
   for (let index = 0; index < 8; index++)
@@ -206,35 +205,35 @@ it('nothing is read ahead of a client that takes nothing', async () => {
   });
   const stream = Readable.from(lines, { objectMode: false });
   await once(stream, 'readable');
-  for (let turn = 0; turn < 100; turn++) await new Promise((resolve) => setImmediate(resolve));
+  for (let iteration = 0; iteration < 100; iteration++) await new Promise((resolve) => setImmediate(resolve));
   expect(source.offset).toBeLessThan(4);
   expect(stream.readableLength).toBeLessThan(1_000_000);
   stream.destroy();
   await once(stream, 'close');
-  await expect.poll(() => budget.heldBytes, PATIENT).toBe(0);
+  await expect.poll(() => budget.heldBytes, POLL_OPTIONS).toBe(0);
 });
 
-it('a client that goes ends what it asked for, also while nothing is found', async () => {
+it('stops scanning when the client disconnects', async () => {
   await topic('endless');
   const partition = admin.hub.topics.partition('endless', 0)!;
   for (let index = 0; index < 8; index++)
     await admin.append('endless', 0, [{ value: Buffer.alloc(300_000, 'x') }]);
   let reads = 0;
-  let letOn: (() => void) | undefined;
+  let resume: (() => void) | undefined;
   const { read } = partition;
   partition.read = async (options) => {
     reads++;
-    if (reads === 3) await new Promise<void>((resolve) => (letOn = resolve));
+    if (reads === 3) await new Promise<void>((resolve) => (resume = resolve));
     return read.call(partition, options);
   };
   const connections = () => admin.broker.listeners()[0]!.connections;
   const client = connect(Number(new URL(admin.url).port), '127.0.0.1');
   client.write('GET /api/v1/topics/endless/records?contains=y HTTP/1.1\r\nHost: localhost\r\n\r\n');
-  await expect.poll(() => reads, PATIENT).toBe(3);
+  await expect.poll(() => reads, POLL_OPTIONS).toBe(3);
   const before = connections();
   client.destroy();
-  await expect.poll(connections, PATIENT).toBeLessThan(before);
-  letOn?.();
+  await expect.poll(connections, POLL_OPTIONS).toBeLessThan(before);
+  resume?.();
   await admin.call('/health/live');
   expect(reads).toBe(3);
   partition.read = read;

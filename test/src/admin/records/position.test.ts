@@ -1,9 +1,9 @@
-// Where a read begins and ends, in words.
+// The `from` and `to` parameters of a read.
 import { describe, expect, it } from 'vitest';
 import { offsetOfPlace, parseRecordPlace } from '../../../../src/admin/records/position.ts';
 import { fakePartition, NOW_MS } from '../fake-target.ts';
 
-describe('a place', () => {
+describe('parsing a position', () => {
   it.each([
     ['start', { kind: 'start' }],
     ['earliest', { kind: 'start' }],
@@ -18,12 +18,12 @@ describe('a place', () => {
     ['@-1h', { kind: 'time', timestampMs: NOW_MS - 3_600_000 }],
     ['@2026-01-01', { kind: 'time', timestampMs: Date.UTC(2026, 0, 1) }],
     ['2026-01-01T00:00:00+02:00', { kind: 'time', timestampMs: Date.UTC(2025, 11, 31, 22) }],
-  ])('%s', (text, place) => {
-    expect(parseRecordPlace(text, NOW_MS)).toEqual(place);
+  ])('%s', (text, position) => {
+    expect(parseRecordPlace(text, NOW_MS)).toEqual(position);
   });
 
   it.each(['', 'soon', '@', '@earliest', '@1764000000', '1.5', '9007199254740993', '@2026-13-01', '--1'])(
-    '"%s" is none',
+    'rejects "%s"',
     (text) => {
       expect(parseRecordPlace(text, NOW_MS)).toMatchObject({
         message: expect.any(String),
@@ -33,7 +33,7 @@ describe('a place', () => {
   );
 });
 
-describe('its offset', () => {
+describe('resolving a position', () => {
   const partition = fakePartition('t', 0, { logStart: 100, timesMs: [10, 20, 30] });
   it.each([
     ['start', 100],
@@ -47,8 +47,8 @@ describe('its offset', () => {
     ['1970-01-01T00:00:00.015Z', 101],
     ['1970-01-01T00:00:01Z', 103],
   ])('%s → %d', async (text, offset) => {
-    const place = parseRecordPlace(text, NOW_MS);
-    if ('message' in place) throw new Error(place.message);
-    expect(await offsetOfPlace(partition, place, 103, 'highWatermark')).toBe(offset);
+    const position = parseRecordPlace(text, NOW_MS);
+    if ('message' in position) throw new Error(position.message);
+    expect(await offsetOfPlace(partition, position, 103, 'highWatermark')).toBe(offset);
   });
 });

@@ -1,4 +1,4 @@
-// Records over HTTP: read back exactly, in order, within bounds.
+// Producing and reading records over HTTP.
 import { test } from '@fast-check/vitest';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -35,19 +35,19 @@ async function read(path: string): Promise<{ records: Line[]; end: NonNullable<L
   return { records: lines.slice(0, -1), end: lines.at(-1)!.end!, text };
 }
 
-/** Text of all kinds, JSON among it, and what is no text. */
+/** Arbitrary binary data, Unicode text and JSON. */
 const anyBytes = fc.oneof(
   fc.uint8Array({ maxLength: 600 }),
   fc.string({ unit: 'binary', maxLength: 600 }).map((text) => Uint8Array.from(Buffer.from(text))),
   fc.json().map((text) => Uint8Array.from(Buffer.from(text))),
 );
 
-function shownBytes(shown: unknown, encoding: string | null): Buffer {
-  if (encoding === 'json') return Buffer.from(JSON.stringify(shown));
-  return Buffer.from(shown as string, encoding as 'utf8' | 'base64'); // null is not among them
+function decodeField(field: unknown, encoding: string | null): Buffer {
+  if (encoding === 'json') return Buffer.from(JSON.stringify(field));
+  return Buffer.from(field as string, encoding as 'utf8' | 'base64');
 }
 
-/** What JSON is once it was parsed and written again; all else as it is. */
+/** Normalizes JSON and leaves other bytes unchanged. */
 function jsonOrSame(bytes: Uint8Array): Buffer {
   const text = Buffer.from(bytes).toString();
   try {
@@ -57,7 +57,7 @@ function jsonOrSame(bytes: Uint8Array): Buffer {
   }
 }
 
-describe('what is shown of a record', () => {
+describe('record encoding', () => {
   beforeAll(async () => {
     await topic('shown');
     await admin.append('shown', 0, [
@@ -83,7 +83,7 @@ describe('what is shown of a record', () => {
     ]);
   });
 
-  it('bytes come back exactly, as text or in base64, and null is not empty', async () => {
+  it('preserves bytes and distinguishes null from empty', async () => {
     const { records } = await read('shown/records');
     expect(records.slice(0, 4)).toEqual([
       {
@@ -108,7 +108,7 @@ describe('what is shown of a record', () => {
     ]);
   });
 
-  it('JSON stays as it was written, on one line', async () => {
+  it('preserves JSON text apart from line breaks', async () => {
     const { text, records } = await read('shown/records?valueEncoding=json&keyEncoding=json');
     expect(text).toContain('"key":12345678901234567890,"keyEncoding":"json"');
     expect(text).toContain(
@@ -118,7 +118,7 @@ describe('what is shown of a record', () => {
     expect(records[3]).toMatchObject({ valueEncoding: 'base64' });
   });
 
-  it('everything in base64 when that is asked for', async () => {
+  it('uses base64 on request', async () => {
     const { records } = await read('shown/records?valueEncoding=base64&limit=1');
     expect(records).toMatchObject([
       { value: Buffer.from('tëxt').toString('base64'), valueEncoding: 'base64' },
@@ -126,7 +126,7 @@ describe('what is shown of a record', () => {
   });
 });
 
-describe('a stretch of a topic', () => {
+describe('range reads', () => {
   beforeAll(async () => {
     await topic('many', 3);
     for (const [partition, times] of [
@@ -141,11 +141,11 @@ describe('a stretch of a topic', () => {
     }
   });
 
-  const places = async (query: string): Promise<string[]> =>
+  const positions = async (query: string): Promise<string[]> =>
     (await read(`many/records${query}`)).records.map(({ partition, offset }) => `${partition}:${offset}`);
 
-  it('is merged by time, and each partition keeps its order', async () => {
-    expect(await places('')).toEqual(['0:0', '1:0', '2:0', '0:1', '1:1', '2:1', '2:2', '0:2', '1:2']);
+  it("merges by timestamp and keeps each partition's order", async () => {
+    expect(await positions('')).toEqual(['0:0', '1:0', '2:0', '0:1', '1:1', '2:1', '2:2', '0:2', '1:2']);
   });
 
   it.each([
@@ -163,10 +163,10 @@ describe('a stretch of a topic', () => {
     ['?contains=k2&key=k2&from=1', ['2:1', '2:2']],
     ['?contains=', ['0:0', '1:0', '2:0', '0:1', '1:1', '2:1', '2:2', '0:2', '1:2']],
   ])('%s', async (query, expected) => {
-    expect(await places(query)).toEqual(expected);
+    expect(await positions(query)).toEqual(expected);
   });
 
-  it('goes on page by page, each record once, up to the end that there was at first', async () => {
+  it('paginates up to the initial end offsets without duplicates', async () => {
     const seen: string[] = [];
     let next: string | null | undefined;
     for (let page = 0; next !== null; page++) {
@@ -176,11 +176,11 @@ describe('a stretch of a topic', () => {
       next = end.next;
       if (page === 0) await admin.append('many', 0, [{ timestampMs: 1, value: 'too late' }]);
     }
-    expect(seen).toEqual(await places('?to=3'));
+    expect(seen).toEqual(await positions('?to=3'));
   });
 });
 
-describe('records appended', () => {
+describe('producing', () => {
   const post = (path: string, body: unknown, type = 'application/json') =>
     admin.call({
       method: 'POST',
@@ -188,9 +188,10 @@ describe('records appended', () => {
       body: typeof body === 'string' ? body : JSON.stringify(body),
       headers: { 'content-type': type },
     });
-  const lines = (...records: readonly unknown[]) => records.map((each) => JSON.stringify(each)).join('\n');
+  const lines = (...records: readonly unknown[]) =>
+    records.map((record) => JSON.stringify(record)).join('\n');
 
-  it('come back as they were sent', async () => {
+  it('round-trips a record', async () => {
     await topic('sent');
     const sent = {
       key: 'k',
@@ -215,7 +216,7 @@ describe('records appended', () => {
     ]);
   });
 
-  it('JSON is stored as its own text, whatever its numbers', async () => {
+  it('stores JSON text without losing precision', async () => {
     await topic('texts');
     const body =
       '{"value" : {"n": 12345678901234567890.10, "n":1e400}, "k\\u0065y":[1,\n2] ,"timestampMs":1}';
@@ -225,7 +226,7 @@ describe('records appended', () => {
     expect(text).toContain('"value":{"n": 12345678901234567890.10, "n":1e400},"valueEncoding":"json"');
   });
 
-  it('go where their keys go for every client, in the order in which they were sent', async () => {
+  it('partitions by key and preserves order', async () => {
     await topic('keyed', 5);
     const sent = Array.from({ length: 200 }, (_, index) => ({ key: `key-${index % 7}`, value: `${index}` }));
     const { body } = await post('keyed', lines(...sent), 'application/x-ndjson');
@@ -240,18 +241,18 @@ describe('records appended', () => {
     }
   });
 
-  it('nothing is appended of a body with one wrong line', async () => {
+  it('appends nothing if one line is invalid', async () => {
     await topic('whole');
-    const wrong = await post(
+    const response = await post(
       'whole',
       lines({ value: 'a' }, { value: 1, valueEncoding: 'utf8' }),
       'application/x-ndjson',
     );
-    expect([wrong.status, wrong.body]).toMatchObject([400, { error: { field: 'records.1.value' } }]);
+    expect([response.status, response.body]).toMatchObject([400, { error: { field: 'records.1.value' } }]);
     expect((await read('whole/records')).records).toEqual([]);
   });
 
-  it('say of each what failed when a part did', async () => {
+  it('reports per-record results after a partial failure', async () => {
     await topic('part', 2);
     const full = admin.hub.topics.partition('part', 1)!;
     const append = full.append;
@@ -275,9 +276,9 @@ describe('records appended', () => {
   });
 });
 
-describe('any bytes', () => {
+describe('arbitrary bytes', () => {
   test.prop([fc.array(fc.tuple(anyBytes, anyBytes), { minLength: 1, maxLength: 50 })], { numRuns: 20 })(
-    'come back exactly, whatever they are shown as',
+    'round-trip in every encoding',
     async (pairs) => {
       await topic('any');
       const partition = admin.hub.topics.partition('any', 0)!;
@@ -292,8 +293,8 @@ describe('any bytes', () => {
           `any/records?from=${from}&keyEncoding=${encoding}&valueEncoding=${encoding}`,
         );
         for (const [index, { key, keyEncoding, value, valueEncoding }] of records.entries()) {
-          const shown = [shownBytes(key, keyEncoding), shownBytes(value, valueEncoding)];
-          expect(shown).toEqual(
+          const decoded = [decodeField(key, keyEncoding), decodeField(value, valueEncoding)];
+          expect(decoded).toEqual(
             pairs[index]!.map((bytes) => (encoding === 'json' ? jsonOrSame(bytes) : Buffer.from(bytes))),
           );
         }

@@ -1,4 +1,4 @@
-// What the offsets endpoints say: ends of logs, offsets by time, lag.
+// The topic and group offset routes.
 import { afterEach, describe, expect, it } from 'vitest';
 import type { GroupMemberView, GroupView } from '../../../../protocols/port/index.ts';
 import {
@@ -13,7 +13,7 @@ import {
 let admin: FakeAdmin | undefined;
 afterEach(() => admin?.close());
 
-async function answer(hub: FakeHub, path: string): Promise<unknown> {
+async function getBody(hub: FakeHub, path: string): Promise<unknown> {
   admin = await openFakeAdmin(hub);
   return (await admin.get(path)).body;
 }
@@ -26,9 +26,9 @@ describe('topics/{topic}/offsets', () => {
     ],
   });
 
-  it('has the shape of the document, to the letter', async () => {
+  it('returns the documented fields for every query type', async () => {
     const at = `earliest,latest,max-timestamp,-1h,-1ms,${NOW_MS - 3_600_001}`;
-    expect(await answer(hub(), `/api/v1/topics/t/offsets?partition=0&at=${at}`)).toEqual({
+    expect(await getBody(hub(), `/api/v1/topics/t/offsets?partition=0&at=${at}`)).toEqual({
       topic: 't',
       topicId: 'id-of-t',
       partitions: [
@@ -72,8 +72,8 @@ describe('topics/{topic}/offsets', () => {
     });
   });
 
-  it('says "end" for everything in an empty partition', async () => {
-    const body = await answer(
+  it('reports "end" for every query on an empty partition', async () => {
+    const body = await getBody(
       hub(),
       '/api/v1/topics/t/offsets?partition=1&at=earliest,latest,max-timestamp,-1h',
     );
@@ -81,8 +81,8 @@ describe('topics/{topic}/offsets', () => {
     expect(body).toMatchObject({ partitions: [{ at: [end, end, end, end] }] });
   });
 
-  it('asks for earliest and latest where nothing is asked', async () => {
-    const body = await answer(hub(), '/api/v1/topics/t/offsets');
+  it('defaults to earliest and latest', async () => {
+    const body = await getBody(hub(), '/api/v1/topics/t/offsets');
     const at = [{ query: 'earliest' }, { query: 'latest' }];
     expect(body).toMatchObject({
       partitions: [
@@ -92,8 +92,8 @@ describe('topics/{topic}/offsets', () => {
     });
   });
 
-  it('tells where the seconds went wrong', async () => {
-    expect(await answer(hub(), '/api/v1/topics/t/offsets?at=latest,1764000000')).toEqual({
+  it('suggests milliseconds when given seconds', async () => {
+    expect(await getBody(hub(), '/api/v1/topics/t/offsets?at=latest,1764000000')).toEqual({
       error: {
         code: 'invalid_request',
         message: 'at: 1764000000 is not milliseconds since the epoch',
@@ -103,28 +103,28 @@ describe('topics/{topic}/offsets', () => {
     });
   });
 
-  it('overlaps its lookups over partitions, and bounds them', async () => {
-    let open = 0;
-    let most = 0;
+  it('runs lookups with bounded concurrency', async () => {
+    let active = 0;
+    let peak = 0;
     const partitions = Array.from({ length: 1000 }, (_, number) => ({
       ...fakePartition('t', number, { highWatermark: 5 }),
       offsetForTime: async () => {
-        most = Math.max(most, ++open);
+        peak = Math.max(peak, ++active);
         await new Promise((resolve) => setImmediate(resolve));
-        open--;
+        active--;
         return { offset: number, timestampMs: NOW_MS, leaderEpoch: 1 };
       },
     }));
-    const body = await answer({ topics: [fakeTopic('t', partitions)] }, '/api/v1/topics/t/offsets?at=-1h');
-    const { partitions: shown } = body as { partitions: { partition: number; at: { offset: number }[] }[] };
-    expect(shown.map(({ at }) => at[0]?.offset)).toEqual(partitions.map((_, number) => number));
-    expect(most).toBeGreaterThan(8);
-    expect(most).toBeLessThanOrEqual(32);
+    const body = await getBody({ topics: [fakeTopic('t', partitions)] }, '/api/v1/topics/t/offsets?at=-1h');
+    const { partitions: results } = body as { partitions: { partition: number; at: { offset: number }[] }[] };
+    expect(results.map(({ at }) => at[0]?.offset)).toEqual(partitions.map((_, number) => number));
+    expect(peak).toBeGreaterThan(8);
+    expect(peak).toBeLessThanOrEqual(32);
   });
 
-  it('logs why a partition cannot be read, and tells the client which one', async () => {
+  it('names an unreadable partition and logs the cause', async () => {
     const topics = [fakeTopic('t', [fakePartition('t', 0), fakePartition('t', 1, { broken: true })])];
-    const body = await answer({ topics }, '/api/v1/topics/t/offsets?at=-1h');
+    const body = await getBody({ topics }, '/api/v1/topics/t/offsets?at=-1h');
     expect(body).toMatchObject({ error: { code: 'storage', message: 'partition 1 of t cannot be read' } });
     expect(admin?.logged).toMatchObject([{ event: 'admin-request-failed', fields: { method: 'GET' } }]);
   });
@@ -158,26 +158,32 @@ describe('groups/{group}/offsets', () => {
   };
 
   it('shows commit, lag and owner; null lag without a commit', async () => {
-    const body = await answer(
+    const body = await getBody(
       { topics, groups: [group], offsets: { g: [commit('t', 0, 7)] } },
       '/api/v1/groups/g/offsets',
     );
     const owner = { memberId: 'm-1', clientId: 'client', host: '/10.0.0.7' };
     const committed = { committed: 7, lag: 3, metadata: 'note', leaderEpoch: 2, committedAtMs: NOW_MS };
-    const nothing = { committed: null, lag: null, metadata: null, leaderEpoch: null, committedAtMs: null };
+    const uncommitted = {
+      committed: null,
+      lag: null,
+      metadata: null,
+      leaderEpoch: null,
+      committedAtMs: null,
+    };
     expect(body).toEqual({
       groupId: 'g',
       state: 'stable',
       partitions: [
         { topic: 't', partition: 0, logEnd: 10, ...committed, ...owner },
-        { topic: 't', partition: 1, logEnd: 4, ...nothing, ...owner },
+        { topic: 't', partition: 1, logEnd: 4, ...uncommitted, ...owner },
       ],
     });
   });
 
-  it('never shows a negative lag, nor one towards a topic that is gone', async () => {
+  it('clamps lag to zero and reports null for a deleted topic', async () => {
     const offsets = { g: [commit('t', 1, 99), commit('gone', 0, 5), commit('s', 0, 3)] };
-    const body = await answer(
+    const body = await getBody(
       { topics, groups: [{ ...group, state: 'empty', members: [] }], offsets },
       '/api/v1/groups/g/offsets',
     );
@@ -191,9 +197,9 @@ describe('groups/{group}/offsets', () => {
     });
   });
 
-  it('lists a group without members, and counts those of others', async () => {
+  it('lists groups with member counts, including empty groups', async () => {
     const groups = [group, { ...group, groupId: 'a', state: 'empty' as const, members: [] }];
-    expect(await answer({ groups }, '/api/v1/groups')).toEqual({
+    expect(await getBody({ groups }, '/api/v1/groups')).toEqual({
       items: [
         {
           groupId: 'a',

@@ -1,4 +1,4 @@
-// Topics changed over HTTP: what is seen is what is changed.
+// Topic administration over HTTP.
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type AdminFixture, openAdmin } from '../admin-fixture.ts';
 
@@ -19,13 +19,13 @@ const patch = (topic: string, config: object, tag?: string) =>
     headers: tag === undefined ? {} : { 'if-match': tag },
   });
 
-it('one is made, shown with its configuration and who says so, and deleted', async () => {
-  const made = await admin.call({
+it('creates, describes and deletes a topic', async () => {
+  const created = await admin.call({
     method: 'POST',
     path: TOPICS,
     body: { topic: 'whole', partitions: 2, config: { 'retention.ms': 5000 } },
   });
-  expect([made.status, made.headers.get('location')]).toEqual([201, '/api/v1/topics/whole']);
+  expect([created.status, created.headers.get('location')]).toEqual([201, '/api/v1/topics/whole']);
   await admin.append('whole', 1, [{ value: 'a' }, { value: 'b' }]);
   const { body } = await admin.call(`${TOPICS}/whole`);
   expect(body).toMatchObject({
@@ -46,7 +46,7 @@ it('one is made, shown with its configuration and who says so, and deleted', asy
   expect((await admin.call(`${TOPICS}/whole`)).status).toBe(404);
 });
 
-it('of two who change what they saw one is told that the other was first', async () => {
+it('accepts only one of two concurrent updates with the same ETag', async () => {
   await admin.hub.topics.create({ name: 'shared', partitions: 1, replicationFactor: 1, config: {} });
   const tag = (await admin.call(`${TOPICS}/shared`)).headers.get('etag')!;
   const both = await Promise.all([
@@ -63,7 +63,7 @@ it('of two who change what they saw one is told that the other was first', async
   expect((await patch('shared', {}, '*')).status).toBe(200);
 });
 
-it('what the configuration declares is changed there, and the answer says where', async () => {
+it('rejects a change to a declared config and names its source line', async () => {
   const { status, body } = await patch('declared', { 'retention.ms': '1000' });
   expect([status, body]).toMatchObject([
     409,
@@ -72,7 +72,7 @@ it('what the configuration declares is changed there, and the answer says where'
   expect((await admin.call(`${TOPICS}/declared`)).body).toMatchObject({ declared: true });
 });
 
-it('records are deleted up to where they were asked to be', async () => {
+it('deletes records before the given offsets', async () => {
   await admin.hub.topics.create({ name: 'cut', partitions: 2, replicationFactor: 1, config: {} });
   await admin.append('cut', 0, [{ value: 'a' }, { value: 'b' }, { value: 'c' }]);
   await admin.append('cut', 1, [{ value: 'd' }]);
@@ -94,7 +94,7 @@ it('records are deleted up to where they were asked to be', async () => {
   });
 });
 
-it('files of a partition, and where a batch lies in them, agree with what is on disk', async () => {
+it('reports consistent segments and batch positions', async () => {
   await admin.hub.topics.create({ name: 'placed', partitions: 1, replicationFactor: 1, config: {} });
   await admin.append('placed', 0, [
     { value: 'a', timestampMs: 5 },
@@ -107,13 +107,13 @@ it('files of a partition, and where a batch lies in them, agree with what is on 
   expect(items).toMatchObject([
     { baseOffset: 0, endOffset: 3, firstTimestampMs: 5, maxTimestampMs: 9, active: true },
   ]);
-  const places = await Promise.all(
+  const positions = await Promise.all(
     [0, 1, 2].map(
       async (offset) => (await admin.call(`${TOPICS}/placed/partitions/0/position?offset=${offset}`)).body,
     ),
   );
-  const [first, , third] = places as { position: number; file: string; batch: { bytes: number } }[];
-  expect(places).toMatchObject([
+  const [first, , third] = positions as { position: number; file: string; batch: { bytes: number } }[];
+  expect(positions).toMatchObject([
     { offset: 0, segmentBaseOffset: 0, position: 0, batch: { baseOffset: 0, lastOffset: 1, records: 2 } },
     { offset: 1, position: 0, batch: { baseOffset: 0, lastOffset: 1 } },
     { offset: 2, position: first!.batch.bytes, batch: { baseOffset: 2, lastOffset: 2, records: 1 } },
