@@ -57,7 +57,7 @@ export const partitionsQuery = z
   .meta({ description: 'Comma-separated partition numbers. Default: all.' });
 
 /** The error responses of a route that can partly succeed. */
-export function partialErrors<Shape extends z.ZodRawSchema>(shape: Shape, id: string, description: string) {
+export function partialErrors<Shape extends z.ZodRawShape>(shape: Shape, id: string, description: string) {
   const body = z
     .strictObject({ ...errorSchema.shape, ...z.strictObject(shape).partial().shape })
     .meta({ id, description });
