@@ -66,6 +66,8 @@ export async function* recordLines(options: RecordLines): AsyncGenerator<string,
       }
       const reading = merge.next();
       if (chunk.length >= CHUNK_CHARACTERS) {
+        // The read can fail before it is awaited below, and an unhandled rejection would end the process.
+        reading?.catch(() => undefined);
         yield chunk;
         chunk = '';
         await nextTurn();

@@ -238,3 +238,14 @@ it('stops scanning when the client disconnects', async () => {
   expect(reads).toBe(3);
   partition.read = read;
 });
+
+it('ends with an error line if a read fails while a chunk is being sent', async () => {
+  await topic('failing');
+  const partition = admin.hub.topics.partition('failing', 0)!;
+  for (const fill of 'ab') await admin.append('failing', 0, [{ value: Buffer.alloc(300_000, fill) }]);
+  const read = partition.read.bind(partition);
+  partition.read = async (options) =>
+    options.offset === 0 ? read(options) : { refused: 'storage', message: 'EIO' };
+  const { text } = await admin.call('/api/v1/topics/failing/records');
+  expect(JSON.parse(text.split('\n')[1]!)).toMatchObject({ end: { records: 1, error: { code: 'storage' } } });
+});
