@@ -1,23 +1,22 @@
-// What the store refuses or reports, as one error class with a code, and the assertion for what cannot happen.
+// Storage errors and their codes.
 
 /**
- * - `offset-out-of-range`: below the log start or above the bound of the read.
- * - `corrupt`: stored bytes do not match their checksum or their grammar; the partition takes no appends any more.
+ * - `offset-out-of-range`: below the log start offset or above the read's upper bound.
+ * - `corrupt`: stored data fails its checksum or cannot be parsed; the partition rejects appends.
  * - `fenced-epoch`, `unknown-epoch`: the caller's leader epoch is older, or newer, than the log's.
- * - `sticky`: an earlier write or flush of this partition failed or hung; it takes no appends until reopened.
- * - `busy`: too many bytes wait for the disk; nothing was appended, try again later.
- * - `io`: the file system failed; `cause` is its error.
- * - `disk-full`: no room on the disk (ENOSPC, EDQUOT) or less than the reserve.
+ * - `sticky`: an earlier write or flush failed or timed out; the partition rejects appends until reopened.
+ * - `busy`: too much unflushed data. Nothing was appended; retry later.
+ * - `io`: a file system error, available as `cause`.
+ * - `disk-full`: ENOSPC, EDQUOT, or free space below the reserve.
  * - `locked`: another process has the data directory open.
- * - `data-directory`: it is a file, or not writable, or belongs to another node.
- * - `format`: written by a newer version, or not by this program.
- * - `closed`, `deleted`: the partition is closed, its topic is deleted.
- * - `fenced-producer`: the producer has written with a higher epoch.
- * - `fenced-coordinator`: a later coordinator has ended a transaction of the producer.
- * - `sequence-gap`: the batch is not the producer's next one: something before it is missing.
- * - `old-duplicate`: the batch was appended before, and where has been forgotten.
- * - `invalid-transaction`: the producer has a transaction open that the batch is not part of.
- * - `record-too-large`: a batch would pass BATCH_BYTES_MAX (limits.ts).
+ * - `data-directory`: the path is not a writable directory, or belongs to another node.
+ * - `format`: written by a newer version or another program.
+ * - `closed`, `deleted`: the partition is closed, or its topic was deleted.
+ * - `fenced-producer`, `fenced-coordinator`: the log has seen a higher producer or coordinator epoch.
+ * - `sequence-gap`: an out-of-order sequence number.
+ * - `old-duplicate`: a duplicate batch whose offset is no longer cached.
+ * - `invalid-transaction`: the batch is not part of the producer's open transaction.
+ * - `record-too-large`: the batch would exceed BATCH_BYTES_MAX.
  */
 export type StorageErrorCode =
   | 'offset-out-of-range'
@@ -50,16 +49,15 @@ export class StorageError extends Error {
   }
 }
 
-/** The file system's error as ours: `disk-full` when the disk is, else `io`. A StorageError stays what it is. */
-export function storageErrorOf(error: unknown, doing: string): StorageError {
+/** Wraps a file system error as `disk-full` or `io`. Returns a StorageError unchanged. */
+export function storageErrorOf(error: unknown, operation: string): StorageError {
   if (error instanceof StorageError) return error;
   const code = errorCodeOf(error);
   const reason = error instanceof Error ? error.message : String(error);
   const full = code === 'ENOSPC' || code === 'EDQUOT';
-  return new StorageError(full ? 'disk-full' : 'io', `${doing}: ${reason}`, error);
+  return new StorageError(full ? 'disk-full' : 'io', `${operation}: ${reason}`, error);
 }
 
-/** The `code` of an error of node (`ENOENT`, …), or undefined. */
 export function errorCodeOf(error: unknown): string | undefined {
   if (typeof error !== 'object' || error === null || !('code' in error)) return undefined;
   return typeof error.code === 'string' ? error.code : undefined;

@@ -1,4 +1,4 @@
-// What the store gives to the rest of the program: import from here and from no other file of this folder.
+// The storage API. Other layers import only from this file and from base/.
 
 export type { Clock, Log, Random, Timer } from './base/environment.ts';
 export { Histogram } from './base/histogram.ts';

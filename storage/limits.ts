@@ -1,166 +1,155 @@
-// The store's bounds: each number has its unit and its reason here.
+// Fixed limits of the store.
 
-/** One batch at most, its frame included. Lengths are u32 and offsets within a Buffer must stay below 2^31. */
+/** Includes the batch frame. Lengths are u32, and Buffer positions must stay below 2^31. */
 export const BATCH_BYTES_MAX = 1024 * 1024 * 1024;
 
 /** Positions in a segment are u32 in the index; Kafka's `segment.bytes` is an int32 as well. */
 export const SEGMENT_BYTES_MAX = 2 ** 31 - 1;
 
-/** First chunk of a partition that was quiet: small, because most partitions are quiet. */
+/** Initial chunk size. Small, because most partitions are idle. */
 export const CHUNK_BYTES_MIN = 16 * 1024;
 
-/** Chunks double up to this; large enough that a chunk's end is rare, small enough to be evicted one by one. */
+/** Chunks double up to this size, which balances allocation frequency against eviction granularity. */
 export const CHUNK_BYTES_MAX = 1024 * 1024;
 
-/** A shared batch (PartitionLog.join) is sealed at this size … */
+/** Limits of a shared batch (PartitionLog.join), so that reading one record never decodes many more. */
 export const SHARED_BATCH_BYTES_MAX = 64 * 1024;
-
-/** … or this many records, so that a reader of one record never decodes much more. */
 export const SHARED_BATCH_RECORDS_MAX = 1000;
 
-/** Bytes that may wait for the disk in all partitions together; above it appends are refused as `busy`. */
+/** Store-wide. Above this, appends are rejected as `busy`. */
 export const UNFLUSHED_BYTES_MAX = 512 * 1024 * 1024;
 
-/** Above it every write is flushed, whatever its log's configuration says, so that the bound before is for the disk. */
+/** Above this, every write is flushed regardless of policy, so only a slow disk reaches UNFLUSHED_BYTES_MAX. */
 export const UNFLUSHED_BYTES_HIGH = 256 * 1024 * 1024;
 
-/** The file system is asked how much is free so often while something is appended, or refused for lack of room. */
+/** How often free space is measured while appends arrive or space is low. */
 export const DISK_CHECK_INTERVAL_MS = 1000;
 
-/**
- * What one log leaves unflushed: a flush of so much takes no longer than a commit may, and recovery writes so much again
- * of what a killed process left.
- */
+/** Per log. Bounds both the duration of a flush and the data that recovery rewrites after a kill. */
 export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Zeros ahead in the file of one log (preallocation.ts) … */
+/** Preallocated bytes per log and per store. */
 export const LOG_ROOM_BYTES_MAX = 512 * 1024;
-
-/** … and in those of all together. */
 export const ROOM_BYTES_MAX = 256 * 1024 * 1024;
 
-/** So many zeros go to the disk at once: a commit that meets them there waits half a millisecond longer. */
+/** Zeros per write. A flush that competes with one takes about 0.5 ms longer. */
 export const ROOM_SLICE_BYTES_MAX = 64 * 1024;
 
-/** Slices on their way at once, all logs together: half of libuv's four threads, so that appends always find one. */
+/** Concurrent preallocation writes: half of libuv's four threads, leaving the rest for appends. */
 export const ROOM_FILLS_MAX = 2;
 
-/** A log that nobody appends to gives its room back after this, in the next round of maintenance. */
+/** Maintenance releases a log's preallocated space after this long without appends. */
 export const ROOM_IDLE_MS = 60_000;
 
-/** Behind a larger commit no room is made: what a flush is spared is less than what every byte costs a second time. */
+/** Larger writes trigger no preallocation, because writing every byte twice would cost more than it saves. */
 export const ROOM_COMMIT_BYTES_MAX = 16 * 1024;
 
-/** Less than this above the reserve, and no room is made ahead: there are better uses for the last of a disk. */
+/** Preallocation requires this much free space above the reserve. */
 export const ROOM_SPARE_BYTES_MIN = 1024 * 1024 * 1024;
 
-/** Segments that are open at most, in use or not. */
+/** Cached segment descriptors. */
 export const OPEN_FILES_MAX = 800;
 
-/** Small files, directories and files under recovery that are open at most. */
+/** Descriptors for metadata files, directories and recovery. */
 export const SMALL_FILES_OPEN_MAX = 100;
 
-/** Ends of recent reads that a partition remembers, so that as many sequential readers need no index. */
+/** Cached read positions per partition. This many sequential readers avoid index lookups. */
 export const READ_ENDS_MAX = 16;
 
-/** A file read takes at least this much, so that the first batch usually comes with its length. */
+/** Minimum file read, so that one read usually covers the first batch. */
 export const READ_BYTES_MIN = 16 * 1024;
 
-/** A sequential reader's file is read this much at a time: measured, more gains nothing. */
+/** Larger blocks gave no measurable gain. */
 export const READ_AHEAD_BLOCK_BYTES = 512 * 1024;
 
-/** A block that a reader asked for is kept for its next read up to this. */
+/** Largest block loaded by a reader that is cached for its next read. */
 export const READ_AHEAD_BLOCK_BYTES_MAX = 1024 * 1024;
 
-/** Blocks that a log keeps: two for each of two readers. */
+/** Per log: two blocks for each of two readers. */
 export const READ_AHEAD_BLOCKS_MAX = 4;
 
-/** Blocks of all logs together: two for each of sixteen readers. */
+/** Store-wide: two blocks for each of sixteen readers. */
 export const READ_AHEAD_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Reads ahead under way: half of libuv's four threads, so that appends always find one. */
+/** Concurrent prefetches: half of libuv's four threads, leaving the rest for appends. */
 export const READ_AHEADS_MAX = 2;
 
-/** A block that was not asked for in this time makes way for others. */
+/** A block unused for this long may be evicted. */
 export const READ_AHEAD_IDLE_MS = 5000;
 
-/** Rows of aborted transactions kept in memory, all logs together. */
+/** Store-wide cache of aborted-transaction rows. */
 export const ABORTED_CACHE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Rows of the index kept in memory, all logs together: what lies in some 8 GiB of log at 16 KiB a batch. */
+/** Store-wide. Covers about 8 GiB of log at 16 KiB per batch. */
 export const INDEX_CACHE_BYTES_MAX = 8 * 1024 * 1024;
 
-/** A file read takes at most this much, but for its first batch: what clients may ask for is not bounded. */
+/** Caps a client's requested read size. The first batch may exceed it. */
 export const FILE_READ_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Recovery and index rebuilding read this much at a time. */
+/** Read size for recovery and index rebuilds. */
 export const SCAN_BYTES = 1024 * 1024;
 
-/** Batch headers are read by blocks of this: large enough for many small batches, small against a large one. */
+/** Read size for header-only scans: covers many small batches, yet skips most of a large one. */
 export const HEADER_SCAN_BYTES = 64 * 1024;
 
-/** Behind a damaged batch, the next good one is looked for within this. */
+/** How far recovery searches for a valid batch after a corrupt one. */
 export const DAMAGE_SEARCH_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Scans (recovery, indexing) that run at once: each holds SCAN_BYTES. */
+/** Concurrent recovery and index scans. Each holds SCAN_BYTES of memory. */
 export const SCANS_MAX = 4;
 
-/** A closed segment above this is worth indexing when a read finds no entry; below it is scanned as quickly. */
+/** A missing index entry triggers indexing only in larger segments. Smaller ones are as fast to scan. */
 export const UNINDEXED_BYTES_MAX = 1024 * 1024;
 
-/** Room to ask for when a batch begins and nobody knows how large it will be. */
+/** Capacity reserved for a batch of unknown size. */
 export const BATCH_ROOM_BYTES = 1024;
 
-/** Files of bytes that recovery cut off which a partition keeps. */
+/** `.cut` files (copies of truncated tails) kept per partition. */
 export const CUT_FILES_MAX = 3;
 
-/** A batch may end in zeros, so some of those behind what recovery cuts off are kept with it. */
+/** Trailing zeros kept in a `.cut` file, since a batch may end in zeros. */
 export const CUT_ZEROS_MAX = 4096;
 
-/** Maintenance passes the turn on after this much work without a wait, so that appends and reads do not stall. */
+/** Maintenance yields to the event loop after this long. */
 export const MAINTENANCE_SLICE_MS = 2;
 
-/** Topics whose logs are let go of in one turn of the event loop. */
+/** Deleted topics released per event-loop iteration. */
 export const TOPICS_LEAVING_MAX = 8;
 
-/** Topics that are renamed away at once; behind them their files go one by one. */
+/** Concurrent directory renames for topic deletion. */
 export const RENAMES_MAX = 2;
 
-/** Small files that are written at once behind everybody's back: they must not fill libuv's four threads. */
+/** Concurrent background metadata writes, which must not saturate libuv's four threads. */
 export const SMALL_WRITES_MAX = 2;
 
-/** Buffers of 16 KiB (CHUNK_BYTES_MIN) … */
+/** Range of buffer sizes that the pool reuses. */
 export const POOLED_BUFFER_BYTES_MIN = CHUNK_BYTES_MIN;
-
-/** … to 4 MiB are used again. */
 export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Free buffers kept for that: as many as eight readers of files let go of at once. */
+/** Free buffers kept in the pool: enough for eight file readers. */
 export const POOL_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Work in the background gives way to others after so long. */
+/** Throttled work yields to the event loop after this long. */
 export const PACE_SLICE_MS = 1;
 
-/** What compaction may spend at once after a rest, as a part of what it may in a second. */
+/** Burst size of the throttle, in seconds' worth of its rate. */
 export const PACE_BURST_SECONDS = 0.02;
 
-/** Compaction looks so often whether it has to stop, however long it has to rest. */
+/** Longest throttle pause, so that compaction notices a stop request promptly. */
 export const PACE_REST_MAX_MS = 100;
 
-/** Compaction collects this much before it writes. */
+/** Size of compaction's write buffer. */
 export const COMPACTION_BUFFER_BYTES = 1024 * 1024;
 
 /**
- * Compaction flushes as it goes, so that no flush of an append waits for much of what it wrote: measured on a busy disk,
- * a flush takes 7 ms with nothing, 14 ms with 1 MiB and 30 ms with 8 MiB to write.
+ * Compaction flushes incrementally, so that it does not delay the flushes of appends. On a busy disk, a flush took 7 ms
+ * with nothing pending, 14 ms with 1 MiB and 30 ms with 8 MiB.
  */
 export const COMPACTION_FLUSH_BYTES = 1024 * 1024;
 
-/** Rounds whose tombstones wait; when there are more the oldest wait with the next. */
+/** Compaction runs tracked for tombstone expiry. Beyond this, the oldest is merged into the next. */
 export const COMPACTION_ROUNDS_MAX = 64;
 
-/** A log whose compaction failed is tried again after this, doubled each time … */
+/** Exponential backoff after a failed compaction. */
 export const COMPACTION_RETRY_MIN_MS = 60_000;
-
-/** … up to this. */
 export const COMPACTION_RETRY_MAX_MS = 3_600_000;

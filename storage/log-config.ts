@@ -1,38 +1,37 @@
-// What a topic's settings say about its logs, in the store's words. The owner makes it from whatever its users write,
-// and may change it while a log is open: it counts from the next append or the next round of maintenance on.
+// Per-log settings, derived from the topic config. Changes apply from the next append or maintenance cycle.
 import { SEGMENT_BYTES_MAX } from './limits.ts';
 
-/** Bytes, milliseconds and counts; `Infinity` where there is no limit. */
+/** `Infinity` means no limit. */
 export interface LogConfig {
-  /** A batch that would make a segment larger begins the next one. */
+  /** A batch that would exceed this size starts a new segment. */
   readonly segmentBytes: number;
-  /** A segment takes appends for so long after its first one. */
+  /** A segment rolls this long after its first append. */
   readonly segmentMs: number;
-  /** A segment whose index entries take this much is closed. */
+  /** A segment rolls when its index reaches this size. */
   readonly indexBytesMax: number;
-  /** Flush when so many records wait for it. 1: a batch is acknowledged, and seen, when it is on disk. */
+  /** Flush after this many records. With 1, batches are acknowledged and visible only once on disk. */
   readonly flushMessages: number;
-  /** Flush at the latest so long after the first record that waits for it. */
+  /** Maximum time that a record stays unflushed. */
   readonly flushMs: number;
-  /** Whether `retentionMs` and `retentionBytes` count. */
+  /** Whether `retentionMs` and `retentionBytes` apply. */
   readonly deletes: boolean;
   readonly retentionMs: number;
   readonly retentionBytes: number;
   /** Whether only the latest record of each key is kept. */
   readonly compacts: boolean;
-  /** Share of uncompacted bytes, 0 to 1, from which on compaction is worth its work. */
+  /** Fraction of uncompacted bytes that triggers compaction. */
   readonly minCleanableDirtyRatio: number;
-  /** A record is not compacted away before it is so old. */
+  /** Minimum age of a record before compaction may remove it. */
   readonly minCompactionLagMs: number;
-  /** A record waits for compaction no longer than this. */
+  /** Maximum time that a record stays uncompacted. */
   readonly maxCompactionLagMs: number;
-  /** How long a tombstone is kept after the records that it removes are gone. */
+  /** How long a tombstone is kept after compaction has removed the earlier records for its key. */
   readonly deleteRetentionMs: number;
 }
 
 const HOUR_MS = 3_600_000;
 
-/** Kafka's defaults, but for durability: every acknowledged batch is on disk. */
+/** Based on Kafka's defaults, but every acknowledged batch is on disk and retention is unlimited. */
 export const DEFAULT_LOG_CONFIG: LogConfig = {
   segmentBytes: 1024 * 1024 * 1024,
   segmentMs: 7 * 24 * HOUR_MS,
@@ -49,7 +48,7 @@ export const DEFAULT_LOG_CONFIG: LogConfig = {
   deleteRetentionMs: 24 * HOUR_MS,
 };
 
-/** The same with what the format bounds. */
+/** Clamps the config to the limits of the file format. */
 export function withinBounds(config: LogConfig): LogConfig {
   if (config.segmentBytes <= SEGMENT_BYTES_MAX) return config;
   return { ...config, segmentBytes: SEGMENT_BYTES_MAX };

@@ -1,4 +1,4 @@
-// Partitions by name: open, create, delete, close. Opens the data directory and owns what its partitions share.
+// Opens the data directory, manages the partition logs in it and owns their shared resources.
 import { dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
@@ -41,7 +41,7 @@ import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
 import { CommitScheduler } from './write/flush-scheduler.ts';
 
-/** Buffers that are kept: by what for, and up to what. */
+/** Buffer memory and its limit, for one purpose. */
 export interface BufferUse {
   readonly use: string;
   readonly bytes: number;
@@ -52,12 +52,12 @@ export interface PartitionOptions {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
-  /** Unique in the store for this incarnation of the partition, u32, never used again: its key in the index. */
+  /** The log's key in the index: a u32 that is never reused within the store. */
   readonly logId: number;
-  /** Raised at each opening; never below what `diskLeaderEpoch` says. */
+  /** Incremented on each open. Must be at least `diskLeaderEpoch`. */
   readonly leaderEpoch: number;
   readonly config: LogConfig;
-  /** Appends go on down to a quarter of the disk's reserve. Default false. */
+  /** Internal logs may use most of the disk reserve. Default false. */
   readonly internal?: boolean;
 }
 
@@ -91,16 +91,16 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     });
     const overwriting = fileSystem.overwritesInPlace(directory).catch(() => false);
     const opening = [topics.open(), disk.open()];
-    await Promise.allSettled(opening); // when one has failed, none is under way any more
+    await Promise.allSettled(opening); // leave nothing in flight if one fails
     await Promise.all(opening);
     const overwritesInPlace = await overwriting;
-    const upkeep = {
+    const maintenance = {
       checkIntervalMs: options.checkIntervalMs ?? STORE_DEFAULTS.checkIntervalMs,
       random: options.random,
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
       bytesPerSecond: options.compactionBytesPerSecond ?? STORE_DEFAULTS.compactionBytesPerSecond,
     };
-    return new LogStore(directory, lock, identity, topics, upkeep, {
+    return new LogStore(directory, lock, identity, topics, maintenance, {
       fileSystem,
       disk,
       index,
@@ -129,11 +129,11 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       indexIntervalBytes: options.indexIntervalBytes ?? STORE_DEFAULTS.indexIntervalBytes,
       checkpointBytes: options.checkpointBytes ?? STORE_DEFAULTS.checkpointBytes,
       flushTimeoutMs: options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs,
-      commitBesideBytes: options.commitBesideBytes ?? STORE_DEFAULTS.commitBesideBytes,
-      fills: { underWay: 0 },
-      // Elsewhere a flush costs what it costs, and the second write would be one for nothing.
+      commitBesideBytes: options.commitBesideBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
+      fills: { inFlight: 0 },
+      // Preallocation speeds up flushes only on file systems that overwrite in place.
       roomAfterBytes: overwritesInPlace
-        ? (options.roomAfterBytes ?? STORE_DEFAULTS.roomAfterBytes)
+        ? (options.roomAfterBytes ?? STORE_DEFAULTS.preallocateAfterBytes)
         : Number.POSITIVE_INFINITY,
     });
   } catch (error) {
@@ -144,20 +144,19 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
 }
 
 export class LogStore {
-  /** From `node.json`, made at the first start. */
   readonly identity: NodeIdentity;
   readonly #directory: string;
   readonly #lock: DirectoryLock | undefined;
   readonly #topics: TopicDirectories;
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #partitions = new OpenPartitions();
   readonly #indexRemoval: IndexRemoval;
-  /** Topics whose logs are let go of, few at a time, or thousands would be one long turn. */
-  readonly #leaving = new Gate(TOPICS_LEAVING_MAX);
+  /** Keeps the deletion of thousands of topics from blocking the event loop. */
+  readonly #deletions = new Gate(TOPICS_LEAVING_MAX);
   readonly #maintenance: Maintenance<PartitionLog>;
-  /** Of logs that failed and were closed, by directory, until they are opened again or deleted. */
+  /** Failures of closed logs by directory, kept until the log is reopened or deleted. */
   readonly #failures = new Map<string, LogFailure & { readonly topicId: string }>();
-  readonly #surveys: LogSurveys;
+  readonly #scans: LogSurveys;
   #closing: Promise<void> | undefined;
 
   constructor(
@@ -165,48 +164,46 @@ export class LogStore {
     lock: DirectoryLock | undefined,
     identity: NodeIdentity,
     topics: TopicDirectories,
-    upkeep: CompactionOptions & { readonly checkIntervalMs: number },
-    parts: StoreParts,
+    maintenance: CompactionOptions & { readonly checkIntervalMs: number },
+    store: StoreParts,
   ) {
     this.#directory = directory;
     this.#lock = lock;
     this.identity = identity;
     this.#topics = topics;
-    this.#parts = parts;
-    this.#surveys = new LogSurveys(parts);
-    this.#indexRemoval = new IndexRemoval(parts.index);
-    const compaction = new Compaction(parts, upkeep);
+    this.#store = store;
+    this.#scans = new LogSurveys(store);
+    this.#indexRemoval = new IndexRemoval(store.index);
+    const compaction = new Compaction(store, maintenance);
     this.#maintenance = new Maintenance({
-      clock: parts.clock,
-      log: parts.log,
-      checkIntervalMs: upkeep.checkIntervalMs,
+      clock: store.clock,
+      log: store.log,
+      checkIntervalMs: maintenance.checkIntervalMs,
       logs: () => this.#partitions.opened(),
-      maintainShared: () => parts.producers.expire(parts.clock.now()),
+      maintainShared: () => store.producers.expire(store.clock.now()),
       compact: (logs, stopped) => compaction.run(logs, stopped),
     });
     this.#maintenance.start();
   }
 
   /**
-   * What is written at leisure waits until the returned function is called: while many logs are opened, there is other
-   * use for the disk and the processor. To be called before the first log is opened, and ended before the store closes.
+   * Defers background metadata writes during startup, until the returned function is called. Call this before opening
+   * the first log, and resume before closing the store.
    */
   holdSmallWrites(): () => void {
-    return this.#parts.smallWrites.hold();
+    return this.#store.smallWrites.hold();
   }
 
-  /** Where the data is. */
   get directory(): string {
     return this.#directory;
   }
 
   get counters(): Readonly<StoreCounters> {
-    return this.#parts.counters;
+    return this.#store.counters;
   }
 
-  /** What it keeps in memory so that files are not read, and of buffers that are used again. */
   get buffers(): readonly BufferUse[] {
-    const { cache, readAhead, pool } = this.#parts;
+    const { cache, readAhead, pool } = this.#store;
     return [
       { use: 'tail', bytes: cache.bytes, bytesMax: cache.bytesMax },
       { use: 'read_ahead', bytes: readAhead.bytes, bytesMax: READ_AHEAD_BYTES_MAX },
@@ -214,30 +211,27 @@ export class LogStore {
     ];
   }
 
-  /**
-   * Somebody keeps so many bytes of records more, or less, because they are likely to be read soon: the newest records make
-   * way for them, down to a quarter of `tailCacheBytes`.
-   */
+  /** Charges another cache's change in size against `tailCacheBytes`. The tail cache keeps at least a quarter. */
   keepElsewhere(bytes: number): void {
-    this.#parts.cache.keepElsewhere(bytes);
+    this.#store.cache.keepElsewhere(bytes);
   }
 
-  /** Less is free than the reserve: appends are refused until there is more. */
+  /** Whether appends are rejected because free space is below the reserve. */
   get isDiskShort(): boolean {
-    return this.#parts.disk.isShort;
+    return this.#store.disk.isShort;
   }
 
-  /** What is free on the disk; undefined when the file system does not tell. Never rejects. */
+  /** Undefined if the query fails. Never rejects. */
   freeBytes(): Promise<number | undefined> {
-    return this.#parts.disk.measure();
+    return this.#store.disk.measure();
   }
 
-  /** As {@link freeBytes}, and how much there is in all. Never rejects. */
+  /** Undefined if the query fails. Never rejects. */
   async diskSpace(): Promise<{ readonly totalBytes: number; readonly usableBytes: number } | undefined> {
     try {
       const [totalBytes, usableBytes] = await Promise.all([
-        this.#parts.fileSystem.totalBytes(this.#directory),
-        this.#parts.fileSystem.freeBytes(this.#directory),
+        this.#store.fileSystem.totalBytes(this.#directory),
+        this.#store.fileSystem.freeBytes(this.#directory),
       ]);
       return { totalBytes, usableBytes };
     } catch {
@@ -246,13 +240,13 @@ export class LogStore {
   }
 
   /**
-   * Creates what is missing, recovers what is there. A log that was opened before must have been closed.
-   * @throws StorageError fenced-epoch, sticky, corrupt, format, io, closed
+   * Creates or recovers a log, which must not be open. @throws StorageError fenced-epoch, sticky, corrupt, format, io,
+   * closed
    */
   async openPartition(options: PartitionOptions): Promise<PartitionLog> {
     if (this.#closing !== undefined) throw new StorageError('closed', 'the store is closed');
     const directory = this.#topics.partitionDirectory(options.topic, options.partition);
-    assert(!this.#partitions.has(directory), `${directory} is opened once`);
+    assert(!this.#partitions.has(directory), `${directory} is not already open`);
     const log = this.#open(directory, options).then(
       (opened) => {
         opening.opened = opened;
@@ -286,25 +280,25 @@ export class LogStore {
   }
 
   /**
-   * Highest leader epoch that the partition has on disk; 0 when there is none. Of one that is not open, the next opening is
-   * spared the same look at its directory. @throws StorageError format, io
+   * Returns the highest leader epoch on disk, or 0. The next open reuses the directory scan. @throws StorageError
+   * format, io
    */
   async diskLeaderEpoch(topic: string, topicId: string, partition: number): Promise<number> {
     const directory = this.#topics.partitionDirectory(topic, partition);
     try {
       if (!(await this.#topics.has(topic, topicId))) return 0;
-      // Of a log that has failed a file may still come back.
-      const isAtRest = !this.#partitions.has(directory) && !this.#failures.has(directory);
-      const survey = await (isAtRest
-        ? this.#surveys.makeAhead(directory, topicId)
-        : this.#surveys.make(directory));
-      return survey === undefined ? 0 : highestEpochOf(survey);
+      // A failed log may still have a file creation in flight.
+      const isCacheable = !this.#partitions.has(directory) && !this.#failures.has(directory);
+      const scan = await (isCacheable
+        ? this.#scans.makeAhead(directory, topicId)
+        : this.#scans.make(directory));
+      return scan === undefined ? 0 : highestEpochOf(scan);
     } catch (error) {
       throw storageErrorOf(error, `reading ${directory}`);
     }
   }
 
-  /** Names of the topics that have a directory, in no order, whoever knows of them. @throws StorageError io */
+  /** Lists the topics that have a directory, whether or not they are in the metadata. @throws StorageError io */
   async topicsOnDisk(): Promise<readonly string[]> {
     try {
       return await this.#topics.names();
@@ -314,31 +308,29 @@ export class LogStore {
   }
 
   /**
-   * Its open partitions are `deleted` from now on. Resolves when the name is free, on disk too. What is interrupted can be
-   * asked for again. @param logIds of those of its partitions that are not open @throws StorageError io
+   * Marks open partitions as deleted at once, and resolves when the name is durably free. Safe to retry.
+   * @param logIds ids of the partitions that are not open
+   * @throws StorageError io
    */
   async deleteTopic(topic: string, topicId: string, logIds: readonly number[] = []): Promise<void> {
-    this.#surveys.clear();
-    const leaving = this.#partitions.takeTopic(topicId);
-    for (const { opened } of leaving) opened?.markDeleted();
+    this.#scans.clear();
+    const partitions = this.#partitions.takeTopic(topicId);
+    for (const { opened } of partitions) opened?.markDeleted();
     for (const [directory, failure] of this.#failures) {
       if (failure.topicId !== topicId) continue;
       failure.abandon();
       this.#failures.delete(directory);
     }
     try {
-      await this.#leaving.pass(() => this.#abandon(leaving));
+      await this.#deletions.pass(() => this.#abandon(partitions));
       await this.#topics.delete(topic, topicId);
-      await this.#indexRemoval.remove([...logIds, ...leaving.map(({ logId }) => logId)]);
+      await this.#indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {
       throw storageErrorOf(error, `deleting ${topic}`);
     }
   }
 
-  /**
-   * A round of maintenance now, or the rest of the one under way: logs roll by age, let go of what retention does not
-   * ask for, and are compacted. Never rejects: what fails is reported, and tried again in the next round.
-   */
+  /** Runs a maintenance cycle, or joins the current one. Never rejects: failures are logged and retried next cycle. */
   maintain(): Promise<void> {
     return this.#maintenance.run();
   }
@@ -351,29 +343,32 @@ export class LogStore {
 
   async #open(directory: string, options: PartitionOptions): Promise<PartitionLog> {
     const { topic, topicId, logId, leaderEpoch } = options;
-    const { fileSystem } = this.#parts;
-    const surveyedAhead = this.#surveys.take(directory, topicId);
+    const { fileSystem } = this.#store;
+    const cachedScan = this.#scans.take(directory, topicId);
     // No await since `directory` was chosen: this call reserves it.
     await this.#topics.ensure(topic, topicId);
-    const survey = surveyedAhead ?? (await this.#surveys.make(directory));
-    if (survey === undefined) await fileSystem.mkdir(directory);
-    // A log that was ever open has a manifest. Without one, who made the directory may not have got to flush its name.
-    if (!survey?.names.includes(MANIFEST_FILE)) await fileSystem.syncDirectory(dirname(directory));
+    const scan = cachedScan ?? (await this.#scans.make(directory));
+    if (scan === undefined) await fileSystem.mkdir(directory);
+    // Without a manifest the log was never fully opened, so its directory entry may not be durable yet.
+    if (!scan?.names.includes(MANIFEST_FILE)) await fileSystem.syncDirectory(dirname(directory));
     const failure = this.#failures.get(directory);
     if (failure?.isSettled() === false) {
-      throw new StorageError('sticky', `${directory}: a write from before the failure has not come back yet`);
+      throw new StorageError(
+        'sticky',
+        `cannot reopen ${directory}: a write issued before the failure is still in flight`,
+      );
     }
-    const found = survey ?? { names: [], manifest: undefined };
-    const recovered = await recoverLog(this.#parts, directory, logId, found, leaderEpoch, failure);
+    const found = scan ?? { names: [], manifest: undefined };
+    const recovered = await recoverLog(this.#store, directory, logId, found, leaderEpoch, failure);
     this.#failures.delete(directory);
-    const log = new PartitionLog(this.#parts, { ...options, directory }, recovered);
+    const log = new PartitionLog(this.#store, { ...options, directory }, recovered);
     return log;
   }
 
-  async #abandon(leaving: readonly OpenPartition[]): Promise<void> {
-    const abandoning = leaving.map(async ({ log }) => {
+  async #abandon(partitions: readonly OpenPartition[]): Promise<void> {
+    const abandoning = partitions.map(async ({ log }) => {
       const opened = await log.catch(() => undefined);
-      // One that could not be opened has nothing to leave; one may have been on its way to being open.
+      // A log that was still opening has not been marked yet.
       opened?.markDeleted();
       await opened?.abandon();
     });
@@ -382,15 +377,15 @@ export class LogStore {
   }
 
   async #close(): Promise<void> {
-    const { fileSystem, index, files } = this.#parts;
+    const { fileSystem, index, files } = this.#store;
     await this.#maintenance.stop();
     const opened = await Promise.allSettled(this.#partitions.all().map(({ log }) => log));
-    const logs = opened.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
+    const logs = opened.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
     const closed = await Promise.allSettled(logs.map((log) => log.close()));
     await this.#topics.settled();
     await files.close();
-    this.#parts.disk.close();
-    const failed = closed.find((each) => each.status === 'rejected');
+    this.#store.disk.close();
+    const failed = closed.find((result) => result.status === 'rejected');
     try {
       const clean = failed === undefined && logs.every((log) => log.failed === undefined);
       await writeIdentity(fileSystem, this.#directory, this.identity, clean, this.#topics.layoutVersion);

@@ -1,44 +1,37 @@
-// Looks after the open logs of a store, every check interval: one log after the other, so that it never takes more
-// than one file operation at a time from appends and reads, and with a turn for the others in between. A round costs
-// next to nothing for a log that has nothing to be done. A log that fails, closes or is deleted meanwhile is left alone.
-//
-// First a round of what is quick, in which a log rolls by age and lets go of what it need not keep; then compaction,
-// which may take long, and for which the next round does not wait.
+// Periodic maintenance of open logs. Each cycle rolls segments and applies retention one log at a time, to limit its
+// impact on appends and reads. Compaction follows, and the next cycle does not wait for it.
 import type { Clock, Log, Timer } from './base/environment.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { MAINTENANCE_SLICE_MS } from './limits.ts';
 
-/** A log as its maintenance sees it. */
 export interface Maintained {
-  /** For messages. */
   readonly name: string;
-  /** Whether there is anything to do. Cheap: asked of every log in every round. */
+  /** Must be cheap: it is called for every log in every cycle. */
   maintenanceDue(): boolean;
-  /** Rolls by age, and removes what retention and the log start leave behind. Nothing to do when it is closed. */
+  /** Rolls by age and applies retention. Does nothing on a closed log. */
   maintain(): Promise<void>;
 }
 
-export interface MaintenanceOptions<EachLog extends Maintained> {
+export interface MaintenanceOptions<T extends Maintained> {
   readonly clock: Clock;
   readonly log: Log;
-  /** 0 = never by itself. */
+  /** 0 disables the timer. */
   readonly checkIntervalMs: number;
-  /** The logs that are open now. */
-  logs(): readonly EachLog[];
-  /** Before the logs: what they share. Quick. */
+  logs(): readonly T[];
+  /** Quick store-wide work that runs before the logs. */
   maintainShared(): void;
-  /** Compacts what is worth it, dirtiest first, until all is done or `stopped` says so. */
-  compact(logs: readonly EachLog[], stopped: () => boolean): Promise<void>;
+  /** Compacts eligible logs, dirtiest first, until `stopped` returns true. */
+  compact(logs: readonly T[], stopped: () => boolean): Promise<void>;
 }
 
-export class Maintenance<EachLog extends Maintained> {
-  readonly #options: MaintenanceOptions<EachLog>;
+export class Maintenance<T extends Maintained> {
+  readonly #options: MaintenanceOptions<T>;
   #timer: Timer | undefined;
-  #round: Promise<void> | undefined;
+  #cycle: Promise<void> | undefined;
   #compaction: Promise<void> | undefined;
   #stopped = false;
 
-  constructor(options: MaintenanceOptions<EachLog>) {
+  constructor(options: MaintenanceOptions<T>) {
     this.#options = options;
   }
 
@@ -47,20 +40,20 @@ export class Maintenance<EachLog extends Maintained> {
     if (checkIntervalMs === 0 || this.#stopped) return;
     this.#timer = clock.setTimer(checkIntervalMs, () => {
       void this.run(); // never rejects
-      void this.#round?.then(() => this.start());
+      void this.#cycle?.then(() => this.start());
     });
   }
 
-  /** One round, or the rest of the one under way, compaction included. Never rejects. */
+  /** Runs a cycle and compaction, or joins those in progress. Never rejects. */
   async run(): Promise<void> {
     if (this.#stopped) return;
-    this.#round ??= this.#runRound()
-      // A fault of this program must neither end the process nor the rounds.
+    this.#cycle ??= this.#runCycle()
+      // An internal error must not end the process or later cycles.
       .catch((error: unknown) => this.#options.log.error('maintenance.failed', { error }))
       .finally(() => {
-        this.#round = undefined;
+        this.#cycle = undefined;
       });
-    await this.#round;
+    await this.#cycle;
     if (this.#stopped) return;
     this.#compaction ??= this.#compactLogs().finally(() => {
       this.#compaction = undefined;
@@ -68,20 +61,19 @@ export class Maintenance<EachLog extends Maintained> {
     await this.#compaction;
   }
 
-  /** Whether no log has its turn; one may be compacted. */
+  /** Compaction may still be running. */
   get isBetweenRounds(): boolean {
-    return this.#round === undefined;
+    return this.#cycle === undefined;
   }
 
-  /** Resolves when nothing is under way, and nothing will be. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#timer?.cancel();
-    await this.#round;
+    await this.#cycle;
     await this.#compaction;
   }
 
-  async #runRound(): Promise<void> {
+  async #runCycle(): Promise<void> {
     const { clock, log } = this.#options;
     try {
       this.#options.maintainShared();
@@ -89,13 +81,13 @@ export class Maintenance<EachLog extends Maintained> {
       log.error('maintenance.failed', { error });
     }
     let sliceStartMs = clock.monotonic();
-    for (const each of this.#options.logs()) {
+    for (const partition of this.#options.logs()) {
       if (this.#stopped) return;
       try {
-        if (each.maintenanceDue()) await each.maintain();
+        if (partition.maintenanceDue()) await partition.maintain();
       } catch (error) {
-        // One log's fault is not the others'. It is tried again in the next round.
-        log.warn('log.not-maintained', { log: each.name, error });
+        // Continue with the other logs, and retry in the next cycle.
+        log.warn('log.not-maintained', { log: partition.name, error });
       }
       if (clock.monotonic() - sliceStartMs < MAINTENANCE_SLICE_MS) continue;
       await nextTurn();

@@ -1,5 +1,4 @@
-// The partitions that are open or being opened: by directory, and of a topic, so that deleting one of thousands does
-// not look at all.
+// Partitions that are open or opening, indexed by directory and by topic id.
 import type { PartitionLog } from './partition/partition-log.ts';
 
 export interface OpenPartition {
@@ -7,13 +6,13 @@ export interface OpenPartition {
   readonly topicId: string;
   readonly logId: number;
   readonly log: Promise<PartitionLog>;
-  /** Once it is open. */
+  /** Set once `log` has resolved. */
   opened: PartitionLog | undefined;
 }
 
 export class OpenPartitions {
   readonly #byDirectory = new Map<string, OpenPartition>();
-  readonly #ofTopic = new Map<string, Set<OpenPartition>>();
+  readonly #byTopic = new Map<string, Set<OpenPartition>>();
 
   has(directory: string): boolean {
     return this.#byDirectory.has(directory);
@@ -27,31 +26,30 @@ export class OpenPartitions {
     return [...this.#byDirectory.values()];
   }
 
-  /** Those that are open now. */
   opened(): PartitionLog[] {
     return this.all().flatMap(({ opened }) => opened ?? []);
   }
 
   add(open: OpenPartition): void {
     this.#byDirectory.set(open.directory, open);
-    const ofTopic = this.#ofTopic.get(open.topicId);
-    if (ofTopic === undefined) this.#ofTopic.set(open.topicId, new Set([open]));
-    else ofTopic.add(open);
+    const partitions = this.#byTopic.get(open.topicId);
+    if (partitions === undefined) this.#byTopic.set(open.topicId, new Set([open]));
+    else partitions.add(open);
   }
 
-  /** False when it is not there, or another one is in its place. */
+  /** Returns false if the partition was already removed or replaced. */
   remove(open: OpenPartition): boolean {
     if (this.#byDirectory.get(open.directory) !== open) return false;
     this.#byDirectory.delete(open.directory);
-    const ofTopic = this.#ofTopic.get(open.topicId);
-    ofTopic?.delete(open);
-    if (ofTopic?.size === 0) this.#ofTopic.delete(open.topicId);
+    const partitions = this.#byTopic.get(open.topicId);
+    partitions?.delete(open);
+    if (partitions?.size === 0) this.#byTopic.delete(open.topicId);
     return true;
   }
 
-  /** Those of a topic, which are removed. */
+  /** Removes and returns a topic's partitions. */
   takeTopic(topicId: string): OpenPartition[] {
-    const taken = [...(this.#ofTopic.get(topicId) ?? [])];
+    const taken = [...(this.#byTopic.get(topicId) ?? [])];
     for (const open of taken) this.remove(open);
     return taken;
   }

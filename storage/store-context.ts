@@ -1,4 +1,4 @@
-// What every partition of a store shares.
+// Resources and settings shared by all partitions of a store.
 
 import type { Clock, Log } from './base/environment.ts';
 import type { Gate } from './base/semaphore.ts';
@@ -24,11 +24,10 @@ export interface StoreParts {
   readonly index: IndexDatabase;
   readonly indexCache: IndexCache;
   readonly readAhead: ReadAheadBudget;
-  /** Producers that the logs remember, all together. */
   readonly producers: ProducerBudget;
-  /** Recovery and indexing pass it, few at a time: each holds a large buffer. */
+  /** Limits concurrent recovery and index scans, each of which holds a large buffer. */
   readonly scans: Gate;
-  /** Small files that nobody waits for pass it. */
+  /** Limits concurrent background metadata writes. */
   readonly smallWrites: Gate;
   readonly clock: Clock;
   readonly log: Log;
@@ -38,6 +37,6 @@ export interface StoreParts {
   readonly flushTimeoutMs: number;
   readonly commitBesideBytes: number;
   readonly roomAfterBytes: number;
-  /** Zeros ahead of logs that are on their way to the disk. */
-  readonly fills: { underWay: number };
+  /** Store-wide count of preallocation writes. */
+  readonly fills: { inFlight: number };
 }

@@ -1,31 +1,30 @@
-// What a store has done since it was opened, in numbers.
+// Store statistics since it was opened.
 import { Histogram } from './base/histogram.ts';
 
 const BATCHES = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
 export interface StoreCounters {
   flushes: number;
-  /** From the start of its write to its end. */
+  /** Includes the write. */
   readonly flushSeconds: Histogram;
-  /** Batches that shared a flush. */
+  /** Batches per flush. */
   readonly flushBatches: Histogram;
   flushedBatches: number;
   appendedRecords: number;
   appendedBytes: number;
-  /** Finished bytes that are not on disk yet, of all partitions. */
   unflushedBytes: number;
   recoveredBytes: number;
-  /** Logs compacted, records left out, and what was written of those that stay. */
+  /** Compaction runs, records removed and bytes written. */
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
   cutBytes: number;
-  /** Zeros ahead of the batches in the files of logs that are appended to (preallocation.ts), and how many were written. */
+  /** Bytes currently preallocated, and the total ever preallocated. */
   roomBytes: number;
   roomMadeBytes: number;
-  /** Producers forgotten because there were too many. */
+  /** Producers evicted because of `producersMax`. */
   evictedProducers: number;
-  /** Blocks read before a sequential reader asked. */
+  /** Blocks prefetched. */
   readAheads: number;
 }
 

@@ -1,10 +1,10 @@
-// What a store is opened with, and what holds where nothing is said.
+// Store options and their defaults.
 import type { Clock, Log, Random } from './base/environment.ts';
 import type { FileSystem } from './files/file-system.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 
 export interface LogStoreOptions {
-  /** `data/`; made when missing, its parent not. */
+  /** Created if missing. Its parent must exist. */
   readonly directory: string;
   readonly nodeId: number;
   readonly clock: Clock;
@@ -12,36 +12,33 @@ export interface LogStoreOptions {
   readonly log: Log;
   /** Called once the directory is locked and known to be this node's, before any write. A rejection aborts the open. */
   readonly onOwned?: () => Promise<void>;
-  /** Node's own unless a test gives another. */
+  /** Replaces node:fs, for tests. */
   readonly fileSystem?: FileSystem;
   /** Replaces LevelDB in `index/`, for tests. The directory is then not locked. */
   readonly index?: IndexDatabase;
-  /** Log bytes per index entry. Default 4 KiB. */
+  /** Log bytes per index entry. */
   readonly indexIntervalBytes?: number;
-  /** Memory for batches that are likely to be read, all partitions together, {@link LogStore.keepElsewhere} included. Default 64 MiB. */
+  /** Store-wide cache limit, including memory charged through {@link LogStore.keepElsewhere}. */
   readonly tailCacheBytes?: number;
-  /** Log bytes between recovery checkpoints of a partition. Default 64 MiB. */
+  /** Log bytes between a partition's recovery checkpoints. */
   readonly checkpointBytes?: number;
-  /** A flush not done by then fails the partition. Default 30 s. */
+  /** A flush that takes longer fails the partition. */
   readonly flushTimeoutMs?: number;
-  /** What a log commits while another commit of it is under way has so many bytes at least. Default 32 KiB. */
+  /** Minimum pending bytes to start a second concurrent flush. */
   readonly commitBesideBytes?: number;
-  /**
-   * A segment of this size or more has zeros on the disk ahead of its batches (preallocation.ts), where the file system
-   * overwrites in place. Default 256 KiB; `Infinity` = none has.
-   */
+  /** Segment size at which preallocation starts, on file systems that overwrite in place. `Infinity` disables it. */
   readonly roomAfterBytes?: number;
-  /** Below it appends are refused before the disk is full. Default 0: there is no reserve. */
+  /** Appends are rejected when free space is below this. 0 disables the reserve. */
   readonly diskReserveBytes?: number;
-  /** Producers that the logs remember, all together; the longest unused goes first. Default 100,000. */
+  /** Store-wide limit on tracked producers, enforced by LRU eviction. */
   readonly producersMax?: number;
-  /** A producer that wrote nothing for so long is forgotten. Default 1 day. */
+  /** Idle time after which a producer's state expires. */
   readonly producerExpirationMs?: number;
-  /** From one round of maintenance to the next. Default 5 min; 0 = never by itself. */
+  /** Interval between maintenance cycles. 0 disables the timer. */
   readonly checkIntervalMs?: number;
-  /** Memory for the keys of the log that is being compacted, taken while it is: 24 bytes × 4/3 a key. Default 32 MiB. */
+  /** Size of the key map allocated during compaction, at 32 bytes per key. */
   readonly compactionMapBytes?: number;
-  /** What compaction reads and writes together, at most; `Infinity` = as fast as it goes. Default 64 MiB. */
+  /** Limit on compaction's combined reads and writes. `Infinity` disables it. */
   readonly compactionBytesPerSecond?: number;
 }
 
@@ -50,8 +47,8 @@ export const STORE_DEFAULTS = {
   tailCacheBytes: 64 * 1024 * 1024,
   checkpointBytes: 64 * 1024 * 1024,
   flushTimeoutMs: 30_000,
-  commitBesideBytes: 32 * 1024,
-  roomAfterBytes: 256 * 1024,
+  concurrentFlushBytes: 32 * 1024,
+  preallocateAfterBytes: 256 * 1024,
   diskReserveBytes: 0,
   producersMax: 100_000,
   producerExpirationMs: 24 * 3_600_000,

@@ -1,5 +1,4 @@
-// The pace of work that must not be felt: after a short slice it gives way to whatever else the event loop has to do,
-// and it moves no more bytes per second than it may.
+// Throttles background work with a byte rate limit and time slices.
 import type { Clock } from './base/environment.ts';
 import { PACE_BURST_SECONDS, PACE_REST_MAX_MS, PACE_SLICE_MS } from './limits.ts';
 
@@ -7,11 +6,11 @@ export class Pace {
   readonly #clock: Clock;
   readonly #bytesPerSecond: number;
   #sliceStartMs: number;
-  /** Bytes that may be spent now; what has been spent too much is below 0. */
+  /** Token bucket balance in bytes. Negative when overdrawn. */
   #credit: number;
   #creditedAtMs: number;
 
-  /** @param bytesPerSecond `Infinity` = as fast as it goes */
+  /** @param bytesPerSecond `Infinity` disables the rate limit */
   constructor(clock: Clock, bytesPerSecond: number) {
     this.#clock = clock;
     this.#bytesPerSecond = bytesPerSecond;
@@ -20,19 +19,17 @@ export class Pace {
     this.#credit = bytesPerSecond * PACE_BURST_SECONDS;
   }
 
-  /** Bytes were read or written. */
   spend(bytes: number): void {
     this.#credit -= bytes;
   }
 
-  /** Whether it is time to `rest`. */
   isSpent(): boolean {
     return this.#credit < 0 || this.#clock.monotonic() - this.#sliceStartMs >= PACE_SLICE_MS;
   }
 
-  /** Lets others go first, for as long as it takes to have credit again, but not so long that nobody could stop it. */
+  /** Yields to the event loop, or waits for credit for at most THROTTLE_PAUSE_MAX_MS. */
   async rest(): Promise<void> {
-    this.#earn();
+    this.#refill();
     if (this.#credit >= 0) {
       await new Promise<void>((resolve) => setImmediate(resolve));
     } else {
@@ -40,12 +37,12 @@ export class Pace {
       await new Promise<void>((resolve) => {
         this.#clock.setTimer(Math.min(missingMs, PACE_REST_MAX_MS), resolve);
       });
-      this.#earn();
+      this.#refill();
     }
     this.#sliceStartMs = this.#clock.monotonic();
   }
 
-  #earn(): void {
+  #refill(): void {
     const nowMs = this.#clock.monotonic();
     const earned = ((nowMs - this.#creditedAtMs) / 1000) * this.#bytesPerSecond;
     this.#creditedAtMs = nowMs;

@@ -1,6 +1,6 @@
 // Invariant checks.
 
-/** For what cannot happen unless this program is wrong. */
-export function assert(condition: boolean, fact: string): asserts condition {
-  if (!condition) throw new Error(`assertion failed: ${fact}`);
+/** Throws if an internal invariant is violated. Not for validating input. */
+export function assert(condition: boolean, invariant: string): asserts condition {
+  if (!condition) throw new Error(`assertion failed: ${invariant}`);
 }

@@ -1,5 +1,4 @@
-// Work that many ask for at once and that is done once for all of them: who asks while it is under way shares the next
-// run, which begins after everything that was done before the asking.
+// Coalesces concurrent requests for the same operation. Callers that arrive during a run share the next run.
 
 export class CoalescedWork {
   readonly #work: () => Promise<void>;
@@ -10,7 +9,7 @@ export class CoalescedWork {
     this.#work = work;
   }
 
-  /** Resolves when a run that began after this call is done; rejects as that run does. */
+  /** Settles with a run that started after this call. */
   run(): Promise<void> {
     if (this.#running === undefined) return this.#start();
     this.#next ??= this.#running.then(

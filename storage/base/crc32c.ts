@@ -1,9 +1,9 @@
-// CRC-32C (Castagnoli, RFC 3720 appendix B.4) over a part of a buffer. The native function costs about 500 ns a
-// call before its first byte, so short inputs go through eight tables here ("slicing by 8", Kounavis and Berry).
+// CRC-32C (Castagnoli, RFC 3720 appendix B.4). A native call has about 500 ns of overhead, so short inputs use lookup
+// tables ("slicing by 8", Kounavis and Berry).
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';
 
 const POLYNOMIAL_REFLECTED = 0x82f63b78;
-/** Below this the tables are faster; measured at some 350 bytes. */
+/** The measured break-even point is about 350 bytes. */
 const NATIVE_BYTES_MIN = 320;
 
 const TABLES = makeTables();
@@ -25,7 +25,6 @@ export function crc32c(
   for (; at + 8 <= end; at += 8) {
     const low = crc ^ int32At(bytes, view, at);
     const high = int32At(bytes, view, at + 4);
-    // Indices are below 2048 by construction.
     crc =
       TABLES[1792 + (low & 255)]! ^
       TABLES[1536 + ((low >>> 8) & 255)]! ^
@@ -45,7 +44,7 @@ function int32At(bytes: Buffer, view: DataView | undefined, at: number): number 
   return bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
 }
 
-/** Table k, at 256·k, is the effect of a byte that k more bytes follow. */
+/** Table k starts at 256·k and holds the CRC of one byte followed by k zero bytes. */
 function makeTables(): Int32Array {
   const tables = new Int32Array(8 * 256);
   for (let byte = 0; byte < 256; byte++) {

@@ -1,10 +1,9 @@
-// What the store is given from outside: time, randomness and a place to report to. Structurally the port's own
-// Clock, Random and Log, so that the hub passes its own on and a simulation drives them all.
+// Injected time, randomness and logging, so that simulations can control them.
 
 export interface Clock {
   /** Milliseconds since the epoch. */
   now(): number;
-  /** Milliseconds from an arbitrary start, never going back. */
+  /** Milliseconds from an arbitrary origin. Never decreases. */
   monotonic(): number;
   setTimer(delayMs: number, callback: () => void): Timer;
 }

@@ -1,15 +1,14 @@
-// How often a number was how large: counts for ranges, a few additions for each number. For what is measured all the
-// time and looked at seldom.
+// A fixed-bucket histogram that is cheap enough for hot paths.
 
-/** Upper ends of ranges of durations, in seconds: 0.1 ms to 30 s. */
+/** Bucket bounds for durations from 0.1 ms to 30 s. */
 export const SECONDS: readonly number[] = [
   0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30,
 ];
 
 export class Histogram {
-  /** Ascending: each is the largest number that its range takes. */
+  /** Inclusive upper bounds, ascending. */
   readonly bounds: readonly number[];
-  /** One more than there are bounds: the last is of numbers above all of them. */
+  /** One count per bound, followed by the overflow bucket. */
   readonly counts: Float64Array;
   sum = 0;
 
@@ -20,9 +19,9 @@ export class Histogram {
 
   observe(value: number): void {
     const { bounds, counts } = this;
-    let range = 0;
-    while (range < bounds.length && value > bounds[range]!) range++;
-    counts[range]!++;
+    let bucket = 0;
+    while (bucket < bounds.length && value > bounds[bucket]!) bucket++;
+    counts[bucket]!++;
     this.sum += value;
   }
 }

@@ -1,25 +1,19 @@
 // Types shared by the store and the port.
 
-/** Whole batches, in offset order. The bytes stay as they are until `release` is called. */
+/** Complete batches in offset order. The bytes are valid until `release` is called. */
 export interface RecordRange {
   readonly bytes: Buffer;
   readonly start: number;
   readonly end: number;
-  /** Where to read on: one past the last offset that the last batch covers; the offset asked for if empty. */
+  /** The offset to read next. For an empty range, the requested offset. */
   readonly nextOffset: number;
-  /**
-   * Transactions that were aborted and overlap the range, by their first offset. Set by reads up to 'lastStable', where
-   * there are any: the batches of such a producer from the first offset to the last one are void.
-   */
+  /** Aborted transactions that overlap the range, sorted by first offset. Set only by reads up to 'lastStable'. */
   readonly aborted?: readonly AbortedTransaction[] | undefined;
-  /**
-   * A cursor passes over control batches, and over what is void by `aborted`. Set by {@link Hub.follow}: a follower of
-   * all that is below the high watermark is told of no aborted transactions, so it passes over control batches alone.
-   */
+  /** Makes a cursor skip control batches and the transactions in `aborted`. Set by {@link Hub.follow}. */
   readonly committedOnly?: boolean | undefined;
   /**
-   * Says that neither `bytes` nor any view of it is looked at any more, so that the memory can be used again. Worth
-   * calling by who has copied what it wants: fresh memory costs more than what is done with it. Nobody has to.
+   * Returns the memory to the buffer pool; `bytes` and its views must not be used afterwards. Optional, but reusing a
+   * buffer is much cheaper than allocating one.
    */
   release?(): void;
 }
@@ -27,24 +21,24 @@ export interface RecordRange {
 export interface AbortedTransaction {
   readonly producerId: number;
   readonly firstOffset: number;
-  /** Of the control batch that ended it. */
+  /** Offset of the abort marker. */
   readonly lastOffset: number;
 }
 
-/** A file of a partition's log, as it is now. */
+/** A point-in-time description of a segment. */
 export interface SegmentView {
   readonly file: string;
   readonly leaderEpoch: number;
   readonly baseOffset: number;
   /** One past the last offset that its batches cover. */
   readonly endOffset: number;
-  /** All batches, and those that are on disk. */
+  /** Includes unflushed batches. */
   readonly byteSize: number;
   readonly flushedBytes: number;
-  /** Undefined while its index does not tell. */
+  /** Undefined until the segment is indexed. */
   readonly firstTimestampMs: number | undefined;
   readonly maxTimestampMs: number | undefined;
-  /** The next append goes to it. */
+  /** Whether the segment receives appends. */
   readonly active: boolean;
 }
 
@@ -61,22 +55,22 @@ export interface EpochEnd {
 
 export type StatePartitionState = 'loading' | 'serving' | 'gone';
 
-/** What a batch says about itself besides its records. Structurally a part of the port's BatchOptions. */
+/** Batch-level fields of an append. */
 export interface BatchOptions {
-  /** Leader epoch that the caller believes in; absent = the log's own. */
+  /** The caller's leader epoch, for fencing. Omit to skip the check. */
   readonly leaderEpoch?: number;
   readonly producerId?: number;
   readonly producerEpoch?: number;
   readonly baseSequence?: number;
-  /** How many records `fill` writes: a producer's batch is judged before it is encoded. Only with a producer id. */
+  /** Number of records that `fill` writes. Required with a producer id: sequences are validated before encoding. */
   readonly recordCount?: number;
   readonly transactional?: boolean;
   readonly logAppendTime?: boolean;
-  /** Upper bound of the encoded size in bytes: a hint, to find a chunk with enough room at once. */
+  /** Estimated upper bound of the encoded size, used to choose a large enough buffer. */
   readonly byteLengthHint?: number;
 }
 
-/** A batch and where it lies. */
+/** The location of a batch on disk. */
 export interface BatchPosition {
   readonly segmentBaseOffset: number;
   readonly file: string;

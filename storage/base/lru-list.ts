@@ -1,7 +1,5 @@
-// Things in the order of their last use, so that the longest unused one is at hand. The links are in the things
-// themselves. A Set that gives up its first and takes it in again at the end does the same, and finds its first ever more
-// slowly: V8 steps over every place that was given up since the set was last made anew, which with ten thousand entries
-// takes 6 to 10 µs.
+// An intrusive LRU list. Reinsertion into a Set is slower: V8 skips every deleted slot to find the first entry, which
+// takes 6 to 10 µs with 10,000 entries.
 
 export interface Linked<T> {
   older: T | undefined;
@@ -20,7 +18,7 @@ export class UseOrder<T extends Linked<T>> {
     return this.#newest;
   }
 
-  /** @param item which is in no order yet */
+  /** @param item must not be in any list */
   add(item: T): void {
     item.older = this.#newest;
     item.newer = undefined;
@@ -29,14 +27,14 @@ export class UseOrder<T extends Linked<T>> {
     this.#newest = item;
   }
 
-  /** @param item which is in this order; it is the newest then */
+  /** Marks an item of this list as most recently used. */
   touch(item: T): void {
     if (item === this.#newest) return;
     this.remove(item);
     this.add(item);
   }
 
-  /** @param item which is in this order */
+  /** @param item must be in this list */
   remove(item: T): void {
     const { older, newer } = item;
     if (older === undefined) this.#oldest = newer;
@@ -47,7 +45,7 @@ export class UseOrder<T extends Linked<T>> {
     item.newer = undefined;
   }
 
-  /** From the oldest on. What it stands on may be removed meanwhile. */
+  /** Iterates oldest first. The current item may be removed during iteration. */
   *[Symbol.iterator](): Generator<T, void> {
     for (let item = this.#oldest; item !== undefined; ) {
       const { newer } = item;

@@ -1,17 +1,16 @@
-// Turns: a gate that lets few through at a time, so that what each takes (memory, a thread, a descriptor) is bounded.
+// A FIFO semaphore that bounds concurrent use of memory, threads and file descriptors.
 import { assert } from './assert.ts';
 
-/** Lets a few through at a time, in the order of asking. */
 export class Gate {
-  readonly #width: number;
+  readonly #permits: number;
   #free: number;
-  /** From `#first` on. */
+  /** Entries before `#head` have already been resumed. */
   readonly #waiting: (() => void)[] = [];
-  #first = 0;
+  #head = 0;
 
-  constructor(width: number) {
-    this.#width = width;
-    this.#free = width;
+  constructor(permits: number) {
+    this.#permits = permits;
+    this.#free = permits;
   }
 
   async pass<Result>(work: () => Promise<Result>): Promise<Result> {
@@ -23,33 +22,32 @@ export class Gate {
     }
   }
 
-  /** Lets nobody through until the returned function is called, once. For a gate that nobody is within. */
+  /** Takes every permit of an idle semaphore. The returned function releases them. */
   hold(): () => void {
     assert(
-      this.#free === this.#width,
-      `nobody is within a gate that is to be held: ${this.#width - this.#free} of ${this.#width} are`,
+      this.#free === this.#permits,
+      `the semaphore is idle (${this.#permits - this.#free} of ${this.#permits} permits are in use)`,
     );
     this.#free = 0;
     let isHeld = true;
     return () => {
-      assert(isHeld, 'a gate that is let go of is held');
+      assert(isHeld, 'the permits are released only once');
       isHeld = false;
-      for (let each = 0; each < this.#width; each++) this.leave();
+      for (let permit = 0; permit < this.#permits; permit++) this.leave();
     };
   }
 
-  /** Whoever has entered leaves. */
   async enter(): Promise<void> {
     if (this.#free > 0) this.#free--;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
   leave(): void {
-    const next = this.#waiting[this.#first++];
-    // Not one by one from the front, where thousands wait: each time all others would move up.
-    if (2 * this.#first >= this.#waiting.length) {
-      this.#waiting.splice(0, this.#first);
-      this.#first = 0;
+    const next = this.#waiting[this.#head++];
+    // Compact in bulk, because shift() is linear with thousands of waiters.
+    if (2 * this.#head >= this.#waiting.length) {
+      this.#waiting.splice(0, this.#head);
+      this.#head = 0;
     }
     if (next === undefined) this.#free++;
     else next();

@@ -1,49 +1,47 @@
-// Large buffers, used again. On a virtual machine the first touch of a fresh MiB costs some 300 to 900 µs of page
-// faults, ten to thirty times what writing it costs: more than encoding the records that go into it.
-//
-// A buffer comes back only when somebody says so; one that is forgotten is collected like any other. When there are as
-// many free ones as may be, those go first whose size nobody has asked for in the longest time.
+// A pool of large buffers. On a virtual machine, first touching a fresh MiB costs 300 to 900 µs in page faults, more
+// than encoding its records. Buffers that are never released are garbage collected. A full pool evicts from the least
+// recently used size class.
 import { POOLED_BUFFER_BYTES_MAX, POOLED_BUFFER_BYTES_MIN } from '../limits.ts';
 
 interface SizeClass {
   readonly size: number;
   readonly free: Buffer[];
-  /** The pool's count of calls when it was last asked for. */
-  askedAt: number;
+  /** Value of the pool's call counter at the last request for this size. */
+  lastUsed: number;
 }
 
 export class BufferPool {
   readonly #bytesMax: number;
-  /** By size, powers of two. */
+  /** Keyed by size, a power of two. */
   readonly #classes = new Map<number, SizeClass>();
   #calls = 0;
   #bytes = 0;
 
-  /** @param bytesMax free buffers together at most */
+  /** @param bytesMax limit on the total size of free buffers */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  /** Of free buffers. */
+  /** Total size of free buffers. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** A buffer of at least `bytes`, with whatever was in it. */
+  /** Returns an uninitialised buffer of at least `bytes`. */
   take(bytes: number): Buffer {
     if (bytes > POOLED_BUFFER_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
     const sizeClass = this.#classFor(bytes);
-    sizeClass.askedAt = ++this.#calls;
+    sizeClass.lastUsed = ++this.#calls;
     const free = sizeClass.free.pop();
     if (free === undefined) return Buffer.allocUnsafeSlow(sizeClass.size);
     this.#bytes -= sizeClass.size;
     return free;
   }
 
-  /** Nobody uses the buffer, or a view of it, any more. */
+  /** The buffer and its views must not be used afterwards. */
   giveBack(buffer: Buffer): void {
     const sizeClass = this.#classes.get(buffer.length);
-    if (sizeClass === undefined || !this.#makeRoom(sizeClass)) return;
+    if (sizeClass === undefined || !this.#evictFor(sizeClass)) return;
     sizeClass.free.push(buffer);
     this.#bytes += sizeClass.size;
   }
@@ -53,22 +51,23 @@ export class BufferPool {
     while (size < bytes) size *= 2;
     let sizeClass = this.#classes.get(size);
     if (sizeClass === undefined) {
-      sizeClass = { size, free: [], askedAt: 0 };
+      sizeClass = { size, free: [], lastUsed: 0 };
       this.#classes.set(size, sizeClass);
     }
     return sizeClass;
   }
 
-  /** False when all that is free has been asked for more lately. */
-  #makeRoom({ size, askedAt }: SizeClass): boolean {
+  /** Returns false if all free buffers belong to more recently used size classes. */
+  #evictFor({ size, lastUsed }: SizeClass): boolean {
     while (this.#bytes + size > this.#bytesMax) {
-      let least: SizeClass | undefined;
-      for (const each of this.#classes.values()) {
-        if (each.free.length > 0 && each.askedAt < (least?.askedAt ?? askedAt)) least = each;
+      let victim: SizeClass | undefined;
+      for (const candidate of this.#classes.values()) {
+        if (candidate.free.length > 0 && candidate.lastUsed < (victim?.lastUsed ?? lastUsed))
+          victim = candidate;
       }
-      if (least === undefined) return false;
-      least.free.pop();
-      this.#bytes -= least.size;
+      if (victim === undefined) return false;
+      victim.free.pop();
+      this.#bytes -= victim.size;
     }
     return true;
   }

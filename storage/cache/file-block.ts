@@ -1,9 +1,6 @@
-// A stretch of a segment's file in memory, beginning with a batch. Each batch is checked against its checksum before a
-// reader gets it, once for all readers of the block: what was checked lies in this memory and is served from it, so
-// nothing that the disk does afterwards can come between.
-//
-// The memory goes back to the pool when everybody has let go who holds the block: whoever loaded it, read-ahead, and
-// each reader that got a range of it. A reader that never lets go leaves it to the garbage collector.
+// A reference-counted block read from a segment file, starting at a batch boundary. Each batch's checksum is verified
+// once, and readers are served from the verified memory. The loader, read-ahead and each FileRange hold a reference;
+// the last release returns the buffer to the pool.
 
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import type { OpenFile } from '../files/file-system.ts';
@@ -22,17 +19,17 @@ import type { BufferPool } from './buffer-pool.ts';
 
 export class FileBlock {
   readonly segment: Segment;
-  /** In the file, of the block's first byte. */
+  /** File position of the first byte. */
   readonly position: number;
   readonly bytes: Buffer;
-  /** What was read of the file; `bytes` may be longer. */
+  /** Number of bytes read. `bytes` may be longer. */
   readonly length: number;
   readonly #view: DataView;
   readonly #pool: BufferPool;
-  /** Batches below it are good. */
+  /** Batches below this position have been verified. */
   #checked = 0;
-  #wholeEnd = -1;
-  #holders = 1;
+  #completeBytes = -1;
+  #references = 1;
 
   private constructor(
     pool: BufferPool,
@@ -51,8 +48,8 @@ export class FileBlock {
   }
 
   /**
-   * Reads what the segment has on disk from `position` on, which is below its end: up to `byteLength`, more when the
-   * first batch is longer and `bytesMax` allows it. The caller holds the block.
+   * Reads up to `byteLength` flushed bytes from `position`, or up to `bytesMax` to complete the first batch. The caller
+   * owns one reference.
    */
   static async load(
     pool: BufferPool,
@@ -65,30 +62,30 @@ export class FileBlock {
     const available = segment.flushedBytes - position;
     let length = Math.min(byteLength, available);
     let bytes = pool.take(length);
-    await readWhole(file, bytes, length, position);
+    await readExactly(file, bytes, length, position);
     let view = viewOf(bytes);
     if (length >= BATCH_FRAME_BYTES && looksLikeBatch(view, 0)) {
-      const wanted = Math.min(batchByteLengthAt(view, 0), available);
-      if (wanted > length && wanted <= bytesMax) {
+      const required = Math.min(batchByteLengthAt(view, 0), available);
+      if (required > length && required <= bytesMax) {
         pool.giveBack(bytes);
-        length = wanted;
+        length = required;
         bytes = pool.take(length);
-        await readWhole(file, bytes, length, position);
+        await readExactly(file, bytes, length, position);
         view = viewOf(bytes);
       }
     }
     return new FileBlock(pool, segment, position, bytes, view, length);
   }
 
-  /** Judges the batch at `at`. `short`: the block ends before it does. */
+  /** Verifies the batch at `at`. */
   check(at: number): BatchVerdict {
     if (at < this.#checked) return 'good';
-    const verdict = verifyBatch(this.bytes, this.#view, at, this.length);
-    if (verdict === 'good' && at === this.#checked) this.#checked = this.endOf(at);
-    return verdict;
+    const status = verifyBatch(this.bytes, this.#view, at, this.length);
+    if (status === 'good' && at === this.#checked) this.#checked = this.endOf(at);
+    return status;
   }
 
-  /** Of a good batch at `at`: its end in the block. */
+  /** End position of the valid batch at `at`. */
   endOf(at: number): number {
     return at + batchByteLengthAt(this.#view, at);
   }
@@ -101,35 +98,35 @@ export class FileBlock {
     return batchLastOffsetAt(this.#view, at);
   }
 
-  /** Length of the batch at `at` if that much can be told, else `otherwise`. */
+  /** Length of the batch at `at`, or `otherwise` if its header is unreadable. */
   batchLengthAt(at: number, otherwise: number): number {
-    const told = this.length - at >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, at);
-    return told ? batchByteLengthAt(this.#view, at) : otherwise;
+    const hasHeader = this.length - at >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, at);
+    return hasHeader ? batchByteLengthAt(this.#view, at) : otherwise;
   }
 
-  /** Where the batches end that lie whole in the block, as far as their lengths say. */
+  /** End of the last complete batch, according to the unverified length fields. */
   get wholeEnd(): number {
-    if (this.#wholeEnd >= 0) return this.#wholeEnd;
+    if (this.#completeBytes >= 0) return this.#completeBytes;
     let end = 0;
     while (this.length - end >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, end)) {
       const next = this.endOf(end);
       if (next > this.length) break;
       end = next;
     }
-    this.#wholeEnd = end;
+    this.#completeBytes = end;
     return end;
   }
 
   /**
-   * Good batches from the one at `start`, which is good, on: within `maxBytes`, but for the first, and all below
-   * `bound`. Stops before a bad one: whoever reads on meets it first. The range holds the block.
+   * Returns the valid batches from `start` that lie below offset `bound` and fit in `maxBytes`. The first must be valid
+   * and is always included. Stops before a corrupt batch, which the next read reports.
    */
   rangeFrom(start: number, maxBytes: number, bound: number): FileRange {
     const view = this.#view;
     let end = this.endOf(start);
     let nextOffset = batchLastOffsetAt(view, start) + 1;
     while (this.length - end >= BATCH_FRAME_BYTES) {
-      // Not judged yet: a frame that is damaged here can end the range early and nothing else.
+      // These fields are unverified, but corruption in them can only end the range early.
       const batchEnd = this.endOf(end);
       const lastOffset = batchLastOffsetAt(view, end);
       if (lastOffset >= bound || batchEnd - start > maxBytes || this.check(end) !== 'good') break;
@@ -141,22 +138,21 @@ export class FileBlock {
   }
 
   hold(): void {
-    this.#holders++;
+    this.#references++;
   }
 
   letGo(): void {
-    this.#holders--;
-    if (this.#holders === 0) this.#pool.giveBack(this.bytes);
+    this.#references--;
+    if (this.#references === 0) this.#pool.giveBack(this.bytes);
   }
 }
 
-/** Part of a block, given to a reader. */
+/** A reader's reference to part of a block. */
 export class FileRange implements RecordRange {
   readonly bytes: Buffer;
   readonly start: number;
   readonly end: number;
   readonly nextOffset: number;
-  /** Where the range lies. */
   readonly segment: Segment;
   aborted: readonly AbortedTransaction[] | undefined = undefined;
   committedOnly: boolean | undefined = undefined;
@@ -171,7 +167,7 @@ export class FileRange implements RecordRange {
     this.#block = block;
   }
 
-  /** Until it is released. */
+  /** Undefined after release. */
   get place(): RangePlace | undefined {
     return this.#block && { segment: this.segment, position: this.#block.position + this.start };
   }
@@ -182,7 +178,10 @@ export class FileRange implements RecordRange {
   }
 }
 
-async function readWhole(file: OpenFile, into: Buffer, length: number, position: number): Promise<void> {
+async function readExactly(file: OpenFile, into: Buffer, length: number, position: number): Promise<void> {
   const count = await file.read(into, 0, length, position);
-  if (count < length) throw new Error(`the file ends at ${position + count}, before ${position + length}`);
+  if (count < length)
+    throw new Error(
+      `unexpected end of file at byte ${position + count}; expected ${position + length} bytes`,
+    );
 }

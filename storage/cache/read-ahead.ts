@@ -1,8 +1,6 @@
-// Reads the file on before a sequential reader asks: while it works on one block, the next is on its way. Who counts as
-// sequential is in ReadEnds: the second read from a file that begins where the one before it ended.
-//
-// Bounded three ways: blocks of a log, bytes of the store, reads under way (of libuv's four threads, which appends need
-// as well). When there is no room the reader does without: it is slower, and nobody else is.
+// Prefetches the next block for sequential readers: those whose file read starts where the previous one ended. Bounded
+// by blocks per log, bytes per store and reads in flight (appends share libuv's four threads). At a limit, prefetching
+// is skipped.
 
 import type { Clock } from '../base/environment.ts';
 import type { OpenFiles } from '../files/open-files.ts';
@@ -24,16 +22,16 @@ export interface ReadAheadOptions {
   readonly pool: BufferPool;
   readonly clock: Clock;
   readonly counters: StoreCounters;
-  /** Told of bytes that are kept more, or less. */
+  /** Called with each change in the number of cached bytes. */
   onKept(bytes: number): void;
 }
 
-/** What all logs keep read ahead, longest unused first, and its bound. */
+/** Store-wide limits on prefetched blocks, which are kept in LRU order. */
 export class ReadAheadBudget {
   readonly options: ReadAheadOptions;
-  readonly #kept = new Set<KeptBlock>();
+  readonly #entries = new Set<CachedBlock>();
   #bytes = 0;
-  #underWay = 0;
+  #inFlight = 0;
 
   constructor(options: ReadAheadOptions) {
     this.options = options;
@@ -44,102 +42,103 @@ export class ReadAheadBudget {
   }
 
   get mayRead(): boolean {
-    return this.#underWay < READ_AHEADS_MAX;
+    return this.#inFlight < READ_AHEADS_MAX;
   }
 
-  /** Room for so many bytes more: what nobody waits for makes way. */
+  /** Evicts consumed and idle blocks until `bytes` more fit. Returns whether they do. */
   hasRoom(bytes: number): boolean {
     if (this.#bytes + bytes <= READ_AHEAD_BYTES_MAX) return true;
-    for (const kept of this.#kept) {
-      if (!this.#isSpare(kept)) continue;
-      kept.owner.drop(kept);
+    for (const entry of this.#entries) {
+      if (!this.#isEvictable(entry)) continue;
+      entry.owner.drop(entry);
       if (this.#bytes + bytes <= READ_AHEAD_BYTES_MAX) return true;
     }
     return false;
   }
 
-  add(kept: KeptBlock): void {
-    this.#kept.add(kept);
-    this.#bytes += kept.byteLength;
-    this.options.onKept(kept.byteLength);
+  add(entry: CachedBlock): void {
+    this.#entries.add(entry);
+    this.#bytes += entry.byteLength;
+    this.options.onKept(entry.byteLength);
   }
 
-  remove(kept: KeptBlock): void {
-    if (!this.#kept.delete(kept)) return;
-    this.#bytes -= kept.byteLength;
-    this.options.onKept(-kept.byteLength);
+  remove(entry: CachedBlock): void {
+    if (!this.#entries.delete(entry)) return;
+    this.#bytes -= entry.byteLength;
+    this.options.onKept(-entry.byteLength);
   }
 
-  touch(kept: KeptBlock): void {
-    kept.touchedAtMs = this.options.clock.monotonic();
-    if (this.#kept.delete(kept)) this.#kept.add(kept);
+  touch(entry: CachedBlock): void {
+    entry.touchedAtMs = this.options.clock.monotonic();
+    if (this.#entries.delete(entry)) this.#entries.add(entry);
   }
 
   async reading<Result>(work: Promise<Result>): Promise<Result> {
-    this.#underWay++;
+    this.#inFlight++;
     try {
       return await work;
     } finally {
-      this.#underWay--;
+      this.#inFlight--;
     }
   }
 
-  #isSpare(kept: KeptBlock): boolean {
-    if (kept.block === undefined) return false;
-    return kept.usedUp || this.options.clock.monotonic() - kept.touchedAtMs > READ_AHEAD_IDLE_MS;
+  #isEvictable(entry: CachedBlock): boolean {
+    if (entry.block === undefined) return false;
+    return entry.consumed || this.options.clock.monotonic() - entry.touchedAtMs > READ_AHEAD_IDLE_MS;
   }
 }
 
-/** A block that is kept for the next reader, or is on its way. */
-interface KeptBlock {
+interface CachedBlock {
   readonly owner: ReadAhead;
   readonly segment: Segment;
   readonly position: number;
   readonly byteLength: number;
-  /** Undefined while it is on its way. */
+  /** Undefined while loading. */
   block: FileBlock | undefined;
   loading: Promise<void> | undefined;
-  /** A reader has had its last whole batch. */
-  usedUp: boolean;
+  /** A reader has reached the last complete batch. */
+  consumed: boolean;
   touchedAtMs: number;
 }
 
-/** The blocks of one log. */
+/** The prefetched blocks of one log. */
 export class ReadAhead {
   readonly #budget: ReadAheadBudget;
-  readonly #kept: KeptBlock[] = [];
+  readonly #entries: CachedBlock[] = [];
   #closed = false;
 
   constructor(budget: ReadAheadBudget) {
     this.#budget = budget;
   }
 
-  /** The block that has the whole batch at `position`, when it is kept or on its way. The caller holds it then. */
+  /** Returns the cached or loading block that contains the batch at `position`. The caller owns one reference. */
   async take(segment: Segment, position: number): Promise<FileBlock | undefined> {
-    const kept = this.#find(segment, position);
-    if (kept === undefined) return undefined;
-    if (kept.loading !== undefined) await kept.loading;
-    const { block } = kept;
-    // It may have come to nothing, or be given up meanwhile.
-    if (block === undefined || !this.#kept.includes(kept) || !holdsBatch(block, position)) return undefined;
+    const entry = this.#find(segment, position);
+    if (entry === undefined) return undefined;
+    if (entry.loading !== undefined) await entry.loading;
+    const { block } = entry;
+    // The load may have failed, or the block may have been evicted meanwhile.
+    if (block === undefined || !this.#entries.includes(entry) || !holdsBatch(block, position))
+      return undefined;
     block.hold();
-    this.#budget.touch(kept);
+    this.#budget.touch(entry);
     return block;
   }
 
-  /** Whether a block that begins at `position` would be kept. */
+  /** Returns whether another block fits, evicting if necessary. */
   hasRoom(): boolean {
     if (this.#closed) return false;
-    if (this.#kept.length >= READ_AHEAD_BLOCKS_MAX) {
+    if (this.#entries.length >= READ_AHEAD_BLOCKS_MAX) {
       const oldest =
-        this.#kept.find((kept) => kept.usedUp) ?? this.#kept.find((kept) => kept.block !== undefined);
+        this.#entries.find((entry) => entry.consumed) ??
+        this.#entries.find((entry) => entry.block !== undefined);
       if (oldest === undefined) return false;
       this.drop(oldest);
     }
     return this.#budget.hasRoom(READ_AHEAD_BLOCK_BYTES);
   }
 
-  /** Keeps a block that a sequential reader has loaded, for its next read, and reads on behind it. */
+  /** Caches a block that a sequential reader loaded, and prefetches the next one. */
   keep(block: FileBlock): void {
     if (this.#closed || block.bytes.length > READ_AHEAD_BLOCK_BYTES_MAX) return;
     const { segment, position } = block;
@@ -148,14 +147,13 @@ export class ReadAhead {
     this.readOn(segment, position + block.wholeEnd);
   }
 
-  /** Begins to read what follows, unless that is kept already or there is no room for it. */
   readOn(segment: Segment, position: number): void {
     if (position >= segment.flushedBytes || segment.gone || this.#find(segment, position) !== undefined)
       return;
     if (!this.#budget.mayRead || !this.hasRoom()) return;
     const { files, pool, counters } = this.#budget.options;
     counters.readAheads++;
-    const kept = this.#add({
+    const entry = this.#add({
       segment,
       position,
       byteLength: READ_AHEAD_BLOCK_BYTES,
@@ -165,63 +163,68 @@ export class ReadAhead {
     const load = files.with(segment.path, (file) =>
       FileBlock.load(pool, file, segment, position, READ_AHEAD_BLOCK_BYTES, READ_AHEAD_BLOCK_BYTES),
     );
-    kept.loading = this.#budget.reading(load).then(
+    entry.loading = this.#budget.reading(load).then(
       (block) => {
-        kept.loading = undefined;
-        if (!this.#kept.includes(kept)) return block.letGo();
-        kept.block = block;
-        if (block.wholeEnd === 0) this.drop(kept);
+        entry.loading = undefined;
+        if (!this.#entries.includes(entry)) return block.letGo();
+        entry.block = block;
+        if (block.wholeEnd === 0) this.drop(entry);
       },
-      // The reader finds out by itself, if it ever comes.
+      // A reader that needs the block repeats the read and reports the error.
       () => {
-        kept.loading = undefined;
-        this.drop(kept);
+        entry.loading = undefined;
+        this.drop(entry);
       },
     );
   }
 
-  /** A reader got what the block has up to `end`, in the file. */
+  /** Records that the block was read up to file position `end`. */
   used(block: FileBlock, end: number): void {
     if (end < block.position + block.wholeEnd) return;
-    const kept = this.#kept.find((each) => each.block === block);
-    if (kept !== undefined) kept.usedUp = true;
+    const entry = this.#entries.find((candidate) => candidate.block === block);
+    if (entry !== undefined) entry.consumed = true;
   }
 
-  /** The block is damaged: the next reader looks at the file again. */
+  /** Evicts a corrupt block, so that the next reader rereads the file. */
   forget(block: FileBlock): void {
-    const kept = this.#kept.find((each) => each.block === block);
-    if (kept !== undefined) this.drop(kept);
+    const entry = this.#entries.find((candidate) => candidate.block === block);
+    if (entry !== undefined) this.drop(entry);
   }
 
-  drop(kept: KeptBlock): void {
-    const index = this.#kept.indexOf(kept);
+  drop(entry: CachedBlock): void {
+    const index = this.#entries.indexOf(entry);
     if (index < 0) return;
-    this.#kept.splice(index, 1);
-    this.#budget.remove(kept);
-    kept.block?.letGo();
+    this.#entries.splice(index, 1);
+    this.#budget.remove(entry);
+    entry.block?.letGo();
   }
 
-  /** Resolves when nothing is under way. */
+  /** Waits for loads in flight. */
   async close(): Promise<void> {
     this.#closed = true;
-    const loading = this.#kept.map((kept) => kept.loading);
-    for (const kept of [...this.#kept]) this.drop(kept);
+    const loading = this.#entries.map((entry) => entry.loading);
+    for (const entry of [...this.#entries]) this.drop(entry);
     await Promise.all(loading);
   }
 
-  #find(segment: Segment, position: number): KeptBlock | undefined {
-    return this.#kept.find(
-      (kept) =>
-        kept.segment === segment &&
-        (kept.block === undefined ? kept.position === position : holdsBatch(kept.block, position)),
+  #find(segment: Segment, position: number): CachedBlock | undefined {
+    return this.#entries.find(
+      (entry) =>
+        entry.segment === segment &&
+        (entry.block === undefined ? entry.position === position : holdsBatch(entry.block, position)),
     );
   }
 
-  #add(made: Omit<KeptBlock, 'owner' | 'usedUp' | 'touchedAtMs'>): KeptBlock {
-    const kept = { ...made, owner: this, usedUp: false, touchedAtMs: this.#budget.options.clock.monotonic() };
-    this.#kept.push(kept);
-    this.#budget.add(kept);
-    return kept;
+  #add(fields: Omit<CachedBlock, 'owner' | 'consumed' | 'touchedAtMs'>): CachedBlock {
+    const entry = {
+      ...fields,
+      owner: this,
+      consumed: false,
+      touchedAtMs: this.#budget.options.clock.monotonic(),
+    };
+    this.#entries.push(entry);
+    this.#budget.add(entry);
+    return entry;
   }
 }
 

@@ -1,14 +1,11 @@
-// Recent batches of all partitions in memory, within one bound. Whoever else keeps records because they are likely to be
-// read soon (blocks read ahead, what a front end has encoded) keeps them within the same bound: the oldest chunks make
-// way, down to a quarter of it. A chunk mirrors a stretch of a segment file byte for
-// byte; the newest chunk of a partition is also its write buffer: appends encode into it, commits write from it and
-// readers are served from it, with no copy between them.
+// Caches the recent batches of all partitions under one memory limit. Read-ahead and encoded fetch data count against
+// the same limit, and can displace chunks down to a quarter of it. A chunk mirrors part of a segment file. A
+// partition's newest chunk is also its write buffer: appends, writes and reads share it without copying.
 //
 //   0 ······ flushed ······ written ······ filled ······ (open batch) ······ capacity
-//   on disk      given to the system   dirty      invisible
+//    on disk      write issued       dirty       invisible
 //
-// Bytes below `filled` do not change, so a reader may keep them for as long as it likes. The memory of an evicted chunk
-// is used again only if every reader that ever got a range of it has released that.
+// Bytes below `filled` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
 
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { type Linked, UseOrder } from '../base/lru-list.ts';
@@ -20,29 +17,25 @@ import type { BufferPool } from './buffer-pool.ts';
 export class Chunk implements Linked<Chunk> {
   readonly bytes: Buffer;
   readonly view: DataView;
-  /** Set with the first finished batch, as are the next two. */
+  /** Set by the first finished batch, along with `filePosition` and `firstOffset`. */
   segment: Segment | undefined = undefined;
-  /** Position in the segment's file that byte 0 mirrors. */
+  /** File position of byte 0. */
   filePosition = 0;
   firstOffset = 0;
   /** One past the last offset of the finished batches. */
   endOffset = 0;
-  /** End of the finished batches. */
   filled = 0;
-  /** End of what was handed to the file system. */
   written = 0;
-  /** End of what is on disk. */
   flushed = 0;
-  /** Whether a batch is being encoded in it. */
+  /** Whether a batch is being encoded in this chunk. */
   open = false;
-  /** Ranges that were given out and not released. */
+  /** Number of unreleased ranges. */
   leases = 0;
-  /** Neighbours among the chunks of the cache, by age. */
   older: Chunk | undefined = undefined;
   newer: Chunk | undefined = undefined;
   isCached = false;
-  /** Where its memory goes with the last lease; undefined while it is cached, or when it may be on its way to the disk. */
-  leavesTo: BufferPool | undefined = undefined;
+  /** Receives the buffer when the last lease ends. Undefined while the chunk is cached or may still be written. */
+  releasePool: BufferPool | undefined = undefined;
   readonly #owner: ChunkOwner;
 
   constructor(bytes: Buffer, owner: ChunkOwner) {
@@ -51,7 +44,7 @@ export class Chunk implements Linked<Chunk> {
     this.#owner = owner;
   }
 
-  /** What is not on disk has no other place to be read from. */
+  /** Unflushed batches can only be read from memory. */
   get evictable(): boolean {
     return !this.open && this.flushed === this.filled;
   }
@@ -61,7 +54,7 @@ export class Chunk implements Linked<Chunk> {
   }
 }
 
-/** A part of a chunk, given to a reader. */
+/** A reader's lease on part of a chunk. */
 export class ChunkRange implements RecordRange {
   readonly bytes: Buffer;
   readonly start: number;
@@ -80,7 +73,7 @@ export class ChunkRange implements RecordRange {
     chunk.leases++;
   }
 
-  /** Where the range lies, until it is released. */
+  /** Undefined after release. */
   get place(): RangePlace | undefined {
     const { segment, filePosition } = this.#chunk ?? {};
     if (segment === undefined || filePosition === undefined) return undefined;
@@ -92,7 +85,7 @@ export class ChunkRange implements RecordRange {
     if (chunk === undefined) return;
     this.#chunk = undefined;
     chunk.leases--;
-    if (chunk.leases === 0) chunk.leavesTo?.giveBack(chunk.bytes);
+    if (chunk.leases === 0) chunk.releasePool?.giveBack(chunk.bytes);
   }
 }
 
@@ -100,36 +93,35 @@ export interface ChunkOwner {
   forget(chunk: Chunk): void;
 }
 
-/** What the chunks have of the bound, whatever others keep. */
+/** Fraction of the limit reserved for chunks. */
 const CHUNKS_SHARE_MIN = 1 / 4;
 
-/** The chunks of all partitions, oldest first, and their bound. */
+/** The chunks of all partitions, oldest first. */
 export class TailCache {
   readonly bytesMax: number;
   readonly #pool: BufferPool;
   readonly #chunks = new UseOrder<Chunk>();
   #bytes = 0;
-  #elsewhereBytes = 0;
+  #externalBytes = 0;
 
   constructor(bytesMax: number, pool: BufferPool) {
     this.bytesMax = bytesMax;
     this.#pool = pool;
   }
 
-  /** Of the chunks. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Somebody else keeps so many bytes of records more, or less. */
+  /** Charges another cache's change in size against the limit. */
   keepElsewhere(bytes: number): void {
-    this.#elsewhereBytes += bytes;
+    this.#externalBytes += bytes;
     if (bytes > 0) this.trim();
   }
 
-  newChunk(roomBytes: number, owner: ChunkOwner): Chunk {
-    // Whatever is in the buffer, only what has been encoded is ever shown.
-    return new Chunk(this.#pool.take(roomBytes), owner);
+  newChunk(minBytes: number, owner: ChunkOwner): Chunk {
+    // The buffer is uninitialised, but only encoded bytes are ever exposed.
+    return new Chunk(this.#pool.take(minBytes), owner);
   }
 
   add(chunk: Chunk): void {
@@ -139,27 +131,27 @@ export class TailCache {
     this.trim();
   }
 
-  /** Its owner has forgotten the chunk. */
+  /** The owner must already have dropped the chunk. */
   remove(chunk: Chunk): void {
     if (!chunk.isCached) return;
     chunk.isCached = false;
     this.#chunks.remove(chunk);
     this.#bytes -= chunk.bytes.length;
-    // A chunk that may not be evicted may be on its way to the disk.
+    // A write may still be using the buffer.
     if (!chunk.evictable) return;
     if (chunk.leases === 0) this.#pool.giveBack(chunk.bytes);
-    else chunk.leavesTo = this.#pool;
+    else chunk.releasePool = this.#pool;
   }
 
-  /** What may not be evicted takes more than all may. */
+  /** Whether pinned chunks exceed the limit. */
   get isOverfull(): boolean {
     return this.#bytes > this.bytesMax;
   }
 
-  /** Evicts down to the bound; chunks that may not go are passed over and tried again next time. */
+  /** Evicts down to the limit, skipping pinned chunks. */
   trim(): void {
     const { bytesMax } = this;
-    const bound = Math.max(bytesMax * CHUNKS_SHARE_MIN, bytesMax - this.#elsewhereBytes);
+    const bound = Math.max(bytesMax * CHUNKS_SHARE_MIN, bytesMax - this.#externalBytes);
     if (this.#bytes <= bound) return;
     for (const chunk of this.#chunks) {
       if (!chunk.evictable) continue;
@@ -173,27 +165,27 @@ export class TailCache {
 /** The chunks of one partition, oldest first. */
 export class PartitionTail implements ChunkOwner {
   readonly #cache: TailCache;
-  readonly #onForget: (chunk: Chunk) => void;
+  readonly #onEvict: (chunk: Chunk) => void;
   readonly #chunks: Chunk[] = [];
 
-  /** @param onForget called when the cache takes a chunk away, so that nobody else holds on to it */
-  constructor(cache: TailCache, onForget: (chunk: Chunk) => void) {
+  /** @param onEvict must drop all references to the chunk */
+  constructor(cache: TailCache, onEvict: (chunk: Chunk) => void) {
     this.#cache = cache;
-    this.#onForget = onForget;
+    this.#onEvict = onEvict;
   }
 
-  /** The newest chunk if `roomBytes` are free in it, else a new one. */
-  withRoom(roomBytes: number): Chunk {
+  /** Returns the newest chunk if it has `minBytes` free, otherwise a new one. */
+  withRoom(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
-    if (newest !== undefined && newest.filled + roomBytes <= newest.bytes.length) return newest;
-    return this.next(roomBytes);
+    if (newest !== undefined && newest.filled + minBytes <= newest.bytes.length) return newest;
+    return this.next(minBytes);
   }
 
-  /** A new chunk with room for `roomBytes` at least: twice the size of the last, smallest after a quiet time. */
-  next(roomBytes: number): Chunk {
+  /** Adds a chunk of at least `minBytes`. Sizes double, and restart from the minimum once all chunks are evicted. */
+  next(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
     const doubled = newest === undefined ? CHUNK_BYTES_MIN : 2 * newest.bytes.length;
-    const chunk = this.#cache.newChunk(Math.max(Math.min(doubled, CHUNK_BYTES_MAX), roomBytes), this);
+    const chunk = this.#cache.newChunk(Math.max(Math.min(doubled, CHUNK_BYTES_MAX), minBytes), this);
     if (newest !== undefined && newest.filled === 0) {
       this.#chunks.pop();
       this.#cache.remove(newest);
@@ -205,10 +197,9 @@ export class PartitionTail implements ChunkOwner {
     return chunk;
   }
 
-  /** The chunk that has `offset` in a finished batch. */
   find(offset: number): Chunk | undefined {
     for (let index = this.#chunks.length - 1; index >= 0; index--) {
-      const chunk = this.#chunks[index]!; // index is below the length
+      const chunk = this.#chunks[index]!;
       if (chunk.filled > 0 && offset >= chunk.firstOffset) {
         return offset < chunk.endOffset ? chunk : undefined;
       }
@@ -216,7 +207,7 @@ export class PartitionTail implements ChunkOwner {
     return undefined;
   }
 
-  /** What has to be written, in order. Whoever takes it writes it. */
+  /** Returns the unwritten ranges in order. The caller must write them. */
   takeDirty(): DirtyRange[] {
     const ranges: DirtyRange[] = [];
     for (const chunk of this.#chunks) {
@@ -230,28 +221,27 @@ export class PartitionTail implements ChunkOwner {
   forget(chunk: Chunk): void {
     const index = this.#chunks.indexOf(chunk);
     if (index >= 0) this.#chunks.splice(index, 1);
-    this.#onForget(chunk);
+    this.#onEvict(chunk);
   }
 
-  /** Forgets what mirrors files that are gone, but for the chunk that a batch is being encoded in. */
+  /** Evicts the unpinned chunks of removed segments. */
   forgetGone(): void {
-    for (const chunk of this.#chunks.filter((each) => each.segment?.gone && each.evictable)) {
+    for (const chunk of this.#chunks.filter((candidate) => candidate.segment?.gone && candidate.evictable)) {
       this.forget(chunk);
       this.#cache.remove(chunk);
     }
   }
 
-  /** Forgets everything. */
   release(): void {
     for (const chunk of this.#chunks) {
       this.#cache.remove(chunk);
-      this.#onForget(chunk);
+      this.#onEvict(chunk);
     }
     this.#chunks.length = 0;
   }
 }
 
-/** Finished bytes of a chunk that a commit writes: from `start` to `end`. */
+/** Finished batches in a chunk that are not yet on disk. */
 export interface DirtyRange {
   readonly chunk: Chunk;
   readonly start: number;

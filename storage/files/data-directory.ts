@@ -1,4 +1,4 @@
-// The data directory as a whole: made, checked, locked, and known again by `node.json`.
+// Creates and validates the data directory and its identity file, `node.json`.
 import { dirname, join } from 'node:path';
 import type { Random } from '../base/environment.ts';
 import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
@@ -12,21 +12,20 @@ export interface NodeIdentity {
   readonly clusterId: string;
   readonly nodeId: number;
   readonly diskId: string;
-  /** False when the previous run of this directory did not close its store. */
   readonly previousStopWasClean: boolean;
 }
 
-/** Makes it if it is missing. @throws StorageError data-directory */
+/** Creates the directory if necessary. @throws StorageError data-directory */
 export async function prepareDirectory(fileSystem: FileSystem, directory: string): Promise<void> {
   try {
     const isNew = await makeDirectory(fileSystem, directory);
     if (!(await fileSystem.stat(directory)).isDirectory) {
-      throw new StorageError('data-directory', `the data directory ${directory} is a file`);
+      throw new StorageError('data-directory', `data directory ${directory} is a file, not a directory`);
     }
     await fileSystem.checkWritable(directory);
-    // A process that was killed may have made it and not got to flush its name; node.json comes after that.
-    const isUnnamed = isNew || !(await fileSystem.readdir(directory)).includes(NODE_FILE);
-    if (isUnnamed) await fileSystem.syncDirectory(dirname(directory));
+    // A killed process may have created the directory without syncing its parent. node.json is written after that sync.
+    const needsSync = isNew || !(await fileSystem.readdir(directory)).includes(NODE_FILE);
+    if (needsSync) await fileSystem.syncDirectory(dirname(directory));
   } catch (error) {
     if (error instanceof StorageError) throw error;
     throw new StorageError('data-directory', describe(error, directory), error);
@@ -34,8 +33,7 @@ export async function prepareDirectory(fileSystem: FileSystem, directory: string
 }
 
 /**
- * Whose directory it is, by `node.json`; without one that of a new node. The directory is locked. What this says counts
- * once {@link writeIdentity} has written it.
+ * Reads `node.json`, or generates an identity for {@link writeIdentity} to persist. Requires the directory lock.
  * @throws StorageError data-directory, format, io
  */
 export async function identify(
@@ -49,13 +47,12 @@ export async function identify(
   if (stored !== undefined && stored.nodeId !== nodeId) {
     throw new StorageError(
       'data-directory',
-      `${directory} belongs to node ${stored.nodeId}, and this is node ${nodeId}: a data directory stays with its node`,
+      `${directory} belongs to node ${stored.nodeId}, but this is node ${nodeId}; change the node id or use another data directory`,
     );
   }
   return stored ?? { clusterId: random.uuid(), nodeId, diskId: random.uuid(), previousStopWasClean: true };
 }
 
-/** @param cleanStop whether nothing is left to recover */
 export function writeIdentity(
   fileSystem: FileSystem,
   directory: string,
@@ -89,10 +86,10 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
     typeof diskId !== 'string' ||
     typeof nodeId !== 'number'
   ) {
-    // Making a new identity over it would turn this disk into another one without anybody noticing.
+    // Generating a new identity here would silently change the cluster and disk ids.
     throw new StorageError(
       'format',
-      `${path} does not say whose data this is: repair it, or remove it to give a new identity`,
+      `${path} is corrupt; restore it, or remove it to generate a new identity`,
     );
   }
   return { clusterId, nodeId, diskId, previousStopWasClean: cleanStop === true };
@@ -101,14 +98,14 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
 function describe(error: unknown, directory: string): string {
   switch (errorCodeOf(error)) {
     case 'ENOENT':
-      return `the data directory ${directory} cannot be made: its parent directory does not exist`;
+      return `cannot create data directory ${directory}: its parent directory does not exist`;
     case 'ENOTDIR':
-      return `the data directory ${directory} cannot be made: a part of its path is a file`;
+      return `cannot create data directory ${directory}: a path component is a file`;
     case 'EACCES':
     case 'EPERM':
     case 'EROFS':
-      return `the data directory ${directory} is not writable`;
+      return `data directory ${directory} is not writable`;
     default:
-      return `the data directory ${directory} cannot be used: ${error instanceof Error ? error.message : String(error)}`;
+      return `cannot use data directory ${directory}: ${error instanceof Error ? error.message : String(error)}`;
   }
 }

@@ -1,23 +1,22 @@
-// Small files, directories and files under recovery are open for a moment each, but thousands of logs open and close at
-// once: every one of them would get its descriptor before the first gives it back. So they take turns.
+// Limits short-lived file descriptors, which thousands of logs opening or closing at once would otherwise exhaust.
 
 import { Gate } from '../base/semaphore.ts';
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts';
 
-/** The same file system, with at most so many files open through it; `open` waits for its turn. */
+/** Wraps a file system so that `open` waits while `max` files are open. */
 export function withinDescriptors(fileSystem: FileSystem, max: number): FileSystem {
-  const gate = new Gate(max);
+  const semaphore = new Gate(max);
   return {
     open: async (path: string, mode: OpenMode, synchronous?: boolean) => {
-      await gate.enter();
+      await semaphore.enter();
       try {
-        return new CountedFile(await fileSystem.open(path, mode, synchronous), gate);
+        return new CountedFile(await fileSystem.open(path, mode, synchronous), semaphore);
       } catch (error) {
-        gate.leave();
+        semaphore.leave();
         throw error;
       }
     },
-    syncDirectory: (path) => gate.pass(() => fileSystem.syncDirectory(path)),
+    syncDirectory: (path) => semaphore.pass(() => fileSystem.syncDirectory(path)),
     readdir: (path) => fileSystem.readdir(path),
     stat: (path) => fileSystem.stat(path),
     mkdir: (path) => fileSystem.mkdir(path),
@@ -34,12 +33,12 @@ export function withinDescriptors(fileSystem: FileSystem, max: number): FileSyst
 class CountedFile implements OpenFile {
   readonly isSynchronous: boolean;
   readonly #file: OpenFile;
-  readonly #gate: Gate;
+  readonly #semaphore: Gate;
 
-  constructor(file: OpenFile, gate: Gate) {
+  constructor(file: OpenFile, semaphore: Gate) {
     this.isSynchronous = file.isSynchronous === true;
     this.#file = file;
-    this.#gate = gate;
+    this.#semaphore = semaphore;
   }
 
   read(into: Buffer, at: number, length: number, position: number): Promise<number> {
@@ -62,7 +61,7 @@ class CountedFile implements OpenFile {
     try {
       await this.#file.close();
     } finally {
-      this.#gate.leave();
+      this.#semaphore.leave();
     }
   }
 }

@@ -1,8 +1,7 @@
-// Room on the disk, and the reserve that appends leave alone. Asking the file system is a system call, so an append
-// asks an estimate: what was free when it was asked last, less what was appended since. It is asked again each second
-// while something is appended or refused, and whenever the estimate has come half the way down to the reserve.
+// Enforces the free space reserve. To avoid a system call, appends check an estimate: the last measurement minus the
+// bytes appended since. It is refreshed every second under load, and whenever it has dropped halfway to the reserve.
 //
-// Below the reserve, appends are refused. Internal logs may use nearly all of the reserve, because consumers need them to
+// Below the reserve, appends are rejected. Internal logs may use nearly all of it, because consumers need them to
 // connect and to record their progress. Appends resume somewhat above the reserve, so that the state does not flap.
 import type { Clock, Log, Timer } from '../base/environment.ts';
 import { StorageError } from '../errors.ts';
@@ -17,21 +16,21 @@ export interface DiskSpaceOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly log: Log;
-  /** 0 = there is none, and the file system is not asked. */
+  /** 0 disables the reserve and its measurements. */
   readonly reserveBytes: number;
-  /** Appended bytes that may not have been given to the file system yet. */
+  /** Appended bytes that may not have reached the file system. */
   unwrittenBytes(): number;
 }
 
 export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #reserveBytes: number;
-  /** At or below what is free, as far as this process can know; infinite when nobody can. */
+  /** A conservative estimate. Infinity if unknown. */
   #freeBytes = Number.POSITIVE_INFINITY;
-  /** The estimate is asked to prove itself from here on. */
+  /** An estimate below this triggers a measurement. */
   #checkBelowBytes = Number.NEGATIVE_INFINITY;
   #appendedBytes = 0;
-  #isShort = false;
+  #isLow = false;
   #isInUse = false;
   #measuring = false;
   #isUnknown = false;
@@ -43,23 +42,23 @@ export class DiskSpace {
     this.#reserveBytes = options.reserveBytes;
   }
 
-  /** To be awaited before the first append. */
+  /** Must complete before the first append. */
   async open(): Promise<void> {
     if (this.#reserveBytes > 0) await this.#measure();
   }
 
-  /** Appends are refused. */
+  /** Whether free space is below the reserve. */
   get isShort(): boolean {
-    return this.#isShort;
+    return this.#isLow;
   }
 
-  /** So much is free that some may lie idle. Not known where there is no reserve: nobody looks then. */
+  /** Whether there is enough free space to preallocate. False if it is not measured. */
   get hasPlenty(): boolean {
     if (this.#reserveBytes === 0 || this.#isUnknown) return false;
     return this.#freeBytes - this.#reserveBytes >= ROOM_SPARE_BYTES_MIN;
   }
 
-  /** Asks the file system; undefined when it does not tell. */
+  /** Returns the free bytes, or undefined if the query fails. */
   async measure(): Promise<number | undefined> {
     const { fileSystem, directory } = this.#options;
     try {
@@ -71,30 +70,29 @@ export class DiskSpace {
 
   /** @throws StorageError disk-full */
   refuseAppends(isInternal: boolean): void {
-    if (!this.#isShort) return;
-    this.#use();
+    if (!this.#isLow) return;
+    this.#markInUse();
     if (isInternal && this.#freeBytes >= Math.min(this.#reserveBytes / 4, INTERNAL_RESERVE_BYTES_MAX)) return;
     throw new StorageError(
       'disk-full',
-      `the disk has ${Math.max(0, this.#freeBytes)} bytes left, and ${this.#reserveBytes} are kept in reserve`,
+      `low disk space: ${Math.max(0, this.#freeBytes)} bytes free, with a reserve of ${this.#reserveBytes} bytes; free up space to resume writes`,
     );
   }
 
-  /** Whether so much may be written that nobody waits for: it leaves the reserve alone. Never rejects. */
+  /** Whether background work can write `bytes` without using the reserve. Never rejects. */
   async hasRoomFor(bytes: number): Promise<boolean> {
     if (this.#reserveBytes === 0) return true;
     const freeBytes = await this.measure();
     return freeBytes === undefined || freeBytes - bytes >= this.#reserveBytes;
   }
 
-  /** So many bytes will be written. */
   appended(bytes: number): void {
     if (this.#reserveBytes === 0) return;
     this.#appendedBytes += bytes;
     this.#freeBytes -= bytes;
-    this.#use();
+    this.#markInUse();
     if (this.#freeBytes >= this.#checkBelowBytes) return;
-    if (this.#freeBytes < this.#reserveBytes) this.#begin();
+    if (this.#freeBytes < this.#reserveBytes) this.#markLow();
     if (!this.#measuring) void this.#measure(); // never rejects
   }
 
@@ -103,7 +101,7 @@ export class DiskSpace {
     this.#timer?.cancel();
   }
 
-  #use(): void {
+  #markInUse(): void {
     this.#isInUse = true;
     if (this.#timer === undefined && !this.#measuring) this.#startTimer();
   }
@@ -129,25 +127,27 @@ export class DiskSpace {
       log.warn('disk-space-unknown', { directory });
     }
     this.#isUnknown = !isKnown;
-    this.#judge(isKnown ? measured - unwrittenBytes - (this.#appendedBytes - appendedBytes) : Infinity);
-    if (this.#isShort || this.#isInUse) this.#startTimer();
+    this.#updateEstimate(
+      isKnown ? measured - unwrittenBytes - (this.#appendedBytes - appendedBytes) : Infinity,
+    );
+    if (this.#isLow || this.#isInUse) this.#startTimer();
   }
 
-  #judge(freeBytes: number): void {
+  #updateEstimate(freeBytes: number): void {
     const reserveBytes = this.#reserveBytes;
     this.#freeBytes = freeBytes;
     const halfWay = (freeBytes - reserveBytes) / 2;
     this.#checkBelowBytes = halfWay > reserveBytes / 64 ? reserveBytes + halfWay : reserveBytes;
-    if (freeBytes < reserveBytes) this.#begin();
-    else if (this.#isShort && freeBytes >= reserveBytes + reserveBytes / 16) {
-      this.#isShort = false;
+    if (freeBytes < reserveBytes) this.#markLow();
+    else if (this.#isLow && freeBytes >= reserveBytes + reserveBytes / 16) {
+      this.#isLow = false;
       this.#options.log.info('disk-space-back', { freeBytes, reserveBytes });
     }
   }
 
-  #begin(): void {
-    if (this.#isShort) return;
-    this.#isShort = true;
+  #markLow(): void {
+    if (this.#isLow) return;
+    this.#isLow = true;
     const { log } = this.#options;
     log.error('disk-space-short', { freeBytes: this.#freeBytes, reserveBytes: this.#reserveBytes });
   }

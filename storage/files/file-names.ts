@@ -1,11 +1,11 @@
-// Names of files and directories in the data directory, made and parsed. Nothing depends on the host's name.
+// Builds and parses the names in the data directory.
 
 export const NODE_FILE = 'node.json';
 export const INDEX_DIRECTORY = 'index';
 export const TOPICS_DIRECTORY = 'topics';
-/** Topics on their way out: renamed here in one step, by topic id, then removed at leisure. */
+/** Deleted topics are atomically moved here, by topic id, and removed in the background. */
 export const DELETED_DIRECTORY = 'deleted';
-/** What lay where a topic belongs but is another: kept, never read. */
+/** Quarantine for topic directories with an unexpected topic id. Never read or deleted. */
 export const SET_ASIDE_DIRECTORY = 'set-aside';
 export const TOPIC_FILE = 'topic.json';
 export const MANIFEST_FILE = 'manifest.json';
@@ -23,12 +23,12 @@ export interface SegmentName {
   readonly baseOffset: number;
 }
 
-/** `{leaderEpoch:08x}-{baseOffset:020d}.log`: names sort as the offsets do. */
+/** `{leaderEpoch:08x}-{baseOffset:020d}.log`, which sorts in offset order. */
 export function segmentFileName(leaderEpoch: number, baseOffset: number): string {
   return `${leaderEpoch.toString(16).padStart(8, '0')}-${String(baseOffset).padStart(20, '0')}.log`;
 }
 
-/** Undefined for every other name, and for offsets above 2^53. */
+/** Returns undefined for other names and for offsets above 2^53. */
 export function parseSegmentFileName(name: string): SegmentName | undefined {
   const match = SEGMENT_NAME.exec(name);
   if (match === null) return undefined;
@@ -37,22 +37,20 @@ export function parseSegmentFileName(name: string): SegmentName | undefined {
   return Number.isSafeInteger(baseOffset) ? { leaderEpoch, baseOffset } : undefined;
 }
 
-/** A segment that compaction is writing: not of the log before it takes the place of others under the first one's name. */
+/** Compaction output. It joins the log only when renamed over the first segment that it replaces. */
 export function cleanedFileName(segmentName: string): string {
   return `${segmentName}${CLEANED_SUFFIX}`;
 }
 
-/** Whether it is what compaction left when it was interrupted. */
 export function isCleanedFileName(name: string): boolean {
   return name.endsWith(`.log${CLEANED_SUFFIX}`);
 }
 
-/** Where the bytes are kept that recovery cut from a segment at `position`. */
+/** The file that preserves the bytes truncated from a segment at `position`. */
 export function cutFileName(segmentName: string, position: number): string {
   return `${segmentName}.${position}.cut`;
 }
 
-/** Undefined for every other name. */
 export function parseCutFileName(name: string): (SegmentName & { readonly position: number }) | undefined {
   const match = CUT_NAME.exec(name);
   const segment = match === null ? undefined : parseSegmentFileName(match[1]!);

@@ -1,5 +1,4 @@
-// The only file of the store that touches node:fs. FileSystem is the seam where tests put faults: everything that
-// a crash can take back goes through it. Errors are node's own, with their `code`.
+// The store's file system interface, where tests inject faults and simulate crashes. Errors are Node's, unwrapped.
 import * as fs from 'node:fs';
 import { access, mkdir, readdir, rename, rmdir, stat, statfs, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,32 +6,27 @@ import { errorCodeOf } from '../errors.ts';
 
 export interface FileSystem {
   /**
-   * @param mode `read`; `write` = read and write an existing file; `create` = the same, and it must not exist.
-   * @param synchronous what is written through it is on disk when `write` resolves, if the file says that it can.
+   * @param mode `write` opens an existing file read-write; `create` does the same for a file that must not exist
+   * @param synchronous requests O_DSYNC; `isSynchronous` reports whether it is in effect
    */
   open(path: string, mode: OpenMode, synchronous?: boolean): Promise<OpenFile>;
-  /** Names in a directory, in no order. */
+  /** The order is unspecified. */
   readdir(path: string): Promise<readonly string[]>;
   stat(path: string): Promise<FileStatus>;
-  /** Makes one directory, which must not exist. Durable after `syncDirectory` of its parent. */
+  /** Fails if the directory exists. Durable after `syncDirectory` of its parent. */
   mkdir(path: string): Promise<void>;
-  /** Replaces `to` if it is there. Durable after `syncDirectory` of both parents. */
+  /** Replaces `to` if it exists. Durable after `syncDirectory` of both parents. */
   rename(from: string, to: string): Promise<void>;
   unlink(path: string): Promise<void>;
-  /** Removes a directory with all in it; it may be missing. */
+  /** Removes a directory recursively, if it exists. */
   removeTree(path: string): Promise<void>;
-  /** Makes the entries of a directory durable: names that came, went or changed. */
+  /** Makes created, removed and renamed directory entries durable. */
   syncDirectory(path: string): Promise<void>;
-  /** Rejects when this process may not write there. */
   checkWritable(path: string): Promise<void>;
-  /** Bytes that this process may still write to the file system that a path is on. */
+  /** Space available to this process on the file system containing `path`. */
   freeBytes(path: string): Promise<number>;
-  /** Bytes of the file system that a path is on, used and free. */
   totalBytes(path: string): Promise<number>;
-  /**
-   * Whether what is written over bytes of a file there takes their place on the disk, so that nothing else of the file
-   * has to be written.
-   */
+  /** Whether overwrites reuse the same disk blocks and so need no metadata update. */
   overwritesInPlace(path: string): Promise<boolean>;
 }
 
@@ -41,24 +35,22 @@ export type OpenMode = 'read' | 'write' | 'create';
 export interface FileStatus {
   readonly size: number;
   readonly isDirectory: boolean;
-  /** Wall clock of the last write to it. */
   readonly mtimeMs: number;
 }
 
 export interface OpenFile {
-  /** What `write` has written is on disk when it resolves; what others wrote to the file need not be. */
+  /** Whether writes through this descriptor are durable when they resolve. */
   readonly isSynchronous?: boolean;
   /** Reads up to `length` bytes; fewer only at the end of the file. */
   read(into: Buffer, at: number, length: number, position: number): Promise<number>;
-  /** Writes all of it or rejects. */
+  /** Writes all `length` bytes or rejects. */
   write(bytes: Buffer, at: number, length: number, position: number): Promise<void>;
-  /** The bytes written so far are on disk when it resolves. */
   datasync(): Promise<void>;
   truncate(size: number): Promise<void>;
   close(): Promise<void>;
 }
 
-/** One step at a time: node's own asks for everything in a directory at once, and others need libuv's four threads. */
+/** Sequential, because fs.rm removes all entries at once and would saturate libuv's four threads. */
 async function removeTree(path: string): Promise<void> {
   let entries: fs.Dirent[];
   try {
@@ -68,9 +60,9 @@ async function removeTree(path: string): Promise<void> {
     throw error;
   }
   for (const entry of entries) {
-    const inside = join(path, entry.name);
-    if (entry.isDirectory()) await removeTree(inside);
-    else await unlink(inside);
+    const child = join(path, entry.name);
+    if (entry.isDirectory()) await removeTree(child);
+    else await unlink(child);
   }
   await rmdir(path);
 }
@@ -93,13 +85,13 @@ export function blocksToBytes(
   return blocks * (sizes.frsize || sizes.bsize);
 }
 
-/** What statfs(2) calls ext2, ext3 and ext4; XFS. */
-const OVERWRITING: readonly number[] = [0xef53, 0x58465342];
+/** statfs(2) magic numbers of ext2/3/4 and XFS. */
+const IN_PLACE_FILE_SYSTEMS: readonly number[] = [0xef53, 0x58465342];
 
 export const nodeFileSystem: FileSystem = {
   open: (path, mode, synchronous = false) =>
     new Promise((resolve, reject) => {
-      // O_DSYNC saves one thread pool round trip per commit, but is only trusted on Linux. On macOS it leaves the data
+      // O_DSYNC saves one thread pool round trip per flush, but is only trusted on Linux. On macOS it leaves the data
       // in the drive cache, whereas Node's fdatasync and fsync issue F_FULLFSYNC.
       const isSynchronous = synchronous && process.platform === 'linux';
       const flags = FLAGS[mode] | (isSynchronous ? O_DSYNC : 0);
@@ -120,7 +112,7 @@ export const nodeFileSystem: FileSystem = {
   syncDirectory: async (path) => {
     const directory = await nodeFileSystem.open(path, 'read');
     try {
-      await (directory as NodeFile).sync(); // what open() above makes
+      await (directory as NodeFile).sync(); // open() always returns a NodeFile
     } finally {
       await directory.close();
     }
@@ -135,10 +127,10 @@ export const nodeFileSystem: FileSystem = {
     return blocksToBytes(status.blocks, status);
   },
   overwritesInPlace: async (path) =>
-    process.platform === 'linux' && OVERWRITING.includes((await statfs(path)).type),
+    process.platform === 'linux' && IN_PLACE_FILE_SYSTEMS.includes((await statfs(path)).type),
 };
 
-/** Callbacks of node:fs and not its promises: one promise per call and no object with a finalizer per file. */
+/** Uses the callback API, which needs only one promise per call and no FileHandle finalizer. */
 class NodeFile implements OpenFile {
   readonly isSynchronous: boolean;
   readonly #descriptor: number;
@@ -171,7 +163,7 @@ class NodeFile implements OpenFile {
           if (error) return reject(error);
           done += count;
           if (done === length) return resolve();
-          if (count === 0) return reject(new Error('the file system takes no more bytes'));
+          if (count === 0) return reject(new Error('write returned 0 bytes'));
           more();
         });
       };
@@ -185,7 +177,7 @@ class NodeFile implements OpenFile {
     });
   }
 
-  /** With the file's attributes; for directories. */
+  /** Also flushes metadata. Used for directories. */
   sync(): Promise<void> {
     return new Promise((resolve, reject) => {
       fs.fsync(this.#descriptor, (error) => (error ? reject(error) : resolve()));

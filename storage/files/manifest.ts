@@ -1,5 +1,5 @@
-// The two small files beside a partition's segments. Neither is the truth, the log is: a manifest that is missing is
-// made anew, a checkpoint that does not fit is ignored.
+// A partition's manifest and recovery checkpoint. The segments are authoritative: a missing manifest is recreated, and
+// a checkpoint that does not match them is ignored.
 import { join } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
@@ -7,21 +7,21 @@ import { CHECKPOINT_FILE, MANIFEST_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
 import { asFields, type Durability, isOffset, readJsonFile, writeJsonFile } from './metadata-file.ts';
 
-/** Written on open and close, and durably when the log start moves, before files go. */
+/** Written on open and close, and durably when the log start offset advances, before any segment is deleted. */
 export interface Manifest {
   readonly leaderEpoch: number;
   readonly highWatermark: number;
   readonly logStartOffset: number;
 }
 
-/** All before `bytePosition` of the segment, and every older segment, is on disk and was whole. */
+/** All data before `bytePosition`, including older segments, is flushed and was valid. */
 export interface RecoveryCheckpoint {
   readonly segmentBase: number;
   readonly bytePosition: number;
   readonly logEndOffset: number;
-  /** Whether the log knew of producers; then there is a snapshot of them. Undefined: an earlier version wrote it. */
+  /** Whether a producer snapshot should exist. Absent in files from earlier versions. */
   readonly producers?: boolean;
-  /** Every transaction that began below it had ended. Undefined: it is not known, or there are no producers. */
+  /** All transactions that began below this offset had ended. Absent if unknown or without producers. */
   readonly stableOffset?: number;
 }
 
@@ -51,7 +51,7 @@ export function writeManifest(
   return writeJsonFile(fileSystem, join(directory, MANIFEST_FILE), content, durability);
 }
 
-/** Undefined when missing, unreadable or not a checkpoint. */
+/** Undefined when missing or invalid. */
 export async function readCheckpoint(
   fileSystem: FileSystem,
   directory: string,
@@ -83,6 +83,6 @@ export function refuseNewer(formatVersion: unknown, path: string, supported = FO
   if (typeof formatVersion !== 'number' || formatVersion <= supported) return;
   throw new StorageError(
     'format',
-    `${path} was written in format ${formatVersion}; this version reads up to ${supported}: use a newer one`,
+    `${path} has format version ${formatVersion}, but this release supports up to ${supported}; upgrade to a newer release`,
   );
 }

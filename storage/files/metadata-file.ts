@@ -1,23 +1,20 @@
-// Small JSON files beside a log: replaced whole, so that a reader finds the old one or the new one. The last field of an
-// object is a checksum of what goes before it: a digit that has changed on the disk would move a log's start or its end.
+// Atomically replaced metadata files. JSON objects end with a checksum field, because a single corrupt digit could move
+// a log's start or end offset.
 import { dirname } from 'node:path';
 import { crc32c } from '../base/crc32c.ts';
 import { errorCodeOf } from '../errors.ts';
 import { viewOf } from '../format/frame.ts';
 import type { FileSystem, OpenFile } from './file-system.ts';
 
-/** Enough for nearly all of them … */
-const SMALL_FILE_BYTES = 4 * 1024;
-/** … and larger ones are not ours. */
-const SMALL_FILE_BYTES_MAX = 16 * 1024 * 1024;
+const INITIAL_READ_BYTES = 4 * 1024;
+const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * What a power failure may leave of a file that was written: `durable` the new one; `whole` the new one or the one
- * before; `helpful` anything, for what is only there to save work. Each sync costs as much as all the rest.
+ * The state after a power failure: the new file (`durable`), the old or new file (`whole`), or anything (`helpful`, for
+ * files that only save work). Each sync costs about as much as the rest of the write.
  */
 export type Durability = 'durable' | 'whole' | 'helpful';
 
-/** Writes `value` aside and puts it in place. */
 export function writeJsonFile(
   fileSystem: FileSystem,
   path: string,
@@ -27,13 +24,12 @@ export function writeJsonFile(
   return writeWholeFile(fileSystem, path, Buffer.from(jsonFileOf(value)), durability);
 }
 
-/** The text of such a file. */
 export function jsonFileOf(value: unknown): string {
   const text = JSON.stringify(value);
   return asFields(value) === undefined ? `${text}\n` : withChecksum(text.slice(0, -1));
 }
 
-/** @param head of the text, up to the end of the last field */
+/** @param head the JSON text without its closing brace */
 function withChecksum(head: string): string {
   const bytes = Buffer.from(head);
   const checksum = crc32c(bytes, viewOf(bytes), 0, bytes.length, 0);
@@ -41,11 +37,11 @@ function withChecksum(head: string): string {
 }
 
 const CHECKSUM_FIELD = ',"checksum":"00000000"}\n';
-/** A field of which more has changed is none: files of the first version have no checksum. */
+/** With more mismatched characters the field counts as absent, as in files from the first version. */
 const CHECKSUM_FIELD_ERRORS_MAX = 8;
 
-/** Whether the text has a checksum, whole or damaged, that is not the right one. */
-function isDamaged(text: string): boolean {
+/** Whether the text ends in a recognisable checksum field that does not match. */
+function isCorrupt(text: string): boolean {
   const head = text.slice(0, -CHECKSUM_FIELD.length);
   const field = text.slice(-CHECKSUM_FIELD.length);
   let errors = 0;
@@ -55,34 +51,34 @@ function isDamaged(text: string): boolean {
   return errors <= CHECKSUM_FIELD_ERRORS_MAX && withChecksum(head) !== text;
 }
 
-/** The same with bytes. */
+/** Writes a temporary file and renames it to `path`. */
 export async function writeWholeFile(
   fileSystem: FileSystem,
   path: string,
   bytes: Buffer,
   durability: Durability,
 ): Promise<void> {
-  const aside = `${path}.new`;
-  await removeIfThere(fileSystem, aside);
-  const file = await fileSystem.open(aside, 'create');
+  const temporaryPath = `${path}.new`;
+  await removeIfThere(fileSystem, temporaryPath);
+  const file = await fileSystem.open(temporaryPath, 'create');
   try {
     await file.write(bytes, 0, bytes.length, 0);
     if (durability !== 'helpful') await file.datasync();
   } finally {
     await file.close();
   }
-  await fileSystem.rename(aside, path);
+  await fileSystem.rename(temporaryPath, path);
   if (durability === 'durable') await fileSystem.syncDirectory(dirname(path));
 }
 
-/** The parsed file; undefined when it is missing, `unreadable` when it is not JSON or its checksum is wrong. */
+/** Returns undefined if the file is missing, and UNREADABLE for invalid JSON or a checksum mismatch. */
 export async function readJsonFile(fileSystem: FileSystem, path: string): Promise<unknown> {
-  const file = await openIfThere(fileSystem, path);
+  const file = await openIfExists(fileSystem, path);
   if (file === undefined) return undefined;
   try {
     const bytes = await readWhole(file);
     const text = bytes?.toString('utf8');
-    return text === undefined || isDamaged(text) ? UNREADABLE : JSON.parse(text);
+    return text === undefined || isCorrupt(text) ? UNREADABLE : JSON.parse(text);
   } catch (error) {
     if (error instanceof SyntaxError) return UNREADABLE;
     throw error;
@@ -91,13 +87,13 @@ export async function readJsonFile(fileSystem: FileSystem, path: string): Promis
   }
 }
 
-/** The bytes of a file; undefined when it is missing or has more than `bytesMax`. */
+/** Returns undefined if the file is missing or larger than `bytesMax`. */
 export async function readWholeFile(
   fileSystem: FileSystem,
   path: string,
   bytesMax: number,
 ): Promise<Buffer | undefined> {
-  const file = await openIfThere(fileSystem, path);
+  const file = await openIfExists(fileSystem, path);
   if (file === undefined) return undefined;
   try {
     const { size } = await fileSystem.stat(path);
@@ -109,7 +105,7 @@ export async function readWholeFile(
   }
 }
 
-async function openIfThere(fileSystem: FileSystem, path: string): Promise<OpenFile | undefined> {
+async function openIfExists(fileSystem: FileSystem, path: string): Promise<OpenFile | undefined> {
   try {
     return await fileSystem.open(path, 'read');
   } catch (error) {
@@ -118,9 +114,9 @@ async function openIfThere(fileSystem: FileSystem, path: string): Promise<OpenFi
   }
 }
 
-/** Undefined when it is too large. Most are read at once. */
+/** Returns undefined if the file is too large. */
 async function readWhole(file: OpenFile): Promise<Buffer | undefined> {
-  for (let size = SMALL_FILE_BYTES; size <= SMALL_FILE_BYTES_MAX; size *= 16) {
+  for (let size = INITIAL_READ_BYTES; size <= JSON_FILE_BYTES_MAX; size *= 16) {
     const bytes = Buffer.allocUnsafe(size);
     const count = await file.read(bytes, 0, size, 0);
     if (count < size) return bytes.subarray(0, count);
@@ -128,13 +124,11 @@ async function readWhole(file: OpenFile): Promise<Buffer | undefined> {
   return undefined;
 }
 
-/** What `readJsonFile` gives for a file that is there and says nothing. */
 export const UNREADABLE: unique symbol = Symbol('unreadable');
 
-/** The value as an object whose properties can be looked at, or undefined. */
+/** Narrows parsed JSON to an object. */
 export function asFields(value: unknown): Readonly<Record<string, unknown>> | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
-  // An object that came out of JSON.parse has string keys only.
   return value as Readonly<Record<string, unknown>>;
 }
 
@@ -142,7 +136,7 @@ export function isOffset(value: unknown): value is number {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }
 
-/** Makes the directory if it is missing; whether it was. Durable after `syncDirectory` of its parent. */
+/** Returns false if the directory already exists. Durable after `syncDirectory` of its parent. */
 export async function makeDirectory(fileSystem: FileSystem, path: string): Promise<boolean> {
   try {
     await fileSystem.mkdir(path);

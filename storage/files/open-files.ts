@@ -1,24 +1,24 @@
-// Files that the store keeps open, within a budget that is never passed: a file is leased for one operation and stays
-// open between operations as long as there is room. The longest unused goes first; when all are in use, whoever needs
-// another waits for the first that is not.
+// A bounded LRU cache of file descriptors, each leased for one operation. When all are in use, further opens wait.
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts';
 
 /**
- * Who has the file open by itself: the system tells that what was written has failed once for each opening of the file, to
- * whom asks first. `beside`: a write while another one is under way; `room`: who writes zeros ahead.
+ * Concurrent writers need separate descriptors, because the kernel reports a writeback error only once per open file.
  */
-export type Opening = 'shared' | 'beside' | 'room';
+type DescriptorRole = 'shared' | 'concurrent' | 'preallocation';
 
-/** Behind a path, for each opening but the shared one. No path has it. */
-const MARKS = { shared: '', beside: '\0b', room: '\0r' } as const satisfies Record<Opening, string>;
+/** Cache key suffixes. Paths cannot contain NUL. */
+const KEY_SUFFIXES = { shared: '', concurrent: '\0c', preallocation: '\0p' } as const satisfies Record<
+  DescriptorRole,
+  string
+>;
 
 export class OpenFiles {
   readonly #fileSystem: FileSystem;
   readonly #max: number;
-  /** In order of last use, oldest first. */
+  /** Least recently used first. */
   readonly #entries = new Map<string, Entry>();
   readonly #closings = new Set<Promise<void>>();
-  /** Open, or being opened or closed. */
+  /** Includes files being opened or closed. */
   #descriptors = 0;
   readonly #waiting: (() => void)[] = [];
 
@@ -28,16 +28,16 @@ export class OpenFiles {
   }
 
   /**
-   * Runs `use` with the open file, which must exist; `use` must not keep it. Opened for reading and writing.
-   * @param synchronous how it had better be open (see {@link FileSystem.open}); while others use it, it stays as it is.
+   * Runs `use` with an existing file, opened read-write. `use` must not retain the file.
+   * @param synchronous the preferred mode (see {@link FileSystem.open}); ignored while the descriptor is in use
    */
   async with<Result>(
     path: string,
     use: (file: OpenFile) => Promise<Result>,
     synchronous?: boolean,
-    opening: Opening = 'shared',
+    role: DescriptorRole = 'shared',
   ): Promise<Result> {
-    const key = path + MARKS[opening];
+    const key = path + KEY_SUFFIXES[role];
     const entry = this.#entryOf(key, path, synchronous);
     entry.users++;
     try {
@@ -51,53 +51,53 @@ export class OpenFiles {
     }
   }
 
-  /** Makes the file, which must not exist, and keeps it open. */
+  /** Creates a file, which must not exist, and caches its descriptor. */
   async create(path: string, synchronous = false): Promise<void> {
     const file = await this.#open(path, 'create', synchronous);
-    this.#keep(path, Promise.resolve(file), synchronous);
-    // Nobody uses it yet, and whoever waits has looked for such a one already.
+    this.#add(path, Promise.resolve(file), synchronous);
+    // The new descriptor is idle, and existing waiters will not search for an idle one again.
     if (this.#waiting.length > 0) this.#dropIdle();
   }
 
-  /** Closes the file as soon as nobody uses it; a later use opens it again. */
+  /** Closes the file's descriptors once they are idle. A later use reopens it. */
   drop(path: string): void {
-    for (const mark of Object.values(MARKS)) {
-      const key = path + mark;
+    for (const suffix of Object.values(KEY_SUFFIXES)) {
+      const key = path + suffix;
       const entry = this.#entries.get(key);
       if (entry !== undefined) this.#drop(key, entry);
     }
   }
 
-  /** Resolves when every file is closed that nobody uses; the others close with their last use. */
+  /** Resolves when idle files are closed. The others close when their last lease ends. */
   async close(): Promise<void> {
     for (const [key, entry] of [...this.#entries]) this.#drop(key, entry);
     await Promise.all(this.#closings);
   }
 
   #entryOf(key: string, path: string, synchronous?: boolean): Entry {
-    const known = this.#entries.get(key);
+    const cached = this.#entries.get(key);
     if (
-      known !== undefined &&
-      known.synchronous !== (synchronous ?? known.synchronous) &&
-      known.users === 0
+      cached !== undefined &&
+      cached.synchronous !== (synchronous ?? cached.synchronous) &&
+      cached.users === 0
     ) {
-      this.#drop(key, known);
+      this.#drop(key, cached);
       return this.#entryOf(key, path, synchronous);
     }
-    if (known === undefined) {
+    if (cached === undefined) {
       const isSynchronous = synchronous === true;
-      return this.#keep(key, this.#open(path, 'write', isSynchronous), isSynchronous);
+      return this.#add(key, this.#open(path, 'write', isSynchronous), isSynchronous);
     }
     this.#entries.delete(key);
-    this.#entries.set(key, known);
-    return known;
+    this.#entries.set(key, cached);
+    return cached;
   }
 
-  #keep(key: string, file: Promise<OpenFile>, synchronous: boolean): Entry {
+  #add(key: string, file: Promise<OpenFile>, synchronous: boolean): Entry {
     const entry: Entry = { file, synchronous, users: 0, closing: false };
     this.#entries.set(key, entry);
     file.catch(() => {
-      // Whoever leased it gets the error; the next lease tries again.
+      // Current users receive the error, and the next lease retries.
       if (this.#entries.get(key) === entry) this.#entries.delete(key);
     });
     return entry;
@@ -131,7 +131,7 @@ export class OpenFiles {
     }
   }
 
-  /** What was written is flushed by whoever wrote it, before; so an error here loses nothing. */
+  /** Close errors lose no data, because writers flush first. */
   #closeFile(entry: Entry): void {
     const closing = entry.file
       .then((file) =>
@@ -140,7 +140,7 @@ export class OpenFiles {
           .catch(() => {})
           .finally(() => this.#released()),
       )
-      // It could not be opened, and whoever leased it knows.
+      // The open failed, and its users have received the error.
       .catch(() => {})
       .finally(() => this.#closings.delete(closing));
     this.#closings.add(closing);

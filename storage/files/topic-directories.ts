@@ -1,6 +1,5 @@
-// Directories of topics. A topic is an incarnation: `topic.json` has its id, and a directory with another id is not
-// this topic, whatever its name. A deleted topic is renamed away in one step and removed at leisure, so that the name
-// is free at once and a crash in between leaves nothing half deleted.
+// Creates and deletes topic directories. `topic.json` holds the topic id, which distinguishes incarnations of the same
+// name. Deletion is an atomic rename followed by background removal, so a crash never leaves a partial topic.
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { CoalescedWork } from '../base/coalesced-work.ts';
@@ -27,17 +26,17 @@ export class TopicDirectories {
   readonly #log: Log;
   readonly #layout: TopicLayout;
   readonly #versionWrite: CoalescedWork;
-  /** Topics that were looked at or are being made, by id: once for all their partitions. */
-  readonly #made = new Map<string, Promise<void>>();
-  /** Thousands of topics may come and go at once, and share the flushes of their names. */
+  /** By topic id, so that all partitions share one creation. */
+  readonly #creations = new Map<string, Promise<void>>();
+  /** Concurrent topic creations and deletions share directory syncs. */
   readonly #topicsSync: CoalescedWork;
   readonly #deletedSync: CoalescedWork;
-  /** Renames on their way, few at a time: what else needs libuv's four threads must get through. */
+  /** Keeps renames from saturating libuv's four threads. */
   readonly #renames = new Gate(RENAMES_MAX);
-  /** Answers on their way, by id: all partitions of a topic ask at once. */
-  readonly #looking = new Map<string, Promise<boolean>>();
+  /** Lookups in flight by topic id, shared by the topic's partitions. */
+  readonly #lookups = new Map<string, Promise<boolean>>();
   #removing: Promise<void> = Promise.resolve();
-  #asideCount = 0;
+  #nameSuffix = 0;
 
   /** @param writeLayoutVersion records the layout version in `node.json`, durably */
   constructor(
@@ -59,13 +58,13 @@ export class TopicDirectories {
     );
   }
 
-  /** Makes the directories that are always there, writes `node.json`, and goes on removing what an earlier run had deleted. */
+  /** Creates the top-level directories, writes `node.json` and resumes interrupted deletions. */
   async open(): Promise<void> {
     for (const name of [TOPICS_DIRECTORY, DELETED_DIRECTORY]) {
       await makeDirectory(this.#fileSystem, join(this.#data, name));
     }
     const deleted = join(this.#data, DELETED_DIRECTORY);
-    // A process that was killed may have left names that are in memory only: what is seen from now on is on disk.
+    // A killed process may have left directory entries unsynced. Make them durable before relying on them.
     const directories = [this.#data, join(this.#data, TOPICS_DIRECTORY), deleted];
     await Promise.all(directories.map((directory) => this.#fileSystem.syncDirectory(directory)));
     this.#layout.load(await this.#fileSystem.readdir(join(this.#data, TOPICS_DIRECTORY)));
@@ -86,56 +85,56 @@ export class TopicDirectories {
     return join(this.#layout.pathOf(topic), String(partition));
   }
 
-  /** The directory of this incarnation, made if it is missing. What lies there of another one is set aside. */
+  /** Creates the topic's directory if necessary. A directory with another topic id is quarantined. */
   async ensure(topic: string, topicId: string): Promise<void> {
     assertName(topic);
-    let making = this.#made.get(topicId);
-    if (making === undefined) {
-      making = this.#make(topic, topicId);
-      this.#made.set(topicId, making);
-      making.catch(() => this.#made.delete(topicId));
+    let creation = this.#creations.get(topicId);
+    if (creation === undefined) {
+      creation = this.#create(topic, topicId);
+      this.#creations.set(topicId, creation);
+      creation.catch(() => this.#creations.delete(topicId));
     }
-    await making;
+    await creation;
   }
 
-  /** Whether the directory is there and not another incarnation's. */
+  /** Whether the directory exists and does not belong to another topic id. */
   async has(topic: string, topicId: string): Promise<boolean> {
     assertName(topic);
-    let looking = this.#looking.get(topicId);
-    if (looking === undefined) {
-      looking = this.#look(topic, topicId).finally(() => this.#looking.delete(topicId));
-      this.#looking.set(topicId, looking);
+    let lookup = this.#lookups.get(topicId);
+    if (lookup === undefined) {
+      lookup = this.#lookUp(topic, topicId).finally(() => this.#lookups.delete(topicId));
+      this.#lookups.set(topicId, lookup);
     }
-    return looking;
+    return lookup;
   }
 
-  async #look(topic: string, topicId: string): Promise<boolean> {
+  async #lookUp(topic: string, topicId: string): Promise<boolean> {
     if (!this.#layout.has(topic)) return false;
     const directory = this.#layout.pathOf(topic);
     const id = await this.#idOf(directory);
-    return id === undefined ? await this.#isThere(directory) : id === topicId;
+    return id === undefined ? await this.#exists(directory) : id === topicId;
   }
 
-  /** Frees the name, durably. What another incarnation has there stays. */
+  /** Durably frees the name, unless the directory belongs to another topic id. */
   async delete(topic: string, topicId: string): Promise<void> {
-    this.#made.delete(topicId);
-    const away = await this.#renames.pass(async () =>
-      (await this.has(topic, topicId)) ? this.#moveAway(topic, topicId) : undefined,
+    this.#creations.delete(topicId);
+    const deletedPath = await this.#renames.pass(async () =>
+      (await this.has(topic, topicId)) ? this.#moveToDeleted(topic, topicId) : undefined,
     );
-    // When it is not there, an attempt before this one may have failed right here.
+    // Sync even if nothing was moved: an earlier attempt may have failed at this point.
     await this.#topicsSync.run();
     await this.#deletedSync.run();
-    if (away !== undefined) this.#remove(away);
-    if (!(await this.#isThere(this.#layout.pathOf(topic)))) this.#layout.release(topic, topicId);
+    if (deletedPath !== undefined) this.#remove(deletedPath);
+    if (!(await this.#exists(this.#layout.pathOf(topic)))) this.#layout.release(topic, topicId);
   }
 
-  /** Returns where it is now. A rename of which a crash kept one half has left the usual place taken. */
-  async #moveAway(topic: string, topicId: string): Promise<string> {
-    for (let name = topicId; ; name = `${topicId}-${++this.#asideCount}`) {
-      const away = join(this.#data, DELETED_DIRECTORY, name);
+  /** Returns the new path. The default name may be taken if a crash persisted only half of a rename. */
+  async #moveToDeleted(topic: string, topicId: string): Promise<string> {
+    for (let name = topicId; ; name = `${topicId}-${++this.#nameSuffix}`) {
+      const deletedPath = join(this.#data, DELETED_DIRECTORY, name);
       try {
-        await this.#fileSystem.rename(this.#layout.pathOf(topic), away);
-        return away;
+        await this.#fileSystem.rename(this.#layout.pathOf(topic), deletedPath);
+        return deletedPath;
       } catch (error) {
         const code = errorCodeOf(error);
         if (code !== 'ENOTEMPTY' && code !== 'EEXIST') throw error;
@@ -143,12 +142,12 @@ export class TopicDirectories {
     }
   }
 
-  /** Resolves when nothing is being removed. */
+  /** Waits for background removals. */
   settled(): Promise<void> {
     return this.#removing;
   }
 
-  async #make(topic: string, topicId: string): Promise<void> {
+  async #create(topic: string, topicId: string): Promise<void> {
     this.#layout.reserve(topic, topicId);
     const directory = this.#layout.pathOf(topic);
     // Before the directory exists: a release that only knows layout 1 must never open it.
@@ -157,13 +156,13 @@ export class TopicDirectories {
       const id = await this.#idOf(directory);
       if (id === topicId) return;
       if (id !== undefined) {
-        await this.#setAside(topic, id, directory);
+        await this.#quarantine(topic, id, directory);
         await this.#fileSystem.mkdir(directory);
       } else {
         await this.#adopt(topic, topicId, directory);
       }
     }
-    // Before it has its id, so that who finds the id knows that the directory is on disk.
+    // Sync first, so that the presence of topic.json implies a durable directory.
     await this.#topicsSync.run();
     await writeJsonFile(this.#fileSystem, join(directory, TOPIC_FILE), {
       formatVersion: FORMAT_VERSION,
@@ -172,8 +171,8 @@ export class TopicDirectories {
   }
 
   /**
-   * A directory that does not say whose it is. With nothing in it, making it was interrupted. With records in it the id
-   * was lost to damage: it is on disk before the first partition, and who deletes a topic renames the directory.
+   * Accepts a directory without a topic id. If it is empty, its creation was interrupted. Otherwise the id was lost to
+   * corruption, since it is durable before the first partition and deletion renames the whole directory.
    */
   async #adopt(topic: string, topicId: string, directory: string): Promise<void> {
     const partitions = await this.#partitionsIn(directory);
@@ -188,7 +187,7 @@ export class TopicDirectories {
     return typeof topicId === 'string' ? topicId : undefined;
   }
 
-  async #isThere(directory: string): Promise<boolean> {
+  async #exists(directory: string): Promise<boolean> {
     try {
       return (await this.#fileSystem.stat(directory)).isDirectory;
     } catch (error) {
@@ -201,34 +200,34 @@ export class TopicDirectories {
     return (await this.#fileSystem.readdir(directory)).filter((name) => /^[0-9]+$/.test(name)).length;
   }
 
-  async #setAside(topic: string, topicId: string, directory: string): Promise<void> {
-    const aside = join(this.#data, SET_ASIDE_DIRECTORY);
-    await makeDirectory(this.#fileSystem, aside);
-    const taken = new Set(await this.#fileSystem.readdir(aside));
+  async #quarantine(topic: string, topicId: string, directory: string): Promise<void> {
+    const quarantine = join(this.#data, SET_ASIDE_DIRECTORY);
+    await makeDirectory(this.#fileSystem, quarantine);
+    const taken = new Set(await this.#fileSystem.readdir(quarantine));
     let name = topicId;
-    while (taken.has(name)) name = `${topicId}-${++this.#asideCount}`;
-    await this.#fileSystem.rename(directory, join(aside, name));
+    while (taken.has(name)) name = `${topicId}-${++this.#nameSuffix}`;
+    await this.#fileSystem.rename(directory, join(quarantine, name));
     await this.#fileSystem.syncDirectory(join(this.#data, TOPICS_DIRECTORY));
-    await this.#fileSystem.syncDirectory(aside);
+    await this.#fileSystem.syncDirectory(quarantine);
     await this.#fileSystem.syncDirectory(this.#data);
-    this.#log.warn('topic.set-aside', { topic, topicId, path: join(aside, name) });
+    this.#log.warn('topic.set-aside', { topic, topicId, path: join(quarantine, name) });
   }
 
-  /** One after the other, so that thousands of deletions leave the file system to the others. */
+  /** Removals are sequential, so that mass deletion does not starve other I/O. */
   #remove(path: string): void {
     this.#removing = this.#removing
       .then(() => this.#fileSystem.removeTree(path))
       .catch((error: unknown) => {
-        // It is tried again at the next start.
+        // Retried at the next start.
         this.#log.warn('topic.not-removed', { path, error, code: errorCodeOf(error) });
       });
   }
 }
 
-/** The hub lets legal names through only; this is about paths. */
+/** Guards against path traversal. The hub has already validated the name. */
 function assertName(topic: string): void {
   assert(
     /^[A-Za-z0-9._-]{1,249}$/.test(topic) && topic !== '.' && topic !== '..',
-    `${topic} is a topic's name`,
+    `"${topic}" is a valid topic name`,
   );
 }

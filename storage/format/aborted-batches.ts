@@ -1,20 +1,19 @@
-// Whether batches are void, for whoever steps through them in offset order: it costs the same however many transactions
-// were aborted.
+// Identifies aborted batches during a scan in offset order, in amortised constant time.
 
 import type { AbortedTransaction } from '../base/log-types.ts';
 
 export class AbortedBatches {
   readonly #transactions: readonly AbortedTransaction[];
   #next = 0;
-  /** Last offsets by producer id, of the transactions that began at or below where this stands. */
+  /** Abort marker offset by producer id, for the transactions reached so far. */
   readonly #lastOffsets = new Map<number, number>();
 
-  /** @param transactions by first offset */
+  /** @param transactions sorted by first offset */
   constructor(transactions: readonly AbortedTransaction[]) {
     this.#transactions = transactions;
   }
 
-  /** Of a transactional batch. Base offsets must not fall from call to call. */
+  /** Whether a transactional batch was aborted. `baseOffset` must not decrease between calls. */
   has(producerId: number, baseOffset: number): boolean {
     for (;;) {
       const next = this.#transactions[this.#next];

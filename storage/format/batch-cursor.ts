@@ -1,6 +1,5 @@
-// Steps through the batches and records of a range of log bytes by positions alone (FORMAT.md has the bytes). No
-// object is made per batch or record. Ranges come checked from PartitionLog.read; lengths are checked against the
-// batch's end nevertheless, so that a fault elsewhere is an error here and not a read of other bytes.
+// An allocation-free cursor over stored batches and records (docs/storage-format.md). Ranges arrive verified, but
+// lengths are still checked so that a bug elsewhere cannot expose unrelated bytes.
 
 import type { RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
@@ -41,11 +40,11 @@ const METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
 const NO_BYTES = Buffer.alloc(0);
 const NO_VIEW = viewOf(NO_BYTES);
 
-/** Structurally the port's RecordCursor: −1 stands for null. Constructed once and reset onto ranges. */
+/** Implements the port's RecordCursor. Position −1 means null. Reuse one instance with `reset`. */
 export class BatchCursor {
   bytes: Buffer = NO_BYTES;
   batchBaseOffset = -1;
-  /** Last offset that the batch covers, whether or not a record stands there. */
+  /** Last offset that the batch covers, even if compaction removed that record. */
   batchLastOffset = -1;
   batchRecordCount = 0;
   batchMaxTimestampMs = -1;
@@ -53,24 +52,21 @@ export class BatchCursor {
   batchLeaderEpoch = -1;
   batchIsTransactional = false;
   batchIsControl = false;
-  /** Of a control batch: the transaction that it ends is void. */
+  /** Whether the batch is an abort marker. */
   batchAborts = false;
-  /** Of a control batch; −1 for any other. */
+  /** −1 unless the batch is a transaction marker. */
   controlCoordinatorEpoch = -1;
-  /** Of a control batch that says how a transaction ended. */
   controlRecord: ControlRecord | undefined = undefined;
   batchIsLogAppendTime = false;
   batchProducerId = -1;
   batchProducerEpoch = -1;
   batchBaseSequence = -1;
-  /** The batch's own frame included. */
+  /** Includes the batch frame. */
   batchByteLength = 0;
-  /** Where the batch's frame begins in `bytes`. */
   batchStart = 0;
 
   offset = -1;
   timestampMs = -1;
-  /** Where the record's frame lies in `bytes`. */
   recordStart = -1;
   recordEnd = -1;
   keyStart = -1;
@@ -82,7 +78,7 @@ export class BatchCursor {
   attributesStart = 0;
   attributesEnd = 0;
 
-  /** Of the header or attribute that the cursor stands on. */
+  /** Position of the current header or attribute. */
   nameStart = -1;
   nameEnd = -1;
   itemStart = -1;
@@ -117,14 +113,14 @@ export class BatchCursor {
       this.#committedOnly && range.aborted !== undefined ? new AbortedBatches(range.aborted) : undefined;
   }
 
-  /** Next batch; of a range that is `committedOnly` the next one that counts. */
+  /** In a `committedOnly` range, skips control and aborted batches. */
   nextBatch(): boolean {
     if (!this.#committedOnly) return this.#stepBatch();
     while (this.#stepBatch()) {
       if (this.batchIsControl) continue;
-      const isVoid =
+      const isAborted =
         this.batchIsTransactional && this.#aborted?.has(this.batchProducerId, this.batchBaseOffset) === true;
-      if (!isVoid) return true;
+      if (!isAborted) return true;
     }
     return false;
   }
@@ -135,7 +131,7 @@ export class BatchCursor {
     const view = this.#view;
     if (at + BATCH_FRAME_BYTES > this.#end || !looksLikeBatch(view, at)) throw corruptAt(at, 'a batch frame');
     const byteLength = batchByteLengthAt(view, at);
-    if (at + byteLength > this.#end) throw corruptAt(at, 'a whole batch');
+    if (at + byteLength > this.#end) throw corruptAt(at, 'a complete batch');
     const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
     this.batchStart = at;
     this.batchByteLength = byteLength;
@@ -168,7 +164,8 @@ export class BatchCursor {
     const frameEnd = at + FRAME_FIXED_BYTES + view.getUint32(at + FRAME_TOTAL_LEN_AT);
     const metadataAt = at + FRAME_METADATA_AT;
     const metadataEnd = metadataAt + view.getUint32(at + FRAME_METADATA_LEN_AT);
-    if (frameEnd > this.#batchEnd || metadataEnd + 8 > frameEnd) throw corruptAt(at, 'a whole record frame');
+    if (frameEnd > this.#batchEnd || metadataEnd + 8 > frameEnd)
+      throw corruptAt(at, 'a complete record frame');
     this.offset = readInt64(view, at);
     this.recordStart = at;
     this.recordEnd = frameEnd;
@@ -177,7 +174,7 @@ export class BatchCursor {
     if (attributesEnd + 4 > frameEnd) throw corruptAt(metadataEnd, 'protocol data within its frame');
     const valueStart = attributesEnd + 4;
     if (valueStart + view.getUint32(attributesEnd) !== frameEnd)
-      throw corruptAt(attributesEnd, 'data that ends its frame');
+      throw corruptAt(attributesEnd, 'a value that extends to the end of its frame');
 
     this.#readMetadata(metadataAt, metadataEnd);
     const isNull = (view.getUint8(metadataAt + 1) & RECORD_FLAG_NULL_VALUE) !== 0;
@@ -195,7 +192,6 @@ export class BatchCursor {
     return true;
   }
 
-  /** Next header of the current record. */
   nextHeader(): boolean {
     if (this.#headersLeft === 0) return false;
     this.#headersLeft--;
@@ -208,7 +204,7 @@ export class BatchCursor {
     this.#nextHeaderAt = this.#headersAt;
   }
 
-  /** Next source attribute of the current record, private ones included. */
+  /** Includes private attributes. */
   nextAttribute(): boolean {
     if (this.#attributesLeft === 0) return false;
     this.#attributesLeft--;
@@ -223,9 +219,13 @@ export class BatchCursor {
 
   #readMetadata(at: number, end: number): void {
     const view = this.#view;
-    // A prefix takes up to five bytes; behind the metadata and behind the attributes the frame has four more at least.
-    const whole = end - at >= METADATA_BYTES_MIN;
-    if (!whole || view.getUint8(at) !== RECORD_METADATA_ARRAY || view.getUint8(at + 2) !== MSGPACK_INT64) {
+    // Reading a five-byte prefix stays in bounds: at least four bytes follow both the metadata and the attributes.
+    const isComplete = end - at >= METADATA_BYTES_MIN;
+    if (
+      !isComplete ||
+      view.getUint8(at) !== RECORD_METADATA_ARRAY ||
+      view.getUint8(at + 2) !== MSGPACK_INT64
+    ) {
       throw corruptAt(at, 'record metadata');
     }
     this.timestampMs = readInt64(view, at + 3);
@@ -255,9 +255,9 @@ export class BatchCursor {
     this.#attributesAt = this.#prefix.at;
   }
 
-  /** Reads a name and its value or nil; returns where the next pair begins. */
+  /** Reads a name-value pair and returns the position of the next one. */
   #readItem(at: number, end: number): number {
-    if (at >= end) throw corruptAt(at, 'as many names and values as announced');
+    if (at >= end) throw corruptAt(at, 'another name-value pair');
     const prefix = this.#prefix;
     prefix.readStr(this.#view, at);
     this.nameStart = prefix.at;

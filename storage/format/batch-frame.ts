@@ -1,4 +1,4 @@
-// The frame that opens a batch, as it is written when the records are there. FORMAT.md has the bytes.
+// Encodes the header frame of a batch (docs/storage-format.md).
 import type { BatchOptions } from '../base/log-types.ts';
 import {
   ATTRIBUTE_LOG_APPEND_TIME,
@@ -28,21 +28,20 @@ import {
 
 export const NO_OPTIONS: BatchOptions = {};
 
-/** What the frame says of its batch. */
 export interface BatchFrame {
   readonly options: BatchOptions;
-  /** Of a batch that ends a transaction, else 0. */
+  /** 0 unless the batch is a transaction marker. */
   readonly controlAttributes: number;
   readonly leaderEpoch: number;
   readonly baseOffset: number;
   readonly recordCount: number;
-  /** Of the whole batch, its frame included. */
+  /** Size of the entire batch, including this frame. */
   readonly byteLength: number;
   readonly firstTimestampMs: number;
   readonly maxTimestampMs: number;
 }
 
-/** The records lie behind it already: its checksum is over them too. */
+/** The records must already be in place, because the checksum covers them. */
 export function writeBatchFrame(bytes: Buffer, view: DataView, at: number, frame: BatchFrame): void {
   const { options, baseOffset, recordCount, byteLength } = frame;
   const producerId = options.producerId ?? -1;

@@ -1,5 +1,4 @@
-// The bytes of a log file: one frame shape, of which a batch frame is a special case. FORMAT.md is normative;
-// this file has its numbers and the reading of a batch frame. All integers are big-endian.
+// Frame layout and batch header accessors. docs/storage-format.md is normative. All integers are big-endian.
 //
 //   frame        offset u64 | total_len u32 | metadata_len u32 | metadata
 //                | protocol_data_len u32 | protocol_data | data_len u32 | data
@@ -33,14 +32,14 @@ export const BATCH_PRODUCER_ID_AT = BATCH_LEADER_EPOCH_AT + 4;
 export const BATCH_PRODUCER_EPOCH_AT = BATCH_PRODUCER_ID_AT + 8;
 export const BATCH_BASE_SEQUENCE_AT = BATCH_PRODUCER_EPOCH_AT + 2;
 const BATCH_PROTOCOL_DATA_LEN_AT = BATCH_BASE_SEQUENCE_AT + 4;
-/** A batch frame with its two empty parts: where the first record frame starts. */
+/** Size of a batch frame, and so the position of the first record. */
 export const BATCH_FRAME_BYTES = BATCH_PROTOCOL_DATA_LEN_AT + 4 + 4;
 export const BATCH_METADATA_BYTES = BATCH_PROTOCOL_DATA_LEN_AT - FRAME_METADATA_AT;
 
 export const ATTRIBUTE_TRANSACTIONAL = 1;
 export const ATTRIBUTE_CONTROL = 2;
 export const ATTRIBUTE_LOG_APPEND_TIME = 4;
-/** Of a control batch: the transaction that it ends is void. */
+/** Set on abort markers. */
 export const ATTRIBUTE_ABORTS = 8;
 
 /** Metadata of a record: an array of flags, timestamp, key, headers. */
@@ -49,7 +48,6 @@ export const RECORD_FLAG_NULL_VALUE = 1;
 export const MSGPACK_NIL = 0xc0;
 export const MSGPACK_INT64 = 0xd3;
 
-/** A view on all of `bytes`, for reading integers by position. */
 export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
@@ -68,7 +66,7 @@ export function batchBaseOffsetAt(view: DataView, at: number): number {
   return readInt64(view, at);
 }
 
-/** Last offset that the batch covers, whether or not a record stands there. */
+/** Last offset that the batch covers, even if compaction removed that record. */
 export function batchLastOffsetAt(view: DataView, at: number): number {
   return readInt64(view, at) + view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT);
 }
@@ -77,7 +75,7 @@ export function batchByteLengthAt(view: DataView, at: number): number {
   return view.getUint32(at + BATCH_BYTE_LENGTH_AT);
 }
 
-/** 0: compaction has left no record of it. */
+/** 0 if compaction removed every record. */
 export function batchRecordCountAt(view: DataView, at: number): number {
   return view.getUint32(at + BATCH_RECORD_COUNT_AT);
 }
@@ -86,34 +84,22 @@ export function batchMaxTimestampAt(view: DataView, at: number): number {
   return readInt64(view, at + BATCH_MAX_TIMESTAMP_AT);
 }
 
-/**
- * Whether a batch frame may begin at `at`: what can be said without its checksum. At least BATCH_FRAME_BYTES
- * must remain..
- */
+/** A plausibility check that skips the checksum. Requires BATCH_FRAME_BYTES readable bytes. */
 export function looksLikeBatch(view: DataView, at: number): boolean {
   if (view.getUint8(at + BATCH_MARK_AT) !== BATCH_MARK) return false;
   const byteLength = batchByteLengthAt(view, at);
   return byteLength >= BATCH_FRAME_BYTES && byteLength <= BATCH_BYTES_MAX;
 }
 
-/** CRC32C over all bytes of the batch but the four of the checksum itself. */
+/** CRC-32C of the batch, excluding the checksum field. */
 export function batchChecksum(bytes: Buffer, view: DataView, at: number, byteLength: number): number {
   const before = crc32c(bytes, view, at, at + BATCH_CHECKSUM_AT, 0);
   return crc32c(bytes, view, at + BATCH_ATTRIBUTES_AT, at + byteLength, before);
 }
 
-/** What stands at a position of a log, judged by itself alone. */
-export type BatchVerdict =
-  /** Whole, and its checksum is right. */
-  | 'good'
-  /** The bytes end before the batch does, or before it can be told how long it is. */
-  | 'short'
-  /** No batch, or one whose bytes have changed. */
-  | 'bad'
-  /** A good checksum, but a format version that this program does not know. */
-  | 'newer';
+/** `short`: truncated. `bad`: invalid header or checksum. `newer`: valid checksum but an unsupported format version. */
+export type BatchVerdict = 'good' | 'short' | 'bad' | 'newer';
 
-/** Judges the batch at `at` in `bytes`, of which those below `end` count. */
 export function verifyBatch(bytes: Buffer, view: DataView, at: number, end: number): BatchVerdict {
   if (end - at < BATCH_FRAME_BYTES) return 'short';
   if (!looksLikeBatch(view, at)) return 'bad';

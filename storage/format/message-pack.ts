@@ -1,12 +1,11 @@
-// The part of MessagePack that a record uses, in its one normative form (FORMAT.md): the shortest str, bin and
-// array, nil, and int64. Positions in, positions out; nothing is allocated.
+// The canonical MessagePack subset used by records (docs/storage-format.md): nil, int64, and the shortest str, bin and
+// array. Nothing is allocated. Writers return the position after the prefix.
 import { StorageError } from '../errors.ts';
 import { MSGPACK_NIL } from './frame.ts';
 
 /** Bytes of the longest prefix of a str, bin or array. */
 export const PREFIX_BYTES_MAX = 5;
 
-/** Writes the prefix of a `str` of `length` bytes; returns where its bytes go. */
 export function writeStrPrefix(bytes: Buffer, view: DataView, at: number, length: number): number {
   if (length < 32) {
     bytes[at] = 0xa0 | length;
@@ -15,12 +14,10 @@ export function writeStrPrefix(bytes: Buffer, view: DataView, at: number, length
   return writeSizedPrefix(bytes, view, at, length, 0xd9);
 }
 
-/** Writes the prefix of a `bin` of `length` bytes; returns where its bytes go. */
 export function writeBinPrefix(bytes: Buffer, view: DataView, at: number, length: number): number {
   return writeSizedPrefix(bytes, view, at, length, 0xc4);
 }
 
-/** Writes the prefix of an array of `count` elements; returns where the first goes. */
 export function writeArrayPrefix(bytes: Buffer, view: DataView, at: number, count: number): number {
   if (count < 16) {
     bytes[at] = 0x90 | count;
@@ -36,7 +33,7 @@ export function writeArrayPrefix(bytes: Buffer, view: DataView, at: number, coun
   return at + 5;
 }
 
-/** The 8-bit form of str and bin is `first`, the 16-bit and 32-bit forms follow it. */
+/** @param first type byte of the 8-bit form; the 16-bit and 32-bit types are the next two */
 function writeSizedPrefix(bytes: Buffer, view: DataView, at: number, length: number, first: number): number {
   if (length < 256) {
     bytes[at] = first;
@@ -53,14 +50,13 @@ function writeSizedPrefix(bytes: Buffer, view: DataView, at: number, length: num
   return at + 5;
 }
 
-/** What prefixes at one position say: the cursor's one scratch object, so that two numbers come back. */
+/** A decoded prefix, reused to return two numbers without allocating. */
 export class Prefix {
   /** Bytes of a str or bin, elements of an array; −1 for nil. */
   length = 0;
-  /** Where what the prefix announces begins. */
+  /** Position after the prefix. */
   at = 0;
 
-  /** Reads nil or a bin. */
   readBinOrNil(view: DataView, at: number): void {
     const type = view.getUint8(at);
     if (type === MSGPACK_NIL) {

@@ -1,5 +1,4 @@
-// The frame of a record, as far as it is the same for all: the head of its metadata, and its lengths, which are known when
-// the rest is there. FORMAT.md has the bytes; key, headers, attributes and value are batch-writer.ts's.
+// Encodes the fixed fields of a record frame (docs/storage-format.md). BatchWriter encodes the variable ones.
 import {
   FRAME_FIXED_BYTES,
   FRAME_METADATA_AT,
@@ -17,10 +16,10 @@ const METADATA_FIXED_BYTES = 1 + 1 + 1 + 8;
 const FLAGS_AT = FRAME_METADATA_AT + 1;
 const TIMESTAMP_AT = FRAME_METADATA_AT + 2;
 
-/** Without the bytes of key, headers, attributes and value. */
+/** Maximum record overhead, excluding key, headers, attributes and value. */
 export const RECORD_FIXED_BYTES_MAX = FRAME_FIXED_BYTES + METADATA_FIXED_BYTES + 2 * PREFIX_BYTES_MAX;
 
-/** @returns where the key goes */
+/** @returns the position of the key */
 export function writeRecordHead(view: DataView, at: number, offset: number, timestampMs: number): number {
   writeInt64(view, at, offset);
   view.setUint8(at + FRAME_METADATA_AT, RECORD_METADATA_ARRAY);
@@ -30,7 +29,7 @@ export function writeRecordHead(view: DataView, at: number, offset: number, time
   return at + FRAME_METADATA_AT + METADATA_FIXED_BYTES;
 }
 
-/** Over a copy of another record's head. @param headBytes all that stands before the value */
+/** Updates a copy of another record's head. @param headBytes length of everything before the value */
 export function writeRecordHeadAgain(
   view: DataView,
   at: number,
@@ -46,7 +45,7 @@ export function writeRecordHeadAgain(
   view.setUint32(at + headBytes - 4, valueLength);
 }
 
-/** @param metadataEnd behind the headers */
+/** @param metadataEnd the position after the headers */
 export function writeRecordLengths(
   view: DataView,
   at: number,
@@ -61,7 +60,7 @@ export function writeRecordLengths(
   view.setUint32(metadataEnd + 4 + attributesLength, valueLength);
 }
 
-/** Null is told from empty by a flag alone. */
+/** Only this flag distinguishes a null value from an empty one. */
 export function markNullValue(view: DataView, at: number): void {
   view.setUint8(at + FLAGS_AT, RECORD_FLAG_NULL_VALUE);
 }

@@ -1,12 +1,11 @@
-// Rows of aborted transactions that were looked at lately, of all logs, within one bound. What a closed segment's row
-// says never changes, and a segment that takes its place is another one: so nothing ever has to be dropped.
+// A store-wide LRU cache of aborted-transaction rows. It needs no invalidation: a closed segment's rows are immutable,
+// and its replacement is a different Segment object.
 
 import { type Linked, UseOrder } from '../base/lru-list.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { AbortedRun } from '../segments/segment-transactions.ts';
 
-/** What an entry takes besides the row's bytes. */
-const OVERHEAD_BYTES = 256;
+const ENTRY_OVERHEAD_BYTES = 256;
 
 interface CachedRun extends Linked<CachedRun> {
   readonly segment: Segment;
@@ -16,7 +15,7 @@ interface CachedRun extends Linked<CachedRun> {
 
 export class AbortedRunCache {
   readonly #bytesMax: number;
-  readonly #byUse = new UseOrder<CachedRun>();
+  readonly #lru = new UseOrder<CachedRun>();
   readonly #bySegment = new WeakMap<Segment, Map<number, CachedRun>>();
   #bytes = 0;
 
@@ -27,7 +26,7 @@ export class AbortedRunCache {
   get(segment: Segment, number: number): AbortedRun | undefined {
     const cached = this.#bySegment.get(segment)?.get(number);
     if (cached === undefined) return undefined;
-    this.#byUse.touch(cached);
+    this.#lru.touch(cached);
     return cached.run;
   }
 
@@ -37,12 +36,12 @@ export class AbortedRunCache {
     const added: CachedRun = { segment, number, run, older: undefined, newer: undefined };
     runs.set(number, added);
     this.#bySegment.set(segment, runs);
-    this.#byUse.add(added);
+    this.#lru.add(added);
     this.#bytes += bytesOf(added);
     while (this.#bytes > this.#bytesMax) {
-      const { oldest } = this.#byUse;
+      const { oldest } = this.#lru;
       if (oldest === undefined) return;
-      this.#byUse.remove(oldest);
+      this.#lru.remove(oldest);
       this.#bytes -= bytesOf(oldest);
       this.#bySegment.get(oldest.segment)?.delete(oldest.number);
     }
@@ -50,5 +49,5 @@ export class AbortedRunCache {
 }
 
 function bytesOf({ run }: CachedRun): number {
-  return run.bytes.length + OVERHEAD_BYTES;
+  return run.bytes.length + ENTRY_OVERHEAD_BYTES;
 }

@@ -1,5 +1,4 @@
-// The ordered map under the offset index: LevelDB, or another in tests. Keys are bytes and sort as bytes. Nothing
-// here is ever flushed for its own sake: the index is rebuilt from the log where it is missing or behind.
+// The ordered key-value store behind the offset index. Writes are never synced: lost rows are rebuilt from the log.
 import { ClassicLevel } from 'classic-level';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
@@ -13,7 +12,6 @@ export interface IndexRow {
 export interface IndexDatabase {
   put(rows: readonly IndexRow[]): Promise<void>;
   get(key: Buffer): Promise<Buffer | undefined>;
-  /** The same of many, in their order, for little more than one costs. */
   getMany(keys: readonly Buffer[]): Promise<readonly (Buffer | undefined)[]>;
   /** The last row with `low` ≤ key ≤ `high`. */
   floor(low: Buffer, high: Buffer): Promise<IndexRow | undefined>;
@@ -25,49 +23,44 @@ export interface IndexDatabase {
 const ENCODINGS = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const;
 
 /**
- * Opens LevelDB in `directory`. The caller holds the directory lock.
- * A damaged database is emptied: it holds nothing that the log does not. One that the disk does not let be opened is left
- * as it is.
- * @param onDamage called before it is emptied
+ * Opens the index. A corrupt database is recreated; after an I/O error it is left unchanged. Requires the directory
+ * lock.
  * @throws StorageError locked, disk-full, io
  */
 export async function openLevelIndex(
   directory: string,
-  onDamage: (error: unknown) => void,
+  onCorrupt: (error: unknown) => void,
 ): Promise<IndexDatabase> {
   try {
     return await open(directory);
   } catch (error) {
     if (error instanceof StorageError && error.code === 'io') {
-      const remedy = 'it has been left as it is, and would be made anew where it is missing';
-      throw new StorageError('io', `the index cannot be opened: ${error.message} (${remedy})`, error);
+      const remedy = 'it was left unchanged; if you remove it, it is rebuilt from the log';
+      throw new StorageError('io', `cannot open the index: ${error.message} (${remedy})`, error);
     }
     if (errorCodeOf(error) !== 'corrupt') throw error;
-    onDamage(error);
+    onCorrupt(error);
   }
   try {
     await ClassicLevel.destroy(directory);
     return await open(directory);
   } catch {
-    // LevelDB leaves alone what is none of its files and has come to lie under their names, a directory for example.
+    // destroy() cannot remove foreign entries, such as a directory named like a LevelDB file.
   }
   try {
-    await removeWhatever(directory);
+    await removePath(directory);
     return await open(directory);
   } catch (error) {
-    throw new StorageError('io', `the index ${directory} cannot be opened`, error);
+    throw new StorageError('io', `cannot open the index ${directory}`, error);
   }
 }
 
-/**
- * Opens LevelDB in `directory` for a tool: it must be there, and nothing is emptied.
- * @throws StorageError locked, corrupt, disk-full, io
- */
+/** For offline tools: never creates or resets the database. @throws StorageError locked, corrupt, disk-full, io */
 export function openExistingLevelIndex(directory: string): Promise<IndexDatabase> {
   return open(directory, { createIfMissing: false });
 }
 
-async function removeWhatever(path: string): Promise<void> {
+async function removePath(path: string): Promise<void> {
   try {
     await nodeFileSystem.removeTree(path);
   } catch (error) {

@@ -1,9 +1,6 @@
-// Finds where to start reading: by offset and by time. Sparse: one entry per interval of log bytes, at batch starts.
-// Entries are kept in runs; a run is one row of the database (FORMAT.md, "Index"), since a row costs twenty
-// microseconds and an entry must cost next to nothing.
-//
-// The index is never the truth. Whoever uses an entry looks whether a batch with that offset is there, and scans
-// from the segment's start when it is not.
+// A sparse index from offsets and timestamps to batch positions (docs/storage-format.md). A database row costs about 20
+// µs, so each row holds a run of entries. Entries are hints: a reader checks that the expected batch is at the
+// position, and otherwise scans from the start of the segment.
 
 import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -33,18 +30,18 @@ export const SPACE_SUMMARIES = 6;
 export const SPACE_ABORTED = 7;
 export const SPACES = [SPACE_OFFSETS, SPACE_TIMES, SPACE_SUMMARIES, SPACE_ABORTED] as const;
 const KEY_BYTES = 1 + 4 + 8 + 8;
-/** Rows of 32 bytes are from a version that did not know the last append: they are made anew. */
+/** Older 32-byte summaries lack the last append time and are rebuilt. */
 const SUMMARY_BYTES = 8 + 8 + 8 + 8 + 8;
-/** The same of a segment with control batches, which says of them besides. */
+/** Segments with control batches have a transaction summary at this position. */
 const TRANSACTIONS_AT = SUMMARY_BYTES;
 const SUMMARY_BYTES_WITH_TRANSACTIONS = TRANSACTIONS_AT + 4 + 8 + 8;
-/** Behind the runs of a segment that is not complete: how many aborted transactions they have. */
+/** Run number of the row that counts the aborted transactions of a partly indexed segment. */
 const ABORTED_COUNT_NUMBER = 0xffffffff;
 
-/** Summaries that are asked for at once: enough that a row costs little, few enough that nobody waits. */
-const SUMMARIES_AT_ONCE = 1000;
+/** Amortises the cost per call without blocking other work. */
+const SUMMARIES_PER_READ = 1000;
 
-/** What the database knows about the segments of one log. */
+/** The persistent index of one log. */
 export class OffsetIndex {
   readonly #database: IndexDatabase;
   readonly #logId: number;
@@ -69,7 +66,7 @@ export class OffsetIndex {
     return run?.last((index) => run.offsetAt(index) <= offset);
   }
 
-  /** The last entry before which everything is older than `timestampMs`. */
+  /** Returns the last entry whose preceding records are all older than `timestampMs`. */
   async floorByTime(segment: Segment, timestampMs: number): Promise<IndexEntry | undefined> {
     const row = await this.#database.floor(
       this.#timeKey(segment, Number.MIN_SAFE_INTEGER),
@@ -79,17 +76,16 @@ export class OffsetIndex {
     const key = this.#key(SPACE_OFFSETS, segment, readInt64(viewOf(row.value), 0));
     const value = await this.#database.get(key);
     const run = value === undefined ? undefined : runOf({ key, value });
-    // The row of times may be older than the run that it names.
+    // The time row may be staler than the run it points to.
     if (run === undefined || run.maxTimestampBeforeAt(0) >= timestampMs) return undefined;
     return run.last((index) => run.maxTimestampBeforeAt(index) < timestampMs);
   }
 
-  /** The last entry of a segment. */
   async last(segment: Segment): Promise<IndexEntry | undefined> {
     return this.floor(segment, Number.MAX_SAFE_INTEGER);
   }
 
-  /** Stores entries that are in memory and below `offset`: full runs only, or the open one too. */
+  /** Persists the in-memory entries below `offset`. */
   async store(segment: Segment, index: SegmentIndex, offset: number, withOpenRun: boolean): Promise<void> {
     const runs = index.unstored(offset, withOpenRun);
     const aborted = index.transactions?.unstored(offset) ?? [];
@@ -104,14 +100,14 @@ export class OffsetIndex {
       viewOf(count).setUint32(0, newest.number * ABORTED_RUN_LENGTH + newest.length);
       rows.push({ key: this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_NUMBER), value: count });
     }
-    // Marked before the wait, as the runs of entries are.
+    // Mark before awaiting, as for the offset runs below.
     const before = aborted.map(({ run, length }) => {
       const { stored } = run;
       run.stored = length;
       return stored;
     });
     for (const run of runs) {
-      // Marked before the wait: an entry that is added meanwhile takes the mark off again.
+      // Mark before awaiting, so that an entry added meanwhile clears the flag again.
       run.stored = true;
       rows.push({
         key: this.#key(SPACE_OFFSETS, segment, run.firstOffset),
@@ -127,29 +123,30 @@ export class OffsetIndex {
       this.#cache.grown(segment);
     } catch (error) {
       for (const run of runs) run.stored = false;
-      for (const [at, { run }] of aborted.entries()) run.stored = before[at]!; // one each
+      for (const [at, { run }] of aborted.entries()) run.stored = before[at]!;
       throw error;
     }
     index.shrink();
   }
 
-  /** Times of a closed segment; undefined when its index is not complete. */
+  /** Returns undefined if the closed segment is not fully indexed. */
   async times(segment: Segment): Promise<SegmentTimes | undefined> {
-    return timesIn(await this.#database.get(this.#key(SPACE_SUMMARIES, segment, 0)), segment);
+    return decodeTimes(await this.#database.get(this.#key(SPACE_SUMMARIES, segment, 0)), segment);
   }
 
-  /** The same of many, in their order. */
   async timesOfMany(segments: readonly Segment[]): Promise<readonly (SegmentTimes | undefined)[]> {
     const times: (SegmentTimes | undefined)[] = [];
-    for (let start = 0; start < segments.length; start += SUMMARIES_AT_ONCE) {
-      const some = segments.slice(start, start + SUMMARIES_AT_ONCE);
-      const values = await this.#database.getMany(some.map((each) => this.#key(SPACE_SUMMARIES, each, 0)));
-      for (const [index, segment] of some.entries()) times.push(timesIn(values[index], segment));
+    for (let start = 0; start < segments.length; start += SUMMARIES_PER_READ) {
+      const page = segments.slice(start, start + SUMMARIES_PER_READ);
+      const values = await this.#database.getMany(
+        page.map((segment) => this.#key(SPACE_SUMMARIES, segment, 0)),
+      );
+      for (const [index, segment] of page.entries()) times.push(decodeTimes(values[index], segment));
     }
     return times;
   }
 
-  /** Says that the entries of a closed segment are complete. */
+  /** Writes the summary row, which marks a closed segment as fully indexed. */
   async storeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
     const { transactions } = times;
     const value = Buffer.alloc(transactions === undefined ? SUMMARY_BYTES : SUMMARY_BYTES_WITH_TRANSACTIONS);
@@ -168,7 +165,7 @@ export class OffsetIndex {
     await this.#database.put([{ key: this.#key(SPACE_SUMMARIES, segment, 0), value }]);
   }
 
-  /** A run of the aborted transactions of a closed segment; undefined when its row does not have so many. */
+  /** Loads a closed segment's run of aborted transactions. Returns undefined if it has fewer than `length`. */
   async abortedRun(segment: Segment, number: number, length: number): Promise<AbortedRun | undefined> {
     const { abortedRuns } = this.#cache;
     const cached = abortedRuns.get(segment, number);
@@ -179,22 +176,19 @@ export class OffsetIndex {
     return run;
   }
 
-  /**
-   * What was stored of control batches below `offset`, before the segment was complete. Undefined when there is none;
-   * `lost` when there is less than there was.
-   */
+  /** Loads a partly indexed segment's aborted transactions below `offset`. Returns `lost` if rows are missing. */
   async transactionsBelow(
     segment: Segment,
     offset: number,
   ): Promise<SegmentTransactions | undefined | 'lost'> {
-    const told = await this.#database.get(this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_NUMBER));
-    if (told === undefined) return undefined;
-    if (told.length !== 4) return 'lost';
-    const count = viewOf(told).getUint32(0);
+    const countRow = await this.#database.get(this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_NUMBER));
+    if (countRow === undefined) return undefined;
+    if (countRow.length !== 4) return 'lost';
+    const count = viewOf(countRow).getUint32(0);
     const runs: AbortedRun[] = [];
     for (let number = 0; number * ABORTED_RUN_LENGTH < count; number++) {
       const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, number));
-      // Its own bytes: it goes on growing.
+      // Copy the row, because the run will be modified.
       const run = abortedRunOf(row && Buffer.from(row), runLength(number, count));
       if (run === undefined) return 'lost';
       run.stored = run.length;
@@ -217,7 +211,7 @@ export class OffsetIndex {
     this.#cache.drop(segment);
   }
 
-  /** Drops the entries of these segments, and of whatever else the log had below `baseOffset`. */
+  /** Drops the entries of these segments and any others below `baseOffset`. */
   async dropBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
     if (baseOffset === 0) return;
     for (const segment of segments) this.#cache.drop(segment);
@@ -234,14 +228,14 @@ export class OffsetIndex {
     return indexKey(space, this.#logId, segment.baseOffset, Math.floor(offset / 4294967296), offset >>> 0);
   }
 
-  /** Timestamps may be negative: the sign bit is turned so that they sort as unsigned bytes. */
+  /** Flips the sign bit, so that negative timestamps sort correctly as unsigned bytes. */
   #timeKey(segment: Segment, timestampMs: number): Buffer {
     const high = (Math.floor(timestampMs / 4294967296) ^ 0x80000000) >>> 0;
     return indexKey(SPACE_TIMES, this.#logId, segment.baseOffset, high, timestampMs >>> 0);
   }
 }
 
-/** Removes the rows of the logs with these ids, and of those between. */
+/** Removes the rows of an inclusive range of log ids. */
 export async function clearLogs(database: IndexDatabase, firstId: number, lastId: number): Promise<void> {
   for (const space of SPACES) {
     await database.clear(
@@ -251,7 +245,7 @@ export async function clearLogs(database: IndexDatabase, firstId: number, lastId
   }
 }
 
-/** @param high @param low of the offset, or of the timestamp with its sign bit turned */
+/** `high` and `low` are the 32-bit halves of an offset, or of a timestamp with its sign bit flipped. */
 export function indexKey(
   space: number,
   logId: number,
@@ -269,23 +263,23 @@ export function indexKey(
   return bytes;
 }
 
-function timesIn(summary: Buffer | undefined, segment: Segment): SegmentTimes | undefined {
+function decodeTimes(summary: Buffer | undefined, segment: Segment): SegmentTimes | undefined {
   if (summary === undefined) return undefined;
   const hasTransactions = summary.length === SUMMARY_BYTES_WITH_TRANSACTIONS;
   if (!hasTransactions && summary.length !== SUMMARY_BYTES) return undefined;
   const view = viewOf(summary);
-  // A summary of other contents than what is there says nothing.
+  // Ignore a summary that does not match the file.
   if (readInt64(view, 0) !== segment.byteSize || readInt64(view, 8) !== segment.endOffset - 1)
     return undefined;
   return {
     firstTimestampMs: readInt64(view, 16),
     maxTimestampMs: readInt64(view, 24),
     appendedAtMs: readInt64(view, 32),
-    transactions: hasTransactions ? transactionsIn(view) : undefined,
+    transactions: hasTransactions ? decodeTransactions(view) : undefined,
   };
 }
 
-function transactionsIn(view: DataView): TransactionSummary {
+function decodeTransactions(view: DataView): TransactionSummary {
   const abortedCount = view.getUint32(TRANSACTIONS_AT);
   return {
     abortedCount,
@@ -294,7 +288,7 @@ function transactionsIn(view: DataView): TransactionSummary {
   };
 }
 
-/** Undefined when the row is none of entries. */
+/** Returns undefined for a malformed row. */
 export function runOf(row: IndexRow): IndexRun | undefined {
   const entries = row.value.length / ENTRY_BYTES;
   if (!Number.isInteger(entries) || entries === 0) return undefined;

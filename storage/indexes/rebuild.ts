@@ -1,5 +1,4 @@
-// Brings the index of closed segments up to the segment: after a crash, after the index was lost, after a wrong entry.
-// Goes on behind the last entry that leads somewhere, else from the segment's start.
+// Completes or rebuilds the index of closed segments, resuming from the last valid entry if there is one.
 
 import { StorageError, storageErrorOf } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
@@ -21,36 +20,36 @@ import { type IndexEntry, SegmentIndex, type SegmentTimes } from '../segments/se
 import type { StoreParts } from '../store-context.ts';
 import type { OffsetIndex } from './offset-index.ts';
 
-/** Runs go to the database at this many bytes of log, so that memory stays small. */
+/** Entries are persisted after this many scanned bytes, to bound memory. */
 const STORE_BYTES = 64 * 1024 * 1024;
 
 const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 
 export class IndexCompletion {
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #index: OffsetIndex;
-  /** Only while there is any: thousands of logs have none. */
+  /** Allocated only while work is in flight. */
   #running: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
   #released: 'closed' | 'deleted' | undefined;
 
-  constructor(parts: StoreParts, index: OffsetIndex) {
-    this.#parts = parts;
+  constructor(store: StoreParts, index: OffsetIndex) {
+    this.#store = store;
     this.#index = index;
   }
 
-  /** Times of a segment, from wherever they are to be had. @throws StorageError corrupt, io */
+  /** Returns a segment's times, indexing it if necessary. @throws StorageError corrupt, io */
   async timesOf(segment: Segment): Promise<SegmentTimes | undefined> {
     return (await this.knownTimes(segment)) ?? this.complete(segment);
   }
 
-  /** The same without looking into the segment: undefined when its index is not complete. */
+  /** Like `timesOf`, but returns undefined instead of scanning the segment. */
   async knownTimes(segment: Segment): Promise<SegmentTimes | undefined> {
     if (segment.index !== undefined) return segment.index.times;
     segment.times ??= await this.#index.times(segment);
     return segment.times;
   }
 
-  /** Asks the database about all of them at once; what it knows is in the segments then. */
+  /** Fills in `segment.times` with one bulk read. */
   async loadTimes(segments: readonly Segment[]): Promise<void> {
     const unknown = segments.filter((segment) => segment.index === undefined && segment.times === undefined);
     if (unknown.length === 0) return;
@@ -58,36 +57,35 @@ export class IndexCompletion {
     for (const [index, segment] of unknown.entries()) segment.times ??= times[index];
   }
 
-  /** Of a closed segment. */
+  /** The segment must be closed. */
   async changeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
     segment.times = times;
     await this.#running?.get(segment)?.catch(() => {});
     if (!segment.gone) await this.#index.storeTimes(segment, times);
   }
 
-  /** The entries of a segment that was appended to and is closed now go to the database, and then from memory. */
+  /** Persists and releases the in-memory index of a segment that has just closed. */
   closeSegment(segment: Segment): Promise<void> {
     const { index } = segment;
     const times = index?.times;
     if (index === undefined || times === undefined) return Promise.resolve();
-    const storing = this.#store(segment, index, times).finally(() => this.#ended(segment));
-    this.#begun(segment, storing);
+    const storing = this.#persist(segment, index, times).finally(() => this.#untrack(segment));
+    this.#track(segment, storing);
     return storing.then(() => {});
   }
 
-  /** The segments are gone, as is all below `baseOffset`: drops the entries. */
+  /** Drops the entries of removed segments and all others below `baseOffset`. */
   async forgetBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
     for (const segment of segments) await this.#running?.get(segment)?.catch(() => {});
     await this.#index.dropBelow(segments, baseOffset);
   }
 
-  /** The segment is gone: drops its entries. */
   async forget(segment: Segment): Promise<void> {
     await this.#running?.get(segment)?.catch(() => {});
     await this.#index.dropSegment(segment);
   }
 
-  /** Undefined when the segment has gone meanwhile. @throws StorageError corrupt, io */
+  /** Returns undefined if the segment is removed meanwhile. @throws StorageError corrupt, io */
   complete(segment: Segment): Promise<SegmentTimes | undefined> {
     let running = this.#running?.get(segment);
     if (running === undefined) {
@@ -95,32 +93,30 @@ export class IndexCompletion {
         return Promise.reject(
           new StorageError(this.#released, `cannot index ${segment.path}: the log is ${this.#released}`),
         );
-      running = this.#parts.scans
+      running = this.#store.scans
         .pass(() => this.#completeFile(segment))
         .catch((error: unknown) => {
           throw storageErrorOf(error, `indexing ${segment.path}`);
         })
-        .finally(() => this.#ended(segment));
-      this.#begun(segment, running);
+        .finally(() => this.#untrack(segment));
+      this.#track(segment, running);
     }
     return running;
   }
 
-  /** A reader found an entry that is wrong, or none where there should be. */
+  /** Called when a reader finds a wrong or missing entry. */
   async mend(segment: Segment, wrong: boolean): Promise<void> {
     if (segment.index !== undefined || segment.gone) return;
-    if (wrong) this.#parts.log.warn('log.index-wrong', { segment: segment.path });
+    if (wrong) this.#store.log.warn('log.index-wrong', { segment: segment.path });
     await (wrong ? this.rebuild(segment) : this.complete(segment));
   }
 
-  /** Drops the segment's entries first: one of them is wrong. */
   async rebuild(segment: Segment): Promise<SegmentTimes | undefined> {
     segment.times = undefined;
     await this.#index.dropSegment(segment);
     return this.complete(segment);
   }
 
-  /** Resolves when nothing is under way. */
   async settled(): Promise<void> {
     await Promise.allSettled(this.#running?.values() ?? []);
   }
@@ -130,17 +126,17 @@ export class IndexCompletion {
     this.#released = reason;
   }
 
-  #begun(segment: Segment, work: Promise<SegmentTimes | undefined>): void {
+  #track(segment: Segment, work: Promise<SegmentTimes | undefined>): void {
     this.#running ??= new Map();
     this.#running.set(segment, work);
   }
 
-  #ended(segment: Segment): void {
+  #untrack(segment: Segment): void {
     this.#running?.delete(segment);
     if (this.#running?.size === 0) this.#running = undefined;
   }
 
-  async #store(segment: Segment, index: SegmentIndex, times: SegmentTimes): Promise<SegmentTimes> {
+  async #persist(segment: Segment, index: SegmentIndex, times: SegmentTimes): Promise<SegmentTimes> {
     await this.#index.store(segment, index, segment.endOffset, true);
     await this.#index.storeTimes(segment, times);
     segment.times = times;
@@ -152,10 +148,10 @@ export class IndexCompletion {
     for (;;) {
       const { path } = segment;
       try {
-        return await this.#parts.files.with(path, (file) => this.#complete(segment, file));
+        return await this.#store.files.with(path, (file) => this.#complete(segment, file));
       } catch (error) {
         if (segment.gone) return undefined;
-        // A compacted file is renamed while it is indexed.
+        // Retry if compaction renamed the file.
         if (segment.path === path) throw error;
       }
     }
@@ -166,25 +162,25 @@ export class IndexCompletion {
     if (stored !== undefined) return stored;
     const last = await this.#index.last(segment);
     const transactions = last && (await this.#index.transactionsBelow(segment, last.offset));
-    const leadsOn =
-      last !== undefined && transactions !== 'lost' && (await leadsToBatch(segment, file, last));
-    const from = leadsOn ? last : undefined;
+    const canResume =
+      last !== undefined && transactions !== 'lost' && (await pointsToBatch(segment, file, last));
+    const from = canResume ? last : undefined;
     if (last !== undefined && from === undefined) await this.#index.dropSegment(segment);
-    const { mtimeMs } = await this.#parts.fileSystem.stat(segment.path);
-    const index = new SegmentIndex(this.#parts.indexIntervalBytes, mtimeMs, from);
-    if (leadsOn) index.transactions = transactions;
+    const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
+    const index = new SegmentIndex(this.#store.indexIntervalBytes, mtimeMs, from);
+    if (canResume) index.transactions = transactions;
     if (from !== undefined) await this.#scan(segment, file, new BatchScan(0, from.position), index, true);
     await this.#scan(segment, file, new BatchScan(from?.position ?? 0, segment.flushedBytes), index, false);
     if (segment.gone) return undefined;
     await this.#index.store(segment, index, segment.endOffset, true);
-    // An interrupted compaction may have left all batches to the next file: below where that begins there is none.
+    // After an interrupted compaction, the next file may supersede every batch of this one.
     const times = index.times ?? { ...NO_TIMES, appendedAtMs: mtimeMs };
     await this.#index.storeTimes(segment, times);
     segment.times = times;
     return times;
   }
 
-  /** @param firstOnly for the segment's first timestamp alone */
+  /** @param firstOnly stop after reading the segment's first timestamp */
   async #scan(
     segment: Segment,
     file: OpenFile,
@@ -205,7 +201,7 @@ export class IndexCompletion {
       }
       if (step === 'end') return;
       if (step !== 'good') {
-        throw new StorageError('corrupt', `${segment.path}: the batch at byte ${scan.position} is damaged`);
+        throw new StorageError('corrupt', `${segment.path}: the batch at byte ${scan.position} is corrupt`);
       }
       const { view, at, byteLength } = scan;
       const baseOffset = batchBaseOffsetAt(view, at);
@@ -227,7 +223,7 @@ export class IndexCompletion {
   }
 }
 
-async function leadsToBatch(segment: Segment, file: OpenFile, entry: IndexEntry): Promise<boolean> {
+async function pointsToBatch(segment: Segment, file: OpenFile, entry: IndexEntry): Promise<boolean> {
   if (entry.position >= segment.flushedBytes) return false;
   const scan = new BatchScan(entry.position, segment.flushedBytes, 1);
   for (;;) {

@@ -1,6 +1,5 @@
-// Removes the index entries of logs that are deleted. Thousands of topics may go at once, and each range that LevelDB is
-// asked to clear is a job for one of libuv's four threads, which appends need too: so one is asked for at a time, and
-// what comes together and has neighbouring log ids goes in one.
+// Removes the index entries of deleted logs. Each range clear occupies one of libuv's four threads, which appends also
+// need, so clears run one at a time and adjacent log ids are merged.
 
 import { CoalescedWork } from '../base/coalesced-work.ts';
 import type { IndexDatabase } from './database.ts';
@@ -18,14 +17,14 @@ export class IndexRemoval {
     });
   }
 
-  /** Nobody uses the entries any more. Resolves when they are gone. */
+  /** The entries must no longer be in use. */
   remove(logIds: Iterable<number>): Promise<void> {
     for (const logId of logIds) this.#waiting.push(logId);
     return this.#removing.run();
   }
 }
 
-/** @param logIds rising */
+/** @param logIds sorted ascending */
 function rangesOf(logIds: readonly number[]): [first: number, last: number][] {
   const ranges: [number, number][] = [];
   for (const logId of logIds) {

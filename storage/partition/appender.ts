@@ -1,8 +1,5 @@
-// The writing end of a partition's log: encodes batches into the newest chunk, gives them their offsets and their
-// place in a segment, and hands them to the committer. All of it is synchronous: between the start of an append and
-// the moment when its offsets are final there is no await.
-//
-// The newest segment is made by the first append of an opening, so that a log which is only read makes no file.
+// Encodes batches into the newest chunk, assigns their offsets and segment positions, and queues them for the flusher.
+// Appends are synchronous. The first append creates the active segment, so a log that is only read creates no file.
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
@@ -30,62 +27,58 @@ import type { Committer } from '../write/flusher.ts';
 import { type Append, type CommitGroup, GroupedAppend, RepeatedAppend } from '../write/write-group.ts';
 import type { LogBody } from './log-context.ts';
 
-/** How a producer's transaction ends. */
 export interface TransactionEnd {
   readonly producerId: number;
-  /** What the producer has from now on: an epoch that is new begins its sequence at 0. */
+  /** The producer's epoch from now on. A new epoch restarts the sequence at 0. */
   readonly producerEpoch: number;
   readonly aborts: boolean;
   readonly coordinatorEpoch: number;
 }
 
-/** What a control batch says of its producer besides what every batch does. */
 type ControlFields = Pick<ProducerBatch, 'isControl' | 'coordinatorEpoch'>;
 const NO_CONTROL: ControlFields = { isControl: false, coordinatorEpoch: -1 };
 
 export class LogAppender {
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #log: LogBody;
-  readonly #committer: Committer;
+  readonly #flusher: Committer;
   config: LogConfig;
-  /** Made with the log's first producer. */
+  /** Created on first use. */
   #producers: ProducerStates | undefined;
   #logEndOffset: number;
   #markedEnd: number;
   #unflushedBytes = 0;
-  /** The segment that this opening appends to. */
   #active: Segment | undefined;
-  /** Lives as long as its chunk is in memory. */
+  /** Dropped when its chunk is evicted. */
   #writer: BatchWriter | undefined;
   /** The writer has an open shared batch. */
   #sharing = false;
   #filling = false;
-  /** When the group began that is open now. */
+  /** Start time of the current write group. */
   #nowMs = 0;
   #monotonicMs = 0;
 
   constructor(
-    parts: StoreParts,
+    store: StoreParts,
     log: LogBody,
-    committer: Committer,
+    flusher: Committer,
     config: LogConfig,
     recovered: RecoveredLog,
   ) {
-    this.#parts = parts;
+    this.#store = store;
     this.#log = log;
-    this.#committer = committer;
+    this.#flusher = flusher;
     this.#logEndOffset = recovered.logEndOffset;
     this.#markedEnd = recovered.logEndOffset;
     this.config = config;
     this.#producers = recovered.producers;
   }
 
-  /** Offset of the next record. */
   get logEndOffset(): number {
     return this.#logEndOffset;
   }
 
-  /** Behind the last batch that is marked (BatchWriter.isMarked); what was there before this opening may all be. */
+  /** End offset of the last marked batch (BatchWriter.isMarked). All recovered batches count as marked. */
   get markedEnd(): number {
     return this.#markedEnd;
   }
@@ -94,7 +87,7 @@ export class LogAppender {
     return this.#producers;
   }
 
-  /** What a snapshot would say now; undefined when there are no producers. */
+  /** Undefined if there are no producers. */
   get producerImage(): ProducerImage | undefined {
     const producers = this.#producers;
     if (producers === undefined || producers.size === 0) return undefined;
@@ -105,89 +98,83 @@ export class LogAppender {
     return this.#active;
   }
 
-  /** Nothing is appended or written to the segment any more. */
+  /** Whether the segment can receive no further appends or writes. */
   isClosed(segment: Segment): boolean {
-    return segment !== this.#active && !this.#committer.holds(segment);
+    return segment !== this.#active && !this.#flusher.holds(segment);
   }
 
-  /** Whether room ahead is kept for a log that nobody has appended to for a while. */
   hasIdleRoom(monotonicMs: number): boolean {
     const atMs = this.#active?.appendedAtMonotonicMs;
-    return atMs !== undefined && monotonicMs - atMs >= ROOM_IDLE_MS && this.#committer.hasRoom;
+    return atMs !== undefined && monotonicMs - atMs >= ROOM_IDLE_MS && this.#flusher.hasRoom;
   }
 
   async endIdleRoom(monotonicMs: number): Promise<void> {
-    if (this.hasIdleRoom(monotonicMs)) await this.#committer.endRoom();
+    if (this.hasIdleRoom(monotonicMs)) await this.#flusher.endRoom();
   }
 
-  /** Whether the active segment has taken appends for as long as it may. */
+  /** Whether the active segment is due to roll by age. */
   isAged(monotonicMs: number): boolean {
     const startMs = this.#active?.firstAppendMonotonicMs;
     return startMs !== undefined && monotonicMs - startMs >= rollAfterMs(this.config);
   }
 
   /**
-   * Closes the active segment if all of it is on disk, so that the next append makes a new file. Otherwise an append is
-   * under way, and the next one looks for itself whether it should roll.
+   * Closes the active segment. Returns false if an append is in flight; the next append then checks whether to roll.
    */
   async sealActive(): Promise<boolean> {
     const segment = this.#active;
     if (segment === undefined) return true;
-    const committer = this.#committer;
-    await committer.endRoom();
+    const flusher = this.#flusher;
+    await flusher.endRoom();
     if (this.#active !== segment || this.#sharing || this.#filling) return false;
-    if (segment.flushedBytes < segment.byteSize || !committer.leave(segment)) return false;
+    if (segment.flushedBytes < segment.byteSize || !flusher.leave(segment)) return false;
     this.#active = undefined;
     return true;
   }
 
   /**
-   * Appends one batch, unless its producer has appended it before. What `fill` throws is thrown, and nothing is appended.
+   * Appends one batch, unless it is a duplicate. If `fill` throws, nothing is appended.
    * @throws StorageError fenced-producer, sequence-gap, old-duplicate, invalid-transaction, busy
    */
   append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
-    assert(!this.#filling, 'an append does not append');
+    assert(!this.#filling, 'fill does not append recursively');
     const { producerId = -1 } = options;
     if (producerId < 0) return this.#append(options, fill, 0);
-    const repeated = this.#producersMade.judge(options);
-    if (repeated === undefined) {
+    const duplicate = this.#ensuredProducers.judge(options);
+    if (duplicate === undefined) {
       const append = this.#append(options, fill, 0);
-      this.#noteProducer(options, NO_CONTROL);
+      this.#updateProducer(options, NO_CONTROL);
       return append;
     }
-    const committer = this.#committer;
-    const group = committer.covering(repeated.baseOffset + repeated.recordCount);
-    return new RepeatedAppend(repeated, group, () => committer.flush());
+    const flusher = this.#flusher;
+    const group = flusher.covering(duplicate.baseOffset + duplicate.recordCount);
+    return new RepeatedAppend(duplicate, group, () => flusher.flush());
   }
 
-  /**
-   * Appends the control batch that ends a producer's transaction, or raises its epoch.
-   * @throws StorageError fenced-producer, fenced-coordinator, busy
-   */
+  /** Appends a transaction marker. @throws StorageError fenced-producer, fenced-coordinator, busy */
   endTransaction(end: TransactionEnd): Append {
-    assert(!this.#filling, 'an append does not append');
+    assert(!this.#filling, 'fill does not append recursively');
     const { producerId, producerEpoch, aborts, coordinatorEpoch } = end;
-    const producers = this.#producersMade;
+    const producers = this.#ensuredProducers;
     const firstOffset = producers.judgeEnd(end);
     const stableOffset = producers.firstOpenBeside(producerId) ?? this.#logEndOffset + 1;
     const record = { coordinatorEpoch, firstOffset, stableOffset };
     const value = controlValue(record);
     const options = { producerId, producerEpoch, transactional: true };
     const attributes = ATTRIBUTE_CONTROL | (aborts ? ATTRIBUTE_ABORTS : 0);
-    const nowMs = this.#parts.clock.now();
+    const nowMs = this.#store.clock.now();
     const fill = (writer: BatchWriter): void => {
       writer.startRecord(nowMs, value, -1, -1, 0);
       writer.endRecord(value, 0, value.length, null);
     };
     const append = this.#append(options, fill, attributes);
-    this.#noteProducer(options, { isControl: true, coordinatorEpoch });
-    // Of the batch just accepted.
+    this.#updateProducer(options, { isControl: true, coordinatorEpoch });
     this.#active!.index!.noteEnd(append.baseOffset, producerId, aborts, record);
     return append;
   }
 
-  get #producersMade(): ProducerStates {
-    this.#producers ??= new ProducerStates(this.#log.name, this.#parts.producers);
+  get #ensuredProducers(): ProducerStates {
+    this.#producers ??= new ProducerStates(this.#log.name, this.#store.producers);
     return this.#producers;
   }
 
@@ -197,15 +184,15 @@ export class LogAppender {
     controlAttributes: number,
   ): GroupedAppend {
     this.sealShared();
-    const roomBytes = Math.min(options.byteLengthHint ?? 0, BATCH_BYTES_MAX);
-    const writer = this.#beginBatch(roomBytes, options, controlAttributes);
+    const minBytes = Math.min(options.byteLengthHint ?? 0, BATCH_BYTES_MAX);
+    const writer = this.#beginBatch(minBytes, options, controlAttributes);
     this.#filling = true;
     try {
       fill(writer);
       writer.finish();
       assert(
         writer.recordCount === (options.recordCount ?? writer.recordCount),
-        'a batch has as many records as its options said',
+        'fill writes options.recordCount records',
       );
     } catch (error) {
       writer.chunk.open = false;
@@ -218,10 +205,10 @@ export class LogAppender {
     return new GroupedAppend(baseOffset, this.#accept(writer));
   }
 
-  /** The producer's batch is the one just accepted. */
-  #noteProducer(options: BatchOptions, control: ControlFields): void {
-    const writer = this.#writer!; // of that batch
-    // Judged before: they are there, and in range.
+  /** Updates producer state with the batch just accepted. */
+  #updateProducer(options: BatchOptions, control: ControlFields): void {
+    const writer = this.#writer!;
+    // The producer fields have been validated.
     const batch = {
       producerId: options.producerId!,
       epoch: options.producerEpoch!,
@@ -233,14 +220,14 @@ export class LogAppender {
       isControl: control.isControl,
       coordinatorEpoch: control.coordinatorEpoch,
     };
-    const segment = this.#active!; // with the batch just accepted
+    const segment = this.#active!;
     if (batch.isTransactional) segment.hasTransactions = true;
     this.#producers!.appended(batch, segment.index!.appendedAtMs);
   }
 
-  /** Adds exactly one record to the open shared batch. Its offset is where the log ended. */
+  /** Adds exactly one record to the open shared batch, at the log end offset. */
   join(fill: (writer: BatchWriter) => void): CommitGroup {
-    assert(!this.#filling, 'an append does not append');
+    assert(!this.#filling, 'fill does not append recursively');
     const writer = this.#sharing && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
     const { recordCount, byteLength, maxTimestampMs } = writer;
     this.#filling = true;
@@ -256,7 +243,7 @@ export class LogAppender {
       this.#filling = false;
     }
     this.#sharing = true;
-    const group = this.#committer.join();
+    const group = this.#flusher.join();
     this.#logEndOffset++;
     if (writer.byteLength >= SHARED_BATCH_BYTES_MAX || writer.recordCount >= SHARED_BATCH_RECORDS_MAX) {
       this.sealShared();
@@ -274,7 +261,6 @@ export class LogAppender {
     this.#accept(writer);
   }
 
-  /** These bytes are on disk. */
   flushed(ranges: readonly DirtyRange[]): void {
     let bytes = 0;
     for (const { chunk, end } of ranges) {
@@ -283,23 +269,23 @@ export class LogAppender {
       chunk.segment!.flushedBytes = chunk.filePosition + end; // set with the chunk's first finished batch
     }
     this.#unflushedBytes -= bytes;
-    this.#parts.counters.unflushedBytes -= bytes;
+    this.#store.counters.unflushedBytes -= bytes;
   }
 
-  /** Nothing of what waits for the disk will get there. */
+  /** Stops counting this log's unflushed bytes, which will never be flushed. */
   failed(): void {
-    this.#parts.counters.unflushedBytes -= this.#unflushedBytes;
+    this.#store.counters.unflushedBytes -= this.#unflushedBytes;
     this.#unflushedBytes = 0;
   }
 
-  /** The cache has forgotten a chunk: the writer must not keep its memory. */
+  /** Drops the writer's reference to an evicted chunk. */
   forget(chunk: Chunk): void {
     if (this.#writer?.chunk === chunk) this.#writer = undefined;
   }
 
-  #beginBatch(roomBytes: number, options: BatchOptions, controlAttributes: number): BatchWriter {
+  #beginBatch(minBytes: number, options: BatchOptions, controlAttributes: number): BatchWriter {
     const { tail, leaderEpoch } = this.#log;
-    const chunk = tail.withRoom(Math.max(roomBytes, BATCH_ROOM_BYTES));
+    const chunk = tail.withRoom(Math.max(minBytes, BATCH_ROOM_BYTES));
     chunk.open = true;
     this.#writer ??= this.#newWriter(chunk);
     this.#writer.begin(chunk, this.#logEndOffset, leaderEpoch, options, controlAttributes);
@@ -307,23 +293,23 @@ export class LogAppender {
   }
 
   #newWriter(chunk: Chunk): BatchWriter {
-    const writer: BatchWriter = new BatchWriter(chunk, (roomBytes) => {
-      const left = writer.chunk;
-      const next = this.#log.tail.next(roomBytes);
-      // Only now may it be evicted: the open batch is still being moved out of it.
-      left.open = false;
+    const writer: BatchWriter = new BatchWriter(chunk, (minBytes) => {
+      const previous = writer.chunk;
+      const next = this.#log.tail.next(minBytes);
+      // Unpin only after allocating, which may evict: the open batch has yet to be copied out.
+      previous.open = false;
       return next;
     });
     return writer;
   }
 
-  /** A finished batch becomes part of the log. */
+  /** Adds a finished batch to the log. */
   #accept(writer: BatchWriter): CommitGroup {
     const { byteLength, baseOffset, recordCount } = writer;
-    const { clock } = this.#parts;
-    const group = this.#committer.join();
+    const { clock } = this.#store;
+    const group = this.#flusher.join();
     if (group.batches === 0) {
-      // Looked at once for a group: its batches come in one tick, or while one flush is under way.
+      // Read the clocks once per group. Its batches arrive within one tick or one flush.
       this.#nowMs = clock.now();
       this.#monotonicMs = clock.monotonic();
     }
@@ -353,10 +339,10 @@ export class LogAppender {
     this.#logEndOffset = segment.endOffset;
     if (writer.isMarked) this.#markedEnd = segment.endOffset;
     this.#unflushedBytes += byteLength;
-    const { counters } = this.#parts;
+    const { counters } = this.#store;
     counters.unflushedBytes += byteLength;
     counters.appendedBytes += byteLength;
-    this.#parts.disk.appended(byteLength);
+    this.#store.disk.appended(byteLength);
     counters.appendedRecords += recordCount;
     group.batches++;
     group.records += recordCount;
@@ -369,7 +355,7 @@ export class LogAppender {
     const { segmentBytes, indexBytesMax } = this.config;
     return (
       segment.byteSize + byteLength > segmentBytes ||
-      segment.index!.byteLength >= indexBytesMax || // as above
+      segment.index!.byteLength >= indexBytesMax ||
       this.isAged(monotonicMs)
     );
   }
@@ -377,7 +363,7 @@ export class LogAppender {
   #roll(baseOffset: number): Segment {
     const { directory, leaderEpoch, segments } = this.#log;
     const segment = new Segment(directory, leaderEpoch, baseOffset);
-    segment.index = new SegmentIndex(this.#parts.indexIntervalBytes, 0);
+    segment.index = new SegmentIndex(this.#store.indexIntervalBytes, 0);
     segments.push(segment);
     this.#active = segment;
     return segment;

@@ -1,11 +1,11 @@
-// Work that nobody waits for but the closing of a log: small files and index rows on their way. Not finishing it is
-// no loss, since each is made anew when it is missing; a failure is reported here and nowhere else.
+// Tracks metadata and index writes that only close() waits for. Failures are just logged, since the data can be
+// rebuilt.
 import type { Log } from '../base/environment.ts';
 
 export class BackgroundWork {
   readonly #name: string;
   readonly #log: Log;
-  /** Only while there is any: thousands of logs have none. */
+  /** Allocated only while work is in flight. */
   #running: Set<Promise<void>> | undefined;
 
   constructor(name: string, log: Log) {
@@ -13,9 +13,11 @@ export class BackgroundWork {
     this.#log = log;
   }
 
-  add(doing: string, work: Promise<void>): void {
+  add(operation: string, work: Promise<void>): void {
     const tracked = work
-      .catch((error: unknown) => this.#log.warn('log.background-failed', { log: this.#name, doing, error }))
+      .catch((error: unknown) =>
+        this.#log.warn('log.background-failed', { log: this.#name, doing: operation, error }),
+      )
       .finally(() => {
         this.#running?.delete(tracked);
         if (this.#running?.size === 0) this.#running = undefined;

@@ -1,4 +1,4 @@
-// A log as its compaction sees it.
+// The log operations that compaction needs.
 
 import type { LogConfig } from '../log-config.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -6,16 +6,16 @@ import type { LogBody } from './log-context.ts';
 
 export interface CompactedLog extends LogBody {
   config(): LogConfig;
-  /** Whether it is open and whole: nothing is written for the sake of one that is not. */
+  /** Whether the log is open and has not failed. */
   isWritable(): boolean;
-  /** All below is on disk, seen by readers, and of no transaction that is open. */
+  /** Records below this offset are flushed, visible and outside any open transaction. */
   stableOffset(): number;
-  /** Whether nothing is appended or written to the segment any more. */
+  /** Whether the segment can receive no further appends or writes. */
   isClosed(segment: Segment): boolean;
-  /** Whether a producer's newest batch, or the end of its last transaction, stands at this offset: what it may do next hangs on them. */
+  /** Whether this is the producer's last batch or marker, which recovery needs to rebuild its state. */
   isNewestOf(producerId: number, baseOffset: number): boolean;
-  /** Batches move within the files of these segments: no checkpoint may tell of positions there. Durable when it resolves. */
+  /** Durably invalidates any checkpoint that refers to byte positions in these segments. */
   batchesMove(segmentBases: readonly number[], newestBase: number): Promise<void>;
-  /** Runs what changes the list of segments together with the files under it, alone. */
+  /** Runs `change` with exclusive access to the segment list and its files. */
   exclusively<Result>(change: () => Promise<Result>): Promise<Result>;
 }

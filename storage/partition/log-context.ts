@@ -1,4 +1,4 @@
-// What a log is opened with, and what its parts have in common: each is given that and what it needs besides.
+// The options and shared context of a partition log.
 
 import type { RecordRange } from '../base/log-types.ts';
 import type { PartitionTail } from '../cache/tail-cache.ts';
@@ -37,7 +37,6 @@ export interface LogBody {
   /** For messages: `topic-3`. */
   readonly name: string;
   readonly directory: string;
-  /** Of this opening. */
   readonly leaderEpoch: number;
   readonly segments: SegmentList;
   readonly tail: PartitionTail;

@@ -1,9 +1,6 @@
-// Gives up what a log need not keep: moves its start, by retention and on demand, and removes the files that lie wholly
-// below it. The start moves in memory at once, then durably in the manifest, and only then do files go, oldest first:
-// whatever a crash leaves of them is removed at the next opening, since the manifest says where the log begins, and a
-// log without any file takes its end from there.
-//
-// Only closed segments go: neither the one that appends go to, nor one that the committer still writes to.
+// Advances the log start offset for retention and DeleteRecords, and deletes the closed segments below it. The order
+// is: memory, then the manifest (durably), then the files, oldest first. After a crash, recovery uses the manifest to
+// delete the remaining files, and to find the end offset of a log without segments.
 import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
 import type { LogConfig } from '../log-config.ts';
 import {
@@ -22,25 +19,25 @@ import type { LogBody } from './log-context.ts';
 import type { LogFiles } from './metadata-files.ts';
 
 export class LogTrimmer {
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #log: LogBody;
   readonly #appender: LogAppender;
-  readonly #smallFiles: LogFiles;
+  readonly #metadata: LogFiles;
   #startOffset: number;
-  /** Changes of the list and of the files under it, one after the other. Never rejects. */
+  /** Tail of the queue of exclusive operations. Never rejects. */
   #changing: Promise<unknown> = Promise.resolve();
 
   constructor(
-    parts: StoreParts,
+    store: StoreParts,
     log: LogBody,
     appender: LogAppender,
-    smallFiles: LogFiles,
+    metadata: LogFiles,
     startOffset: number,
   ) {
-    this.#parts = parts;
+    this.#store = store;
     this.#log = log;
     this.#appender = appender;
-    this.#smallFiles = smallFiles;
+    this.#metadata = metadata;
     this.#startOffset = startOffset;
   }
 
@@ -49,11 +46,10 @@ export class LogTrimmer {
   }
 
   /**
-   * Moves the start to `beforeOffset`, unless it is there already or above. Durable, and files removed, when it
-   * resolves. Where producers have appended what is not on disk yet, that takes the flush of it: what is known of them is
-   * kept first, and may not be ahead of the log.
-   * @throws StorageError offset-out-of-range above the high watermark; io, disk-full, sticky (the flush failed): the start
-   *   has moved, but a crash may take that back; closed: the log closed, or failed, before its turn came
+   * Durably advances the log start offset. May wait for a flush, because the producer snapshot is written first and
+   * must not be ahead of the log.
+   * @throws StorageError offset-out-of-range, closed; after io, disk-full or sticky, the offset has advanced in memory
+   * only
    */
   async deleteRecords(beforeOffset: number): Promise<number> {
     const { name } = this.#log;
@@ -61,41 +57,40 @@ export class LogTrimmer {
     if (beforeOffset > highWatermark || beforeOffset < 0) {
       throw new StorageError(
         'offset-out-of-range',
-        `${name}: records below ${beforeOffset} cannot be deleted, the high watermark is ${highWatermark}`,
+        `${name}: cannot delete records before offset ${beforeOffset}; it must be between 0 and the high watermark ${highWatermark}`,
       );
     }
     this.#moveTo(beforeOffset);
-    await this.exclusively(() => this.#settleStart());
-    if (this.#smallFiles.startOffset < beforeOffset) {
-      throw new StorageError('closed', `${name} closed before the start could be moved durably`);
+    await this.exclusively(() => this.#persistStart());
+    if (this.#metadata.startOffset < beforeOffset) {
+      throw new StorageError('closed', `${name} was closed before the new log start offset was persisted`);
     }
     return this.#startOffset;
   }
 
-  /** Whether {@link maintain} has anything to do, or to look up. */
+  /** Whether {@link maintain} may have work to do. */
   isDue(): boolean {
-    const now = momentOf(this.#parts.clock);
+    const now = momentOf(this.#store.clock);
     const { segments } = this.#log;
-    if (this.#isRollDue(now) || this.#smallFiles.isStartBehind) return true;
+    if (this.#isRollDue(now) || this.#metadata.isStartBehind) return true;
     if (this.#appender.hasIdleRoom(now.monotonicMs)) return true;
     const oldest = segments.at(0);
     if (oldest === undefined || !this.#isClosed(oldest)) return false;
-    return oldest.endOffset <= this.#startOffset || this.#mayRetire(oldest, now);
+    return oldest.endOffset <= this.#startOffset || this.#mayDelete(oldest, now);
   }
 
-  /** Rolls by age, and lets go of what retention does not ask for. */
+  /** Rolls by age and applies retention. */
   async maintain(): Promise<void> {
-    const now = momentOf(this.#parts.clock);
+    const now = momentOf(this.#store.clock);
     if (!this.#log.state.isTrimmable) return;
     if (this.#isRollDue(now)) await this.#appender.sealActive();
     else await this.#appender.endIdleRoom(now.monotonicMs);
     if (this.#appender.config.deletes) this.#moveTo(await this.#startAfterRetention(now));
-    await this.exclusively(() => this.#settleStart());
+    await this.exclusively(() => this.#persistStart());
   }
 
   /**
-   * Runs what changes the list of segments together with the files under it, alone. It should be short, for whoever
-   * deletes records waits for it.
+   * Runs `change` with exclusive access to the segment list and its files. Keep it short: DeleteRecords waits for it.
    */
   exclusively<Result>(change: () => Promise<Result>): Promise<Result> {
     const changing = this.#changing.then(change);
@@ -103,7 +98,6 @@ export class LogTrimmer {
     return changing;
   }
 
-  /** Resolves when nothing is under way. */
   async settled(): Promise<void> {
     await this.#changing;
   }
@@ -114,72 +108,72 @@ export class LogTrimmer {
     this.#log.partition.onStartMoved?.();
   }
 
-  /** What has moved in memory gets to the disk, and what it covers goes. */
-  async #settleStart(): Promise<void> {
+  /** Persists the log start offset, then deletes the segments below it. */
+  async #persistStart(): Promise<void> {
     if (!this.#log.state.isTrimmable) return;
-    // It may move on meanwhile, and that is not on the disk yet.
+    // Capture the offset, since a later advance would not be durable yet.
     const startOffset = this.#startOffset;
     try {
       await this.#writeStart(startOffset);
-      await this.#removeCovered(startOffset, false);
+      await this.#removeBelow(startOffset, false);
     } catch (error) {
-      throw storageErrorOf(error, `moving the start of ${this.#log.name}`);
+      throw storageErrorOf(error, `advancing the log start offset of ${this.#log.name}`);
     }
   }
 
   async #writeStart(startOffset: number): Promise<void> {
     try {
-      await this.#smallFiles.startMoved();
+      await this.#metadata.startMoved();
     } catch (error) {
       if (storageErrorOf(error, 'writing the manifest').code !== 'disk-full') throw error;
-      // No room for the few bytes that say so. Segments that go durably one by one, oldest first, say it as well.
-      await this.#removeCovered(startOffset, true);
-      await this.#smallFiles.startMoved();
+      // No space for the manifest. Deleting segments durably, oldest first, also records the new start.
+      await this.#removeBelow(startOffset, true);
+      await this.#metadata.startMoved();
     }
   }
 
-  async #removeCovered(startOffset: number, oneByOne: boolean): Promise<void> {
+  async #removeBelow(startOffset: number, oneByOne: boolean): Promise<void> {
     const { segments, directory } = this.#log;
     const { newest } = segments;
     if (!oneByOne && newest !== undefined && newest.endOffset <= startOffset) {
       await this.#appender.sealActive();
     }
-    const covered: Segment[] = [];
+    const obsolete: Segment[] = [];
     for (const segment of segments) {
       if (segment.endOffset > startOffset || !this.#isClosed(segment)) break;
-      // Without a manifest the newest file alone knows where the log ends.
+      // Until the manifest is written, only the newest file records the log end offset.
       if (oneByOne && segment === newest) break;
-      covered.push(segment);
+      obsolete.push(segment);
     }
-    if (covered.length === 0) return;
-    segments.replace(covered, []);
+    if (obsolete.length === 0) return;
+    segments.replace(obsolete, []);
     this.#log.tail.forgetGone();
-    const { completion, background } = this.#log;
+    const { completion: indexBuilder, background } = this.#log;
     const baseOffset = segments.at(0)?.baseOffset ?? startOffset;
-    background.add('dropping index entries', completion.forgetBelow(covered, baseOffset));
-    for (const segment of covered) {
+    background.add('dropping index entries', indexBuilder.forgetBelow(obsolete, baseOffset));
+    for (const segment of obsolete) {
       await this.#remove(segment);
-      if (oneByOne) await this.#parts.fileSystem.syncDirectory(directory);
+      if (oneByOne) await this.#store.fileSystem.syncDirectory(directory);
     }
   }
 
   async #remove(segment: Segment): Promise<void> {
     const { name } = this.#log;
-    const { files, fileSystem, log } = this.#parts;
+    const { files, fileSystem, log } = this.#store;
     files.drop(segment.path);
     try {
       await fileSystem.unlink(segment.path);
-      // Whoever still looked for it may have opened it meanwhile, and what is open takes room.
+      // A reader may have reopened the file meanwhile, which would keep its disk space in use.
       files.drop(segment.path);
     } catch (error) {
-      // Readers do not see it any more, and the next opening removes it.
+      // The segment is already invisible to readers, and recovery removes the file.
       if (errorCodeOf(error) !== 'ENOENT') {
         log.warn('log.segment-not-removed', { log: name, path: segment.path, error });
       }
     }
   }
 
-  /** By age; or all of a quiet log is older than retention asks for, and it only keeps what is closed. */
+  /** An idle segment also rolls once it is past retention, because only closed segments can be deleted. */
   #isRollDue({ monotonicMs }: Moment): boolean {
     if (this.#appender.isAged(monotonicMs)) return true;
     const { active, config } = this.#appender;
@@ -187,8 +181,8 @@ export class LogTrimmer {
     return config.deletes && appendedAtMs !== undefined && monotonicMs - appendedAtMs > config.retentionMs;
   }
 
-  /** Whether a look at the oldest segment may end with its going. */
-  #mayRetire(oldest: Segment, now: Moment): boolean {
+  /** Whether the oldest segment may be eligible for deletion. */
+  #mayDelete(oldest: Segment, now: Moment): boolean {
     const { segments } = this.#log;
     const { config } = this.#appender;
     if (!config.deletes) return false;
@@ -200,7 +194,7 @@ export class LogTrimmer {
     return times === undefined || isExpired(agedOf(oldest, times), now, config);
   }
 
-  /** Where the log may begin: behind the oldest segments that are too old, or too much; whichever are more. */
+  /** Returns the log start offset that satisfies both size and time retention. */
   async #startAfterRetention(now: Moment): Promise<number> {
     const { segments } = this.#log;
     const { config } = this.#appender;
@@ -226,26 +220,26 @@ export class LogTrimmer {
   }
 
   async #isExpired(segment: Segment, now: Moment, config: LogConfig): Promise<boolean> {
-    const { completion, background } = this.#log;
-    const times = (await completion.knownTimes(segment)) ?? (await this.#timesByFile(segment, now, config));
+    const { completion: indexBuilder, background } = this.#log;
+    const times = (await indexBuilder.knownTimes(segment)) ?? (await this.#timesByFile(segment, now, config));
     const aged = agedOf(segment, times);
     if (isExpired(aged, now, config)) return true;
     if (isAppendedInFuture(aged, now)) {
-      const changing = completion.changeTimes(segment, { ...times, appendedAtMs: now.wallMs });
+      const changing = indexBuilder.changeTimes(segment, { ...times, appendedAtMs: now.wallMs });
       background.add('storing times', changing);
     }
     return false;
   }
 
-  /** Nobody knows its timestamps yet. No record is younger than the file: one that is old enough need not be read. */
+  /** Times of an unindexed segment. Skips the scan if the file's mtime already shows that it has expired. */
   async #timesByFile(segment: Segment, now: Moment, config: LogConfig): Promise<SegmentTimes> {
-    const { mtimeMs } = await this.#parts.fileSystem.stat(segment.path);
+    const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
     const byFile = { firstTimestampMs: -1, maxTimestampMs: -1, appendedAtMs: Math.min(mtimeMs, now.wallMs) };
     if (isExpired(agedOf(segment, byFile), now, config)) return byFile;
     try {
       return (await this.#log.completion.timesOf(segment)) ?? byFile;
     } catch (error) {
-      // Damage must not keep a segment for ever.
+      // A corrupt segment must still expire.
       if (error instanceof StorageError && error.code === 'corrupt') return byFile;
       throw error;
     }

@@ -1,91 +1,90 @@
-// Whether a log is open, and whether it takes appends: refusals, and what makes a log refuse for good.
+// The lifecycle and failure state of a log, and the checks that depend on it.
 import { StorageError } from '../errors.ts';
 import { UNFLUSHED_BYTES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 
 export class LogState {
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #name: string;
   readonly #leaderEpoch: number;
   readonly #isInternal: boolean;
-  #life: 'open' | 'closed' | 'deleted' = 'open';
+  #status: 'open' | 'closed' | 'deleted' = 'open';
   #failed: StorageError | undefined;
-  /** Where readers met damage. Made for the first. */
-  #damaged: Map<Segment, StorageError> | undefined;
+  /** Segments in which readers found corruption. */
+  #corruptSegments: Map<Segment, StorageError> | undefined;
 
-  /** @param corrupt what recovery found */
+  /** @param corrupt corruption found by recovery */
   constructor(
-    parts: StoreParts,
+    store: StoreParts,
     name: string,
     options: { readonly leaderEpoch: number; readonly internal?: boolean },
     corrupt: StorageError | undefined,
   ) {
-    this.#parts = parts;
+    this.#store = store;
     this.#name = name;
     this.#leaderEpoch = options.leaderEpoch;
     this.#isInternal = options.internal ?? false;
     this.#failed = corrupt;
   }
 
-  /** Appends are refused, reads go on. */
+  /** A failed log rejects appends but still serves reads. */
   get failed(): StorageError | undefined {
-    return this.#failed ?? this.#damage();
+    return this.#failed ?? this.#corruption();
   }
 
-  /** Appends come back when all that is damaged has gone, by retention or because somebody deleted the records. */
-  #damage(): StorageError | undefined {
-    // Asked at every append; a private getter would cost 10 ns more.
-    if (this.#damaged === undefined) return undefined;
-    for (const [segment, error] of this.#damaged) {
+  /** Appends resume once all corrupt segments have been deleted. */
+  #corruption(): StorageError | undefined {
+    // Called on every append. A private getter would cost 10 ns more.
+    if (this.#corruptSegments === undefined) return undefined;
+    for (const [segment, error] of this.#corruptSegments) {
       if (!segment.gone) return error;
-      this.#damaged.delete(segment);
+      this.#corruptSegments.delete(segment);
     }
     return undefined;
   }
 
   get isOpen(): boolean {
-    return this.#life === 'open';
+    return this.#status === 'open';
   }
 
-  /** Nothing is written for the sake of a log that has failed. */
   get isWritable(): boolean {
-    return this.#life === 'open' && this.failed === undefined;
+    return this.#status === 'open' && this.failed === undefined;
   }
 
-  /** Whether its start may move: damage that readers met is no reason to keep it. */
+  /** Whether the log start offset may advance. Corruption found by readers does not prevent this. */
   get isTrimmable(): boolean {
-    return this.#life === 'open' && this.#failed === undefined;
+    return this.#status === 'open' && this.#failed === undefined;
   }
 
   closed(): void {
-    this.#life = 'closed';
+    this.#status = 'closed';
   }
 
   deleted(): void {
-    this.#life = 'deleted';
+    this.#status = 'deleted';
   }
 
-  /** A write or a flush has failed, or hangs. */
+  /** Called when a write or flush fails or times out. */
   commitFailed(error: StorageError, flushedOffset: number): void {
-    const message = `${this.#name} takes no appends until it is reopened: ${error.message}`;
+    const message = `${this.#name} is read-only until it is reopened: ${error.message}`;
     this.#failed = new StorageError('sticky', message, error);
-    this.#parts.log.error('log.failed', { log: this.#name, flushedOffset, error });
+    this.#store.log.error('log.failed', { log: this.#name, flushedOffset, error });
   }
 
-  /** A read has met damage. @param tellFailed called when the log takes no appends because of it */
-  foundCorrupt(error: StorageError, segment: Segment, tellFailed: (() => void) | undefined): void {
-    this.#parts.log.error('log.damaged', { log: this.#name, error });
-    const isKnown = this.failed !== undefined;
-    this.#damaged ??= new Map();
-    this.#damaged.set(segment, error);
-    if (!isKnown) tellFailed?.();
+  /** @param onFailed called unless the log had already failed */
+  foundCorrupt(error: StorageError, segment: Segment, onFailed: (() => void) | undefined): void {
+    this.#store.log.error('log.damaged', { log: this.#name, error });
+    const hadFailed = this.failed !== undefined;
+    this.#corruptSegments ??= new Map();
+    this.#corruptSegments.set(segment, error);
+    if (!hadFailed) onFailed?.();
   }
 
   /** @throws StorageError closed, deleted */
   refuseUnlessOpen(): void {
-    if (this.#life === 'open') return;
-    throw new StorageError(this.#life, `${this.#name} is ${this.#life}`);
+    if (this.#status === 'open') return;
+    throw new StorageError(this.#status, `${this.#name} is ${this.#status}`);
   }
 
   /** @throws StorageError closed, deleted, sticky, corrupt */
@@ -95,13 +94,13 @@ export class LogState {
     if (failed !== undefined) throw failed;
   }
 
-  /** @throws StorageError closed, deleted; sticky, corrupt: what an opening found */
+  /** @throws StorageError closed, deleted, sticky, corrupt (if found by recovery) */
   refuseUnlessTrimmable(): void {
     this.refuseUnlessOpen();
     if (this.#failed !== undefined) throw this.#failed;
   }
 
-  /** @throws StorageError as above; fenced-epoch, unknown-epoch, disk-full, busy */
+  /** @throws StorageError closed, deleted, sticky, corrupt, fenced-epoch, unknown-epoch, disk-full, busy */
   refuseAppends(callersEpoch: number | undefined): void {
     this.refuseUnlessWritable();
     if (callersEpoch !== undefined && callersEpoch !== this.#leaderEpoch) {
@@ -111,9 +110,12 @@ export class LogState {
         `${this.#name} has leader epoch ${this.#leaderEpoch}, not ${callersEpoch}`,
       );
     }
-    this.#parts.disk.refuseAppends(this.#isInternal);
-    if (this.#parts.counters.unflushedBytes > UNFLUSHED_BYTES_MAX) {
-      throw new StorageError('busy', `${UNFLUSHED_BYTES_MAX} bytes wait for the disk`);
+    this.#store.disk.refuseAppends(this.#isInternal);
+    if (this.#store.counters.unflushedBytes > UNFLUSHED_BYTES_MAX) {
+      throw new StorageError(
+        'busy',
+        `more than ${UNFLUSHED_BYTES_MAX} bytes are waiting to be flushed; retry later`,
+      );
     }
   }
 }

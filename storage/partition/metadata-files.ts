@@ -1,9 +1,6 @@
-// Writes the small files beside a log's segments when it is their time: the manifest on open and close and when the
-// log's start moves, checkpoints as the log grows, leader epochs when one begins. What says the same as before is not
-// written again, so that a log which is only read, or not used at all, costs nothing to close.
-//
-// Each is written aside under one name, so there is one writer at a time: who lets go of a log waits for what is under
-// way (`BackgroundWork`), and nothing begins after that, however late its turn comes.
+// Writes a log's manifest, checkpoint, producer snapshot and leader epochs. Unchanged files are skipped, so an idle log
+// closes without I/O. Each file has a fixed temporary name and so allows one writer at a time: releasing a log waits
+// for writes in flight and cancels queued ones.
 
 import { StorageError } from '../errors.ts';
 import {
@@ -21,117 +18,114 @@ import type { SegmentList } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 import type { BackgroundWork } from './background-work.ts';
 
-/** What the log would have written now. */
+/** Supplies the log's current state. */
 export interface FilesNow {
   manifest(): Manifest;
   /** Undefined when there are no producers. */
   producers(): ProducerImage | undefined;
-  /** Resolves when all that was appended is on disk, or with why it never will be. */
   flush(): Promise<StorageError | undefined>;
 }
 
-/** A checkpoint, and the producers of the same moment or later. */
+/** A checkpoint with a producer snapshot taken at the same time or later. */
 interface DueCheckpoint {
   readonly checkpoint: RecoveryCheckpoint;
   readonly producers: ProducerImage | undefined;
 }
 
 export class LogFiles {
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #directory: string;
   readonly #background: BackgroundWork;
-  readonly #now: FilesNow;
-  /** What is on disk, as far as known, and whether it is there for good. */
+  readonly #source: FilesNow;
+  /** The last manifest read or written. */
   #manifest: Manifest | undefined;
   #manifestDurable = false;
   #manifestWriting: Promise<unknown> | undefined;
   #checkpointAtEnd: boolean;
   /** Flushed since the last checkpoint. */
-  #uncheckedBytes = 0;
+  #bytesSinceCheckpoint = 0;
   #flushedOffset: number;
-  /** What is known of producers below it is on disk beside the files that say so: the manifest's start goes no further. */
-  #keptOffset: number;
+  /** Producer state below this offset is persisted. The manifest's log start offset must not exceed it. */
+  #startOffsetLimit: number;
   #hasSegment = false;
-  /** A checkpoint is due with the next flush: a segment has begun, or the last one left much to read. */
+  /** Forces a checkpoint at the next flush, for example after a roll or a producer state rebuild. */
   #checkpointDue: boolean;
-  #waiting: DueCheckpoint | undefined;
+  #pending: DueCheckpoint | undefined;
   #checkpointing = false;
   #checkpointWriting: Promise<unknown> | undefined;
-  /** Where the newest snapshot that was written ends; they are written one after the other. */
+  /** End offset of the last snapshot written. */
   #snapshotEndOffset = 0;
   #snapshotWriting: Promise<unknown> = Promise.resolve();
   #closing = false;
 
   constructor(
-    parts: StoreParts,
+    store: StoreParts,
     directory: string,
     background: BackgroundWork,
     recovered: RecoveredLog,
-    now: FilesNow,
+    source: FilesNow,
   ) {
-    this.#parts = parts;
+    this.#store = store;
     this.#directory = directory;
     this.#background = background;
-    this.#now = now;
+    this.#source = source;
     this.#manifest = recovered.manifest;
     this.#checkpointAtEnd = recovered.checkpointAtEnd && !recovered.producersRebuilt;
     this.#checkpointDue = recovered.producersRebuilt;
     this.#flushedOffset = recovered.logEndOffset;
-    this.#keptOffset = recovered.logStartOffset;
+    this.#startOffsetLimit = recovered.logStartOffset;
   }
 
-  /** The log is open. */
   opened(): void {
-    // It is not under way before its turn comes: who closes or deletes the log does not wait for that.
-    void this.#parts.smallWrites.pass(async () => {
+    // Track the write only once it starts, so that close and delete do not wait for the queue.
+    void this.#store.smallWrites.pass(async () => {
       if (this.#closing) return;
       const writing = this.#writeManifest('durable');
       this.#background.add('writing the manifest', writing);
-      await writing.catch(() => undefined); // told by whoever has it in the background
+      await writing.catch(() => undefined); // logged by BackgroundWork
     });
   }
 
-  /** Whether the log's start has moved and the manifest does not say so. */
+  /** Whether the manifest lags the in-memory log start offset. */
   get isStartBehind(): boolean {
-    return this.startOffset < this.#now.manifest().logStartOffset;
+    return this.startOffset < this.#source.manifest().logStartOffset;
   }
 
-  /** The log's start as the manifest has it. */
+  /** The log start offset in the manifest. */
   get startOffset(): number {
     return this.#manifest?.logStartOffset ?? 0;
   }
 
-  /** The log's start has moved, or had before: durable when it resolves. @throws StorageError io, disk-full, sticky */
+  /** Makes the log start offset durable. @throws StorageError io, disk-full, sticky */
   async startMoved(): Promise<void> {
-    const { logStartOffset } = this.#now.manifest();
-    // First: once the manifest says so, an opening looks at nothing below the start. It may move on meanwhile.
-    await this.#keepProducers(logStartOffset);
-    this.#keptOffset = Math.max(this.#keptOffset, logStartOffset);
-    const isKnown = this.#manifestDurable && this.startOffset >= logStartOffset;
-    if (!isKnown) await this.#writeManifest('durable');
+    const { logStartOffset } = this.#source.manifest();
+    // Snapshot first: once the manifest is written, recovery ignores everything below its start offset.
+    await this.#snapshotProducers(logStartOffset);
+    this.#startOffsetLimit = Math.max(this.#startOffsetLimit, logStartOffset);
+    const isDurable = this.#manifestDurable && this.startOffset >= logStartOffset;
+    if (!isDurable) await this.#writeManifest('durable');
   }
 
-  /** A segment has got its file; one that the file system was long in making may have lost its log by then. */
+  /** May be called after the log was released, if file creation was slow. */
   segmentCreated(segments: SegmentList): void {
     if (this.#closing) return;
     if (this.#hasSegment) this.#checkpointDue = true;
     this.#hasSegment = true;
     const starts = epochStarts(segments);
     if (starts.at(-1)?.[1] !== segments.newest?.baseOffset) return;
-    const writing = writeLeaderEpochs(this.#parts.fileSystem, this.#directory, starts);
+    const writing = writeLeaderEpochs(this.#store.fileSystem, this.#directory, starts);
     this.#background.add('writing leader epochs', writing);
   }
 
-  /** So many bytes more are on disk, up to `checkpoint`. */
   flushed(bytes: number, checkpoint: RecoveryCheckpoint): void {
     this.#checkpointAtEnd = false;
-    this.#uncheckedBytes += bytes;
+    this.#bytesSinceCheckpoint += bytes;
     this.#flushedOffset = checkpoint.logEndOffset;
-    if (this.#uncheckedBytes >= this.#parts.checkpointBytes) this.#checkpointDue = true;
+    if (this.#bytesSinceCheckpoint >= this.#store.checkpointBytes) this.#checkpointDue = true;
     this.#writeIfDue(checkpoint);
   }
 
-  /** The newest segment has closed and has no successor: as long as the log is quiet, an opening has nothing to scan. */
+  /** Checkpoints a segment that closed without a successor, so that an idle log needs no recovery scan. */
   sealed(checkpoint: RecoveryCheckpoint): void {
     if (this.#closing) return;
     this.#checkpointDue = true;
@@ -140,75 +134,68 @@ export class LogFiles {
 
   #writeIfDue(checkpoint: RecoveryCheckpoint): void {
     if (this.#checkpointing) return;
-    if (this.#waiting === undefined && this.#checkpointDue) {
-      this.#waiting = { checkpoint, producers: this.#now.producers() };
+    if (this.#pending === undefined && this.#checkpointDue) {
+      this.#pending = { checkpoint, producers: this.#source.producers() };
       this.#checkpointDue = false;
-      this.#uncheckedBytes = 0;
+      this.#bytesSinceCheckpoint = 0;
     }
-    if (this.#waiting === undefined) return;
-    // What a snapshot speaks of is on disk before it is: that may take the next flush.
-    if ((this.#waiting.producers?.logEndOffset ?? 0) > this.#flushedOffset) return;
-    const writing = this.#whileCheckpointing(this.#writeCheckpoint(this.#waiting, 'durable'));
-    this.#waiting = undefined;
+    if (this.#pending === undefined) return;
+    // A snapshot must not reach the disk before the batches it covers, so wait for the next flush.
+    if ((this.#pending.producers?.logEndOffset ?? 0) > this.#flushedOffset) return;
+    const writing = this.#whileCheckpointing(this.#writeCheckpoint(this.#pending, 'durable'));
+    this.#pending = undefined;
     this.#background.add('writing a checkpoint', writing);
   }
 
-  /**
-   * Batches of these segments are about to move within their files. A checkpoint that names one of them makes way for one
-   * of the newest file that tells nothing of positions. Durable when it resolves.
-   */
+  /** Before these segments are rewritten, durably moves any checkpoint in them to the start of the newest segment. */
   async batchesMove(segmentBases: readonly number[], newestBase: number): Promise<void> {
     while (this.#checkpointing) await this.#checkpointWriting;
-    if (this.#waiting !== undefined && segmentBases.includes(this.#waiting.checkpoint.segmentBase)) {
-      this.#waiting = undefined;
+    if (this.#pending !== undefined && segmentBases.includes(this.#pending.checkpoint.segmentBase)) {
+      this.#pending = undefined;
       this.#checkpointDue = true;
     }
-    await this.#whileCheckpointing(this.#forgetPositions(segmentBases, newestBase));
+    await this.#whileCheckpointing(this.#resetCheckpoint(segmentBases, newestBase));
   }
 
-  async #forgetPositions(segmentBases: readonly number[], newestBase: number): Promise<void> {
-    const { fileSystem } = this.#parts;
-    const known = await readCheckpoint(fileSystem, this.#directory);
-    if (known === undefined || !segmentBases.includes(known.segmentBase)) return;
+  async #resetCheckpoint(segmentBases: readonly number[], newestBase: number): Promise<void> {
+    const { fileSystem } = this.#store;
+    const stored = await readCheckpoint(fileSystem, this.#directory);
+    if (stored === undefined || !segmentBases.includes(stored.segmentBase)) return;
     this.#checkpointAtEnd = false;
     const checkpoint = { segmentBase: newestBase, bytePosition: 0, logEndOffset: newestBase };
-    // What is open now may have been ended by what is not on disk: what the file says stays.
-    const { stableOffset } = known;
+    // Keep the stored stable offset: the current one may depend on unflushed markers.
+    const { stableOffset } = stored;
     const content = {
       ...checkpoint,
-      producers: this.#now.producers() !== undefined,
+      producers: this.#source.producers() !== undefined,
       ...(stableOffset === undefined ? {} : { stableOffset }),
     };
     await writeCheckpoint(fileSystem, this.#directory, content, 'durable');
   }
 
-  /**
-   * The log is let go of: what waits for its turn to be written is not. The directory is its successor's from now on, or
-   * gone.
-   */
+  /** Cancels queued writes. The directory may be deleted or reopened from now on. */
   abandon(): void {
     this.#closing = true;
   }
 
   /**
-   * The log closes whole: after it nothing is left to scan. Nothing else of this log is under way. Thousands close at
-   * once when the store does, and what they lose if the power fails in this moment is a scan.
+   * Writes the final checkpoint and manifest, with minimal syncing: thousands of logs close at once, and a power
+   * failure at this point costs only a recovery scan.
    */
   async close(checkpoint: RecoveryCheckpoint | undefined): Promise<void> {
     this.#closing = true;
     await this.#background.settled();
-    const { logStartOffset } = this.#now.manifest();
-    if (logStartOffset > this.#keptOffset) await this.#keepProducers(logStartOffset);
+    const { logStartOffset } = this.#source.manifest();
+    if (logStartOffset > this.#startOffsetLimit) await this.#snapshotProducers(logStartOffset);
     if (!this.#checkpointAtEnd) {
-      const producers = this.#now.producers();
+      const producers = this.#source.producers();
       if (checkpoint !== undefined) await this.#writeCheckpoint({ checkpoint, producers }, 'helpful');
       else if (producers !== undefined) await this.#writeSnapshot(producers, 'helpful');
     }
-    this.#keptOffset = logStartOffset;
+    this.#startOffsetLimit = logStartOffset;
     await this.#writeManifest('whole');
   }
 
-  /** One is written at a time. */
   #whileCheckpointing(writing: Promise<void>): Promise<void> {
     this.#checkpointing = true;
     const written = writing.finally(() => {
@@ -225,17 +212,18 @@ export class LogFiles {
       producers: producers !== undefined,
       ...(producers === undefined ? {} : { stableOffset: producers.stableOffset }),
     };
-    await writeCheckpoint(this.#parts.fileSystem, this.#directory, content, durability);
+    await writeCheckpoint(this.#store.fileSystem, this.#directory, content, durability);
   }
 
-  /** Files below `offset` are about to go: what they say of producers is kept. @throws StorageError sticky */
-  async #keepProducers(offset: number): Promise<void> {
+  /** Snapshots producer state before the segments below `offset` are deleted. @throws StorageError sticky */
+  async #snapshotProducers(offset: number): Promise<void> {
     if (this.#snapshotEndOffset >= offset) return;
-    const producers = this.#now.producers();
+    const producers = this.#source.producers();
     if (producers === undefined) return;
-    // Appends may be under way that it speaks of too, and a snapshot that is ahead of the log counts for nothing.
-    const error = producers.logEndOffset > this.#flushedOffset ? await this.#now.flush() : undefined;
-    if (error !== undefined) throw new StorageError('sticky', 'producers could not be kept', error);
+    // The snapshot may cover unflushed appends, and recovery discards a snapshot that is ahead of the log.
+    const error = producers.logEndOffset > this.#flushedOffset ? await this.#source.flush() : undefined;
+    if (error !== undefined)
+      throw new StorageError('sticky', 'cannot snapshot producer state: the flush failed', error);
     await this.#writeSnapshot(producers, 'durable');
   }
 
@@ -244,22 +232,22 @@ export class LogFiles {
       if (this.#snapshotEndOffset > producers.logEndOffset) return;
       // Producer state below the log start cannot be rebuilt, so an unflushed file must not replace the snapshot.
       const required =
-        durability === 'helpful' && this.#now.manifest().logStartOffset > 0 ? 'whole' : durability;
-      await writeProducerSnapshot(this.#parts.fileSystem, this.#directory, producers, required);
+        durability === 'helpful' && this.#source.manifest().logStartOffset > 0 ? 'whole' : durability;
+      await writeProducerSnapshot(this.#store.fileSystem, this.#directory, producers, required);
       this.#snapshotEndOffset = producers.logEndOffset;
     });
     this.#snapshotWriting = writing.catch(() => {});
     await writing;
   }
 
-  /** Says what holds when its turn comes: one file is written at a time. */
+  /** Waits for any earlier write, then writes the state at that time. */
   async #writeManifest(durability: Durability): Promise<void> {
     while (this.#manifestWriting !== undefined) await this.#manifestWriting;
-    const now = this.#now.manifest();
-    const manifest = { ...now, logStartOffset: Math.min(now.logStartOffset, this.#keptOffset) };
+    const current = this.#source.manifest();
+    const manifest = { ...current, logStartOffset: Math.min(current.logStartOffset, this.#startOffsetLimit) };
     const isDurable = durability === 'durable';
     if (isSame(manifest, this.#manifest) && (this.#manifestDurable || !isDurable)) return;
-    const writing = writeManifest(this.#parts.fileSystem, this.#directory, manifest, durability).then(() => {
+    const writing = writeManifest(this.#store.fileSystem, this.#directory, manifest, durability).then(() => {
       this.#manifest = manifest;
       this.#manifestDurable = isDurable;
     });
@@ -272,10 +260,10 @@ export class LogFiles {
   }
 }
 
-function isSame(manifest: Manifest, known: Manifest | undefined): boolean {
+function isSame(manifest: Manifest, stored: Manifest | undefined): boolean {
   return (
-    known?.leaderEpoch === manifest.leaderEpoch &&
-    known.highWatermark === manifest.highWatermark &&
-    known.logStartOffset === manifest.logStartOffset
+    stored?.leaderEpoch === manifest.leaderEpoch &&
+    stored.highWatermark === manifest.highWatermark &&
+    stored.logStartOffset === manifest.logStartOffset
   );
 }

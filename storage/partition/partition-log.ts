@@ -1,5 +1,5 @@
-// Ordered segments of one partition: append, read, roll, close. Three offsets, in this order: the high watermark (set
-// by the owner: what readers see), the flushed offset (what is on disk), the log end (what has been appended).
+// The segmented log of one partition. The owner sets the high watermark and the `on…` callbacks. Neither the high
+// watermark nor the flushed offset exceeds the log end offset.
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
@@ -35,47 +35,45 @@ export class PartitionLog implements CommitHost {
   readonly leaderEpoch: number;
   /** For messages: `topic-3`. */
   readonly name: string;
-  /** Called when the log's start has moved. Set by the owner. */
+  /** Called when the log start offset advances. */
   onStartMoved: (() => void) | undefined = undefined;
   /**
-   * Called once per group commit, before the promises that say so resolve: all below the offset may be seen. It is on
-   * disk if `flushMessages` is 1, else written. Set by the owner.
+   * Called once per write group, before its `committed` promise resolves. Records below `offset` may become visible:
+   * they are flushed if `flushMessages` is 1, and otherwise written.
    */
   onCommitted: ((offset: number) => void) | undefined = undefined;
-  /** The log takes no appends from now on: `failed` is set. Set by the owner. */
+  /** Called when `failed` becomes set. */
   onFailed: (() => void) | undefined = undefined;
 
-  readonly #parts: StoreParts;
-  readonly #body: LogBody;
+  readonly #store: StoreParts;
+  readonly #context: LogBody;
   readonly #state: LogState;
-  /** Made for the first reader. */
-  #readsMade: LogReads | undefined;
-  readonly #committer: Committer;
+  #reads: LogReads | undefined;
+  readonly #flusher: Committer;
   readonly #appender: LogAppender;
-  readonly #files: LogFiles;
-  readonly #trimmer: LogTrimmer;
-  /** Made for the first compaction. */
+  readonly #metadata: LogFiles;
+  readonly #retention: LogTrimmer;
   #compacted: CompactedLog | undefined;
   #highWatermark: number;
   #flushedOffset: number;
   #recoveredSegment: Segment | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(parts: StoreParts, options: PartitionLogOptions, recovered: RecoveredLog) {
+  constructor(store: StoreParts, options: PartitionLogOptions, recovered: RecoveredLog) {
     this.topic = options.topic;
     this.partition = options.partition;
     this.leaderEpoch = options.leaderEpoch;
-    this.#parts = parts;
+    this.#store = store;
     this.name = `${options.topic}-${options.partition}`;
-    this.#state = new LogState(parts, this.name, options, recovered.corrupt);
+    this.#state = new LogState(store, this.name, options, recovered.corrupt);
     const segments = new SegmentList(recovered.segments);
     this.#highWatermark = recovered.logEndOffset;
     this.#flushedOffset = recovered.logEndOffset;
     this.#recoveredSegment = segments.newest;
-    const tail = new PartitionTail(parts.cache, (chunk) => this.#appender.forget(chunk));
-    const index = new OffsetIndex(parts.index, options.logId, parts.indexCache);
-    const completion = new IndexCompletion(parts, index);
-    this.#body = {
+    const tail = new PartitionTail(store.cache, (chunk) => this.#appender.forget(chunk));
+    const index = new OffsetIndex(store.index, options.logId, store.indexCache);
+    const indexBuilder = new IndexCompletion(store, index);
+    this.#context = {
       partition: this,
       state: this.#state,
       name: this.name,
@@ -84,34 +82,38 @@ export class PartitionLog implements CommitHost {
       segments,
       tail,
       index,
-      completion,
-      aborted: new AbortedTransactions(segments, index, completion),
-      background: new BackgroundWork(this.name, parts.log),
+      completion: indexBuilder,
+      aborted: new AbortedTransactions(segments, index, indexBuilder),
+      background: new BackgroundWork(this.name, store.log),
     };
-    this.#committer = new Committer(this, parts, this.name, options.config);
+    this.#flusher = new Committer(this, store, this.name, options.config);
     this.#appender = new LogAppender(
-      parts,
-      this.#body,
-      this.#committer,
+      store,
+      this.#context,
+      this.#flusher,
       withinBounds(options.config),
       recovered,
     );
-    this.#files = new LogFiles(parts, options.directory, this.#body.background, recovered, {
+    this.#metadata = new LogFiles(store, options.directory, this.#context.background, recovered, {
       manifest: () => this.#manifest,
       producers: () => this.#appender.producerImage,
-      flush: () => this.#committer.flush(),
+      flush: () => this.#flusher.flush(),
     });
-    this.#trimmer = new LogTrimmer(parts, this.#body, this.#appender, this.#files, recovered.logStartOffset);
-    // What a damaged log had once is in its manifest: it stays as it is.
-    if (recovered.corrupt === undefined) this.#files.opened();
+    this.#retention = new LogTrimmer(
+      store,
+      this.#context,
+      this.#appender,
+      this.#metadata,
+      recovered.logStartOffset,
+    );
+    // Preserve a corrupt log's manifest, which records how far the log once reached.
+    if (recovered.corrupt === undefined) this.#metadata.opened();
   }
 
-  /** First offset that readers may ask for. */
   get logStartOffset(): number {
-    return this.#trimmer.startOffset;
+    return this.#retention.startOffset;
   }
 
-  /** Offset of the next record. */
   get logEndOffset(): number {
     return this.#appender.logEndOffset;
   }
@@ -121,42 +123,41 @@ export class PartitionLog implements CommitHost {
     return this.#appender.markedEnd;
   }
 
-  /** All below it is on disk. */
+  /** Records below this offset are on disk. */
   get flushedOffset(): number {
     return this.#flushedOffset;
   }
 
-  /** Readers see what is below it. After opening it is the flushed offset. */
+  /** Initially equal to the flushed offset. */
   get highWatermark(): number {
     return this.#highWatermark;
   }
 
-  /** A write or flush failed or hung, or there is damage: appends are refused, reads go on. Damage may go (LogState). */
+  /** Set after an I/O failure, timeout or corruption. A failed log rejects appends but still serves reads. */
   get failed(): StorageError | undefined {
     return this.#state.failed;
   }
 
-  /** Those that wrote to the log; undefined when there are none. */
   get producers(): ProducerStates | undefined {
     return this.#appender.producers;
   }
 
-  /** First offset of what is in a transaction that has not ended, or whose end is not seen; `Infinity` when nothing is. */
+  /** See {@link ProducerStates.firstUnstableOffset}. */
   get firstUnstableOffset(): number {
     return this.#appender.producers?.firstUnstableOffset ?? Number.POSITIVE_INFINITY;
   }
 
   get byteSize(): number {
-    return this.#body.segments.byteSize;
+    return this.#context.segments.byteSize;
   }
 
   /** Increases whenever compaction replaces segments. Starts at 0 when the log is opened. */
   get compactionCount(): number {
-    return this.#body.segments.rewriteCount;
+    return this.#context.segments.rewriteCount;
   }
 
   get segmentCount(): number {
-    return this.#body.segments.length;
+    return this.#context.segments.length;
   }
 
   setHighWatermark(offset: number): void {
@@ -168,10 +169,10 @@ export class PartitionLog implements CommitHost {
     this.#appender.producers?.seenUpTo(offset);
   }
 
-  /** In effect from the next append, or the next round of maintenance, on. */
+  /** Applies from the next append or maintenance cycle. */
   setConfig(config: LogConfig): void {
     this.#appender.config = withinBounds(config);
-    this.#committer.setPolicy(config);
+    this.#flusher.setPolicy(config);
   }
 
   get config(): LogConfig {
@@ -179,7 +180,7 @@ export class PartitionLog implements CommitHost {
   }
 
   /**
-   * Appends one batch. `fill` runs before `append` returns; what it throws is thrown, and nothing is appended.
+   * Appends one batch. `fill` runs synchronously; if it throws, nothing is appended.
    * @throws StorageError fenced-epoch, unknown-epoch, sticky, busy, disk-full, corrupt, closed, deleted, fenced-producer,
    *   sequence-gap, old-duplicate, invalid-transaction (before `fill` is called), record-too-large
    */
@@ -188,18 +189,15 @@ export class PartitionLog implements CommitHost {
     return this.#appender.append(options, fill);
   }
 
-  /**
-   * Ends a producer's transaction with a control batch; without one that is open it is written all the same.
-   * @throws StorageError as `append`; fenced-coordinator
-   */
+  /** Appends a transaction marker, even if no transaction is open. @throws as `append`, and fenced-coordinator */
   endTransaction(end: TransactionEnd): Append {
     this.#state.refuseAppends(undefined);
     return this.#appender.endTransaction(end);
   }
 
-  /** Resolves when all that was appended is on disk, or with why it never will be. */
+  /** Flushes all appended records. Resolves with the error on failure. */
   flush(): Promise<StorageError | undefined> {
-    return this.#committer.flush();
+    return this.#flusher.flush();
   }
 
   /** Adds exactly one record to the open shared batch, which has no producer identity. @throws as `append` */
@@ -209,9 +207,9 @@ export class PartitionLog implements CommitHost {
   }
 
   /**
-   * Whole batches from the one that holds `offset` on (in a hole: the next one), all below `upTo`. The first comes
-   * back however large. May be shorter than what there is: read on at `nextOffset`.
-   * @param isolation `committed` where `upTo` is no more than the last stable offset
+   * Reads complete batches below `upTo`, starting with the one that contains or follows `offset`. The first batch may
+   * exceed `maxBytes`. The result may be short; continue at `nextOffset`.
+   * @param isolation `committed` requires `upTo` to be at most the last stable offset
    * @throws StorageError offset-out-of-range, corrupt, io, closed, deleted
    */
   async read(
@@ -223,14 +221,17 @@ export class PartitionLog implements CommitHost {
     this.#state.refuseUnlessOpen();
     const bound = Math.min(upTo, this.logEndOffset);
     if (offset < this.logStartOffset || offset > bound) {
-      const within = `within ${this.logStartOffset} and ${bound}`;
-      throw new StorageError('offset-out-of-range', `${this.name}: offset ${offset} is not ${within}`);
+      const range = `${this.logStartOffset} to ${bound}`;
+      throw new StorageError(
+        'offset-out-of-range',
+        `${this.name}: offset ${offset} is out of range (${range})`,
+      );
     }
     const cached = this.readCached(offset, maxBytes, bound, isolation);
     return cached ?? this.reads.byOffset.read(offset, maxBytes, bound, isolation);
   }
 
-  /** The same, at once, when memory holds it; else undefined (and then `read` says why). */
+  /** A synchronous `read` from the tail cache. Returns undefined on a miss, or if `read` would throw. */
   readCached(
     offset: number,
     maxBytes: number,
@@ -255,65 +256,64 @@ export class PartitionLog implements CommitHost {
     return this.reads.byTime.offsetOfMaxTimestamp(Math.min(upTo, this.logEndOffset));
   }
 
-  /** Where the newest epoch at or below `leaderEpoch` ends; undefined when the log has newer ones only. */
+  /** Returns the end of the latest epoch at or below `leaderEpoch`, or undefined if all epochs are newer. */
   endOfEpoch(leaderEpoch: number): EpochEnd | undefined {
-    const present = { leaderEpoch: this.leaderEpoch, endOffset: this.logEndOffset };
-    return endOfEpoch(this.#body.segments, leaderEpoch, present);
+    const current = { leaderEpoch: this.leaderEpoch, endOffset: this.logEndOffset };
+    return endOfEpoch(this.#context.segments, leaderEpoch, current);
   }
 
   /**
-   * Records below `beforeOffset` are gone: the log starts there, durably when it resolves, with the offset that it
-   * starts at. Files that lie wholly below it are removed.
-   * @throws StorageError offset-out-of-range above the high watermark; sticky, corrupt, io, disk-full, closed, deleted
+   * Durably advances the log start offset, deletes the segments below it and returns the resulting offset.
+   * @throws StorageError offset-out-of-range (above the high watermark), sticky, corrupt, io, disk-full, closed,
+   * deleted
    */
   async deleteRecords(beforeOffset: number): Promise<number> {
     this.#state.refuseUnlessTrimmable();
-    return this.#trimmer.deleteRecords(beforeOffset);
+    return this.#retention.deleteRecords(beforeOffset);
   }
 
-  /** Whether {@link maintain} has anything to do: cheap, for thousands of logs that have not. */
+  /** A cheap check for whether {@link maintain} has work to do. */
   maintenanceDue(): boolean {
-    return this.#state.isTrimmable && this.#trimmer.isDue();
+    return this.#state.isTrimmable && this.#retention.isDue();
   }
 
-  /** Rolls by age, and removes what retention and the log's start leave behind. @throws StorageError io, disk-full */
+  /** Rolls by age and applies retention. @throws StorageError io, disk-full */
   async maintain(): Promise<void> {
-    if (this.#state.isTrimmable) await this.#trimmer.maintain();
+    if (this.#state.isTrimmable) await this.#retention.maintain();
   }
 
-  /** Flushes, and leaves nothing to scan for the next opening. Idempotent. @throws StorageError io */
+  /** Flushes and checkpoints, so that reopening needs no scan. Idempotent. @throws StorageError io */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** The topic is going: nothing more is written for its sake. */
+  /** Rejects further operations and cancels queued metadata writes. */
   markDeleted(): void {
     this.#state.deleted();
-    this.#committer.abandon();
-    this.#files.abandon();
+    this.#flusher.abandon();
+    this.#metadata.abandon();
   }
 
-  /** Lets go of everything; it has been marked as deleted. */
+  /** Releases all resources after `markDeleted`. */
   async abandon(): Promise<void> {
-    await this.#committer.idle();
-    await this.#trimmer.settled();
+    await this.#flusher.idle();
+    await this.#retention.settled();
     this.#appender.failed();
     await this.#release('deleted');
   }
 
-  /** What a reopening in this process has to know; undefined when the log has not failed. */
+  /** The state needed to reopen a failed log in this process. */
   get failure(): LogFailure | undefined {
     if (this.failed === undefined) return undefined;
-    const segments = this.#body.segments.all;
+    const segments = this.#context.segments.all;
     return {
-      isSettled: () => this.#committer.isSettled,
-      abandon: () => this.#committer.abandon(),
+      isSettled: () => this.#flusher.isSettled,
+      abandon: () => this.#flusher.abandon(),
       flushedBytesOf: (base) => segments.find(({ baseOffset }) => baseOffset === base)?.flushedBytes,
     };
   }
 
-  /** The log as its compaction sees it. */
   get compacted(): CompactedLog {
     // Keep the spread last: properties after it give each object its own hidden class (about 0.5 KiB).
     this.#compacted ??= {
@@ -322,16 +322,16 @@ export class PartitionLog implements CommitHost {
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
       isClosed: (segment) => this.#appender.isClosed(segment),
       isNewestOf: (producerId, offset) => this.producers?.isNewestOf(producerId, offset) === true,
-      batchesMove: (segmentBases, newestBase) => this.#files.batchesMove(segmentBases, newestBase),
-      exclusively: (change) => this.#trimmer.exclusively(change),
-      ...this.#body,
+      batchesMove: (segmentBases, newestBase) => this.#metadata.batchesMove(segmentBases, newestBase),
+      exclusively: (change) => this.#retention.exclusively(change),
+      ...this.#context,
     };
     return this.#compacted;
   }
 
   get reads(): LogReads {
-    this.#readsMade ??= new LogReads(this.#parts, this.#body);
-    return this.#readsMade;
+    this.#reads ??= new LogReads(this.#store, this.#context);
+    return this.#reads;
   }
 
   // FlusherHost methods. Only the flusher calls these.
@@ -341,7 +341,7 @@ export class PartitionLog implements CommitHost {
   }
 
   takeDirty(): DirtyRange[] {
-    return this.#body.tail.takeDirty();
+    return this.#context.tail.takeDirty();
   }
 
   segmentBytes(): number {
@@ -352,7 +352,7 @@ export class PartitionLog implements CommitHost {
     const segment = this.#recoveredSegment;
     this.#recoveredSegment = undefined;
     if (segment === undefined || segment.gone) return;
-    const { files } = this.#parts;
+    const { files } = this.#store;
     try {
       await files.with(segment.path, (file) => file.datasync());
     } catch (error) {
@@ -364,44 +364,44 @@ export class PartitionLog implements CommitHost {
   }
 
   async createSegment(segment: Segment, synchronous: boolean): Promise<void> {
-    const { files, fileSystem } = this.#parts;
+    const { files, fileSystem } = this.#store;
     await files.create(segment.path, synchronous);
-    await fileSystem.syncDirectory(this.#body.directory);
-    this.#files.segmentCreated(this.#body.segments);
+    await fileSystem.syncDirectory(this.#context.directory);
+    this.#metadata.segmentCreated(this.#context.segments);
   }
 
   segmentClosed(segment: Segment): void {
-    this.#body.background.add('indexing', this.#body.completion.closeSegment(segment));
-    // Closed without a successor: a quiet log, which may not flush again for long.
-    if (segment === this.#body.segments.newest) this.#files.sealed(this.#checkpointOf(segment));
+    this.#context.background.add('indexing', this.#context.completion.closeSegment(segment));
+    // Without a successor the log is idle, and may not flush again for a long time.
+    if (segment === this.#context.segments.newest) this.#metadata.sealed(this.#checkpointOf(segment));
   }
 
   bytesFlushed(ranges: readonly DirtyRange[]): void {
     this.#appender.flushed(ranges);
   }
 
-  flushed({ endOffset, batches, bytes }: Flushed, tookMs: number): void {
-    const { counters, cache } = this.#parts;
-    const { background, index } = this.#body;
+  flushed({ endOffset, batches, bytes }: Flushed, durationMs: number): void {
+    const { counters, cache } = this.#store;
+    const { background, index } = this.#context;
     this.#flushedOffset = endOffset;
     counters.flushes++;
     counters.flushedBatches += batches;
-    counters.flushSeconds.observe(tookMs / 1000);
+    counters.flushSeconds.observe(durationMs / 1000);
     counters.flushBatches.observe(batches);
     cache.trim();
     const { active } = this.#appender;
     if (active?.index?.hasFullRuns) {
       background.add('indexing', index.store(active, active.index, endOffset, false));
     }
-    if (active !== undefined) this.#files.flushed(bytes, this.#checkpointOf(active));
+    if (active !== undefined) this.#metadata.flushed(bytes, this.#checkpointOf(active));
   }
 
   committed(offset: number): void {
     try {
       this.onCommitted?.(offset);
     } catch (error) {
-      // The owner's fault must not reach a commit that went well.
-      this.#parts.log.error('log.commit-listener-failed', { log: this.name, error });
+      // A listener's exception must not fail a successful flush.
+      this.#store.log.error('log.commit-listener-failed', { log: this.name, error });
     }
   }
 
@@ -410,23 +410,23 @@ export class PartitionLog implements CommitHost {
       this.#appender.failed();
       this.#state.commitFailed(error, this.#flushedOffset);
       this.onFailed?.();
-    } catch (fault) {
-      this.#parts.log.error('log.failure-listener-failed', { log: this.name, error: fault });
+    } catch (listenerError) {
+      this.#store.log.error('log.failure-listener-failed', { log: this.name, error: listenerError });
     }
   }
 
   unflushedBytes(): number {
-    return this.#parts.counters.unflushedBytes;
+    return this.#store.counters.unflushedBytes;
   }
 
   memoryIsShort(): boolean {
-    return this.#parts.cache.isOverfull;
+    return this.#store.cache.isOverfull;
   }
 
   get #manifest(): Manifest {
     return {
       leaderEpoch: this.leaderEpoch,
-      // Only what a crash leaves: it is what recovery holds the files to.
+      // Recovery assumes that everything below this offset was on disk.
       highWatermark: Math.min(this.#highWatermark, this.flushedOffset),
       logStartOffset: this.logStartOffset,
     };
@@ -440,18 +440,18 @@ export class PartitionLog implements CommitHost {
   async #close(): Promise<void> {
     if (!this.#state.isOpen) return;
     this.#state.closed();
-    await this.#committer.flush();
-    await this.#committer.idle();
-    await this.#committer.endRoom();
-    await this.#trimmer.settled();
+    await this.#flusher.flush();
+    await this.#flusher.idle();
+    await this.#flusher.endRoom();
+    await this.#retention.settled();
     try {
       // The contents of a failed log's files are unknown. Write no checkpoint, so that recovery scans them.
       if (this.failed !== undefined) return;
-      const { background, completion, segments } = this.#body;
+      const { background, completion: indexBuilder, segments } = this.#context;
       const { active } = this.#appender;
-      if (active !== undefined) background.add('indexing', completion.closeSegment(active));
-      await completion.settled();
-      await this.#files.close(segments.newest && this.#checkpointOf(segments.newest));
+      if (active !== undefined) background.add('indexing', indexBuilder.closeSegment(active));
+      await indexBuilder.settled();
+      await this.#metadata.close(segments.newest && this.#checkpointOf(segments.newest));
     } catch (error) {
       throw storageErrorOf(error, `closing ${this.name}`);
     } finally {
@@ -460,16 +460,16 @@ export class PartitionLog implements CommitHost {
   }
 
   async #release(reason: 'closed' | 'deleted'): Promise<void> {
-    const { background, completion, segments, tail } = this.#body;
+    const { background, completion: indexBuilder, segments, tail } = this.#context;
     // Must come first: a queued metadata write could otherwise overwrite the files of a reopened log.
-    this.#files.abandon();
-    await this.#readsMade?.byOffset.close();
-    await completion.settled();
+    this.#metadata.abandon();
+    await this.#reads?.byOffset.close();
+    await indexBuilder.settled();
     await background.settled();
-    completion.release(reason);
-    this.#committer.close();
+    indexBuilder.release(reason);
+    this.#flusher.close();
     this.producers?.release();
     tail.release();
-    for (const segment of segments) this.#parts.files.drop(segment.path);
+    for (const segment of segments) this.#store.files.drop(segment.path);
   }
 }

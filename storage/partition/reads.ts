@@ -1,5 +1,4 @@
-// The reading end of a log as a whole, made for its first reader: most logs have none at most times, and what is not
-// there takes no memory.
+// The read side of a log. Created on first use, to save memory on idle partitions.
 
 import { basename } from 'node:path';
 import type { BatchPosition, SegmentView } from '../base/log-types.ts';
@@ -17,44 +16,41 @@ export class LogReads {
   readonly #log: LogBody;
   #byTime: TimeLookup | undefined;
 
-  constructor(parts: StoreParts, log: LogBody) {
-    const { segments, tail, index, aborted, completion, background, partition, state } = log;
+  constructor(store: StoreParts, log: LogBody) {
+    const { segments, tail, index, aborted, completion: indexBuilder, background, partition, state } = log;
     this.#log = log;
-    this.byOffset = new LogReader(parts, {
+    this.byOffset = new LogReader(store, {
       segments,
       tail,
       index,
       aborted,
       logStartOffset: () => partition.logStartOffset,
-      onIndexUnfit: (segment, wrong) => {
-        if (state.isOpen) background.add('indexing', completion.mend(segment, wrong));
+      onBadIndex: (segment, wrong) => {
+        if (state.isOpen) background.add('indexing', indexBuilder.mend(segment, wrong));
       },
       ensureOpen: () => state.refuseUnlessOpen(),
       onCorrupt: (error, segment) => state.foundCorrupt(error, segment, partition.onFailed),
     });
   }
 
-  /** Its files in order, with what the index knows of their times. @throws StorageError io */
+  /** @throws StorageError io */
   async segments(): Promise<readonly SegmentView[]> {
-    const { segments, completion } = this.#log;
+    const { segments, completion: indexBuilder } = this.#log;
     const { all } = segments;
-    await completion.loadTimes(all);
+    await indexBuilder.loadTimes(all);
     return all.map((segment) => viewOf(segment, segment === segments.newest && segment.index !== undefined));
   }
 
-  /**
-   * Where the batch lies that covers `offset`, in a hole the next one below `upTo`; undefined when there is none.
-   * @throws as PartitionLog.read
-   */
+  /** Locates the batch below `upTo` that contains or follows `offset`. @throws as PartitionLog.read */
   async positionOf(offset: number, upTo: number): Promise<BatchPosition | undefined> {
     const range = await this.#log.partition.read(offset, 1, upTo);
-    const isPlaced = range instanceof ChunkRange || range instanceof FileRange;
-    const place = isPlaced && range.end > range.start ? range.place : undefined;
-    if (place === undefined) return undefined;
+    const hasLocation = range instanceof ChunkRange || range instanceof FileRange;
+    const location = hasLocation && range.end > range.start ? range.place : undefined;
+    if (location === undefined) return undefined;
     const cursor = new BatchCursor();
     cursor.reset(range);
     cursor.nextBatch();
-    const { segment, position } = place;
+    const { segment, position } = location;
     const found = {
       segmentBaseOffset: segment.baseOffset,
       file: basename(segment.path),

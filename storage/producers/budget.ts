@@ -1,5 +1,5 @@
-// All producers that the logs of a store remember, in the order of their last use, so that memory has a bound and old
-// ones are forgotten. A producer with an open transaction is not in the line: it is neither evicted nor does it expire.
+// Bounds producer state across all logs by LRU eviction and expiry. Producers with an open transaction are pinned: they
+// are outside the LRU list, and are neither evicted nor expired.
 
 import { UseOrder } from '../base/lru-list.ts';
 import { StorageError } from '../errors.ts';
@@ -8,7 +8,7 @@ import type { ProducerState } from './producer-state.ts';
 
 export interface ProducerBudgetOptions {
   readonly producersMax: number;
-  /** A producer that wrote nothing for so long is forgotten (Kafka's producer.id.expiration.ms). */
+  /** Kafka's producer.id.expiration.ms. */
   readonly expirationMs: number;
   readonly counters: StoreCounters;
 }
@@ -17,10 +17,10 @@ export class ProducerBudget {
   readonly expirationMs: number;
   readonly #producersMax: number;
   readonly #counters: StoreCounters;
-  readonly #line = new UseOrder<ProducerState>();
+  readonly #lru = new UseOrder<ProducerState>();
   #count = 0;
-  /** Producers came in from snapshots: each log's in order, but not among each other. */
-  #isMixed = false;
+  /** Set when recovered producers were added, since they are not ordered across logs. */
+  #isUnsorted = false;
 
   constructor(options: ProducerBudgetOptions) {
     this.expirationMs = options.expirationMs;
@@ -28,81 +28,77 @@ export class ProducerBudget {
     this.#counters = options.counters;
   }
 
-  /** Producers remembered, with those in a transaction. */
+  /** Includes pinned producers. */
   get count(): number {
     return this.#count;
   }
 
-  /** Before a new producer writes. @throws StorageError busy when there is no room and none can be made */
+  /** Call before adding a producer. @throws StorageError busy if the budget is full and every producer is pinned */
   refuseUnlessRoom(): void {
-    if (this.#count < this.#producersMax || this.#line.oldest !== undefined) return;
-    throw new StorageError('busy', `${this.#count} producers have open transactions`);
+    if (this.#count < this.#producersMax || this.#lru.oldest !== undefined) return;
+    throw new StorageError(
+      'busy',
+      `producer limit reached: ${this.#count} producers have open transactions; retry later`,
+    );
   }
 
-  /** One more; the longest unused one may go for it. */
+  /** May evict the least recently used producer. */
   add(state: ProducerState): void {
     this.#count++;
-    this.#line.add(state);
+    this.#lru.add(state);
     if (this.#count > this.#producersMax) this.#evict();
   }
 
-  /** The same for what was in use in an earlier run. */
   addKnown(state: ProducerState): void {
-    this.#isMixed = true;
+    this.#isUnsorted = true;
     this.add(state);
   }
 
-  /** It has just been used. */
   touch(state: ProducerState): void {
-    // Of one in a transaction too it is undefined: that is not in the line.
-    if (state.newer !== undefined) this.#line.touch(state);
+    // `newer` is undefined for both the newest producer and pinned ones.
+    if (state.newer !== undefined) this.#lru.touch(state);
   }
 
-  /** Its transaction has begun: it stays until that has ended. */
   hold(state: ProducerState): void {
-    this.#line.remove(state);
+    this.#lru.remove(state);
   }
 
-  /** Its transaction has ended. */
   letGo(state: ProducerState): void {
-    this.#line.add(state);
+    this.#lru.add(state);
   }
 
-  /** Its log has forgotten it. @param isHeld whether its transaction is open */
-  remove(state: ProducerState, isHeld: boolean): void {
+  remove(state: ProducerState, isPinned: boolean): void {
     this.#count--;
-    if (!isHeld) this.#line.remove(state);
+    if (!isPinned) this.#lru.remove(state);
   }
 
-  /** Forgets who wrote nothing for too long. Part of the store's maintenance. */
   expire(nowMs: number): void {
     this.#sort();
-    for (const state of this.#line) {
+    for (const state of this.#lru) {
       if (!this.isExpired(state, nowMs)) return;
       state.owner.forget(state);
     }
   }
 
-  /** A wall clock that went back makes nobody old. */
   isExpired({ usedAtMs }: { readonly usedAtMs: number }, nowMs: number): boolean {
     return nowMs - usedAtMs >= this.expirationMs;
   }
 
-  /** While the line is mixed it may be another's turn than that of the very oldest. */
+  /** The choice is approximate while the list is unsorted. */
   #evict(): void {
-    const state = this.#line.oldest;
-    // The one that has just come in is not told to leave: then all others are in transactions.
-    if (state === undefined || state === this.#line.newest) return;
+    const state = this.#lru.oldest;
+    // Never evict the producer just added, even if all others are pinned.
+    if (state === undefined || state === this.#lru.newest) return;
     state.owner.forget(state);
     this.#counters.evictedProducers++;
   }
 
   #sort(): void {
-    if (!this.#isMixed) return;
-    this.#isMixed = false;
-    const states = [...this.#line];
+    if (!this.#isUnsorted) return;
+    this.#isUnsorted = false;
+    const states = [...this.#lru];
     states.sort((a, b) => a.usedAtMs - b.usedAtMs);
-    this.#line.clear();
-    for (const state of states) this.#line.add(state);
+    this.#lru.clear();
+    for (const state of states) this.#lru.add(state);
   }
 }

@@ -1,5 +1,4 @@
-// The producers that wrote to one log, and their open transactions. Made with the first producer of a log, so that a
-// log without any carries nothing. `judge` is asked before an append and changes nothing; `appended` is told after it.
+// The producers and open transactions of one log. Call `validate` before an append and `appended` after it.
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
@@ -14,33 +13,31 @@ import {
   type StoredBatch,
 } from './producer-state.ts';
 
-/** What the log says of a batch with a producer, without its records. */
+/** The producer fields of a batch header. */
 export interface ProducerBatch extends SequencedBatch {
   readonly producerId: number;
   readonly epoch: number;
   readonly isTransactional: boolean;
-  /** Then it has no sequence, and ends the producer's transaction. */
+  /** A control batch has no sequence number and ends the transaction. */
   readonly isControl: boolean;
-  /** Of a control batch, else −1. */
+  /** −1 unless this is a control batch. */
   readonly coordinatorEpoch: number;
 }
 
-/** A producer as a snapshot has it. */
 export interface KnownProducer extends RememberedProducer {
   readonly producerId: number;
   readonly usedAtMs: number;
-  /** First offset of its open transaction; −1 = it has none. */
+  /** First offset of the open transaction, or −1. */
   readonly transactionStart: number;
 }
 
-/** Who wants to end a producer's transaction. */
 export interface JudgedEnd {
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly coordinatorEpoch: number;
 }
 
-/** A transaction that has ended, until its end is seen. */
+/** A transaction whose marker is not yet below the high watermark. */
 interface EndedTransaction {
   readonly firstOffset: number;
   readonly controlOffset: number;
@@ -52,12 +49,12 @@ export class ProducerStates implements ProducerOwner {
   readonly #states = new Map<number, ProducerState>();
   /** First offsets by producer id. Transactions begin in offset order, so the first entry is the oldest. */
   readonly #openTransactions = new Map<number, number>();
-  /** A reader that sees the whole transaction must see how it ended. */
+  /** These hold back the last stable offset until their markers are visible. */
   #endedTransactions: EndedTransaction[] = [];
-  /** What `judge` found, for `appended`: there is no await between them. */
-  #judged: ProducerState | undefined;
+  /** Carries the lookup from `validate` to `appended`. There is no await between them. */
+  #validated: ProducerState | undefined;
 
-  /** @param name of the log, for messages */
+  /** @param name the log's name, for messages */
   constructor(name: string, budget: ProducerBudget) {
     this.#name = name;
     this.#budget = budget;
@@ -67,18 +64,18 @@ export class ProducerStates implements ProducerOwner {
     return this.#states.size;
   }
 
-  /** In the order of their first batch. */
+  /** In insertion order. */
   get all(): IterableIterator<ProducerState> {
     return this.#states.values();
   }
 
-  /** First offset of a producer's open transaction; −1 when it has none, or none of the epoch that is asked for. */
+  /** First offset of the producer's open transaction. −1 if there is none or the epoch differs. */
   transactionStartOf(producerId: number, producerEpoch?: number): number {
     if (producerEpoch !== undefined && this.#states.get(producerId)?.epoch !== producerEpoch) return -1;
     return this.#openTransactions.get(producerId) ?? -1;
   }
 
-  /** First offset of the oldest transaction that is open, or whose end is not seen yet; `Infinity` when there is none. */
+  /** First offset of the oldest transaction without a visible marker, or `Infinity`. */
   get firstUnstableOffset(): number {
     let first = Number.POSITIVE_INFINITY;
     if (this.#openTransactions.size > 0) {
@@ -91,55 +88,56 @@ export class ProducerStates implements ProducerOwner {
     return first;
   }
 
-  /** Whether a producer's newest batch, or the end of its last transaction, stands there: compaction keeps them. */
+  /** Whether this is the producer's last batch or marker, which compaction must keep. */
   isNewestOf(producerId: number, baseOffset: number): boolean {
     const state = this.#states.get(producerId);
     return state?.newestBaseOffset === baseOffset || state?.controlOffset === baseOffset;
   }
 
   /**
-   * Whether a batch may be appended (undefined), or which batch of the log it is again. Changes nothing.
+   * Returns the original batch for a duplicate, or undefined if the batch may be appended.
    * @throws StorageError fenced-producer, sequence-gap, old-duplicate, invalid-transaction, busy
    */
   judge(options: BatchOptions): StoredBatch | undefined {
     const { producerId = -1, producerEpoch = -1, baseSequence = -1, recordCount = 0 } = options;
     assert(producerEpoch >= 0, 'a producer has an epoch');
     const state = this.#states.get(producerId);
-    this.#judged = state;
+    this.#validated = state;
     if (state === undefined) this.#budget.refuseUnlessRoom();
     assert(
       baseSequence >= 0 && baseSequence <= SEQUENCE_MAX && recordCount > 0,
       'a batch of a producer has a sequence and a record count',
     );
     if (state === undefined) return undefined;
-    const verdict = state.judge(producerEpoch, baseSequence, recordCount);
-    if (verdict === 'next') {
+    const status = state.judge(producerEpoch, baseSequence, recordCount);
+    if (status === 'next') {
       if (options.transactional === true || !this.#openTransactions.has(producerId)) return undefined;
-      throw this.#refusal(state, 'in-transaction', options);
+      throw this.#rejection(state, 'in-transaction', options);
     }
-    if (verdict === 'duplicate') return state.remembered(baseSequence, recordCount);
-    throw this.#refusal(state, verdict, options);
+    if (status === 'duplicate') return state.remembered(baseSequence, recordCount);
+    throw this.#rejection(state, status, options);
   }
 
   /**
-   * Whether the producer's transaction may be ended with these epochs; where it began, −1 = none is open. Changes nothing.
+   * Validates a marker's epochs. Returns the first offset of the open transaction, or −1.
    * @throws StorageError fenced-producer, fenced-coordinator, busy
    */
   judgeEnd({ producerId, producerEpoch, coordinatorEpoch }: JudgedEnd): number {
     assert(producerId >= 0 && producerEpoch >= 0, 'a producer has an id and an epoch');
     const state = this.#states.get(producerId);
-    this.#judged = state;
+    this.#validated = state;
     if (state === undefined) this.#budget.refuseUnlessRoom();
-    else if (producerEpoch < state.epoch) throw this.#refusal(state, 'fenced', { producerId, producerEpoch });
+    else if (producerEpoch < state.epoch)
+      throw this.#rejection(state, 'fenced', { producerId, producerEpoch });
     else if (coordinatorEpoch < state.coordinatorEpoch) {
-      const who = `${this.#name}: coordinator epoch ${coordinatorEpoch}, producer ${producerId}`;
-      const message = `${who}: it was ended by epoch ${state.coordinatorEpoch}`;
+      const prefix = `${this.#name}: coordinator epoch ${coordinatorEpoch}, producer ${producerId}`;
+      const message = `${prefix}: fenced by coordinator epoch ${state.coordinatorEpoch}`;
       throw new StorageError('fenced-coordinator', message);
     }
     return this.transactionStartOf(producerId);
   }
 
-  /** First offset of the oldest open transaction but the producer's own; undefined when there is none. */
+  /** First offset of the oldest open transaction of any other producer. */
   firstOpenBeside(producerId: number): number | undefined {
     for (const [otherId, firstOffset] of this.#openTransactions) {
       if (otherId !== producerId) return firstOffset;
@@ -147,10 +145,10 @@ export class ProducerStates implements ProducerOwner {
     return undefined;
   }
 
-  /** The batch that was judged last lies in the log now. */
+  /** Applies the batch that was validated last. */
   appended(batch: ProducerBatch, nowMs: number): void {
-    let state = this.#judged;
-    this.#judged = undefined;
+    let state = this.#validated;
+    this.#validated = undefined;
     if (state === undefined) {
       state = new ProducerState(batch.producerId, nowMs, this);
       this.#states.set(batch.producerId, state);
@@ -162,7 +160,7 @@ export class ProducerStates implements ProducerOwner {
     this.#apply(state, batch);
   }
 
-  /** A batch that was found in the log. @param usedAtMs when it was appended, as far as known */
+  /** Applies a batch during recovery. @param usedAtMs its estimated append time */
   replay(batch: ProducerBatch, usedAtMs: number): void {
     const known = this.#states.get(batch.producerId);
     const state = known ?? this.#add(batch.producerId, usedAtMs);
@@ -171,26 +169,26 @@ export class ProducerStates implements ProducerOwner {
     this.#apply(state, batch);
   }
 
-  /** Producers from a snapshot, but those that have expired by now. */
+  /** Loads a snapshot, skipping expired producers. */
   restore(producers: readonly KnownProducer[], nowMs: number): void {
     const inOrder = [...producers].sort((a, b) => a.transactionStart - b.transactionStart);
-    for (const each of inOrder) {
-      if (each.transactionStart < 0 && this.#budget.isExpired(each, nowMs)) continue;
-      const state = this.#add(each.producerId, each.usedAtMs);
-      state.restore(each);
-      if (each.transactionStart >= 0) this.#begin(state, each.transactionStart);
+    for (const producer of inOrder) {
+      if (producer.transactionStart < 0 && this.#budget.isExpired(producer, nowMs)) continue;
+      const state = this.#add(producer.producerId, producer.usedAtMs);
+      state.restore(producer);
+      if (producer.transactionStart >= 0) this.#begin(state, producer.transactionStart);
     }
   }
 
-  /** Forgets who had expired by then: of files that are read for the transactions that are open since. */
-  forgetExpired(thenMs: number): void {
+  /** Called after replaying an old segment, from which only open transactions are needed. */
+  forgetExpired(asOfMs: number): void {
     for (const state of this.#states.values()) {
       const isOpen = this.#openTransactions.has(state.producerId);
-      if (!isOpen && this.#budget.isExpired(state, thenMs)) this.forget(state);
+      if (!isOpen && this.#budget.isExpired(state, asOfMs)) this.forget(state);
     }
   }
 
-  /** What is below is seen: transactions that end there are over. */
+  /** Completes the transactions whose markers are below the high watermark. */
   seenUpTo(offset: number): void {
     if (this.#endedTransactions.length === 0) return;
     this.#endedTransactions = this.#endedTransactions.filter(({ controlOffset }) => controlOffset >= offset);
@@ -201,7 +199,6 @@ export class ProducerStates implements ProducerOwner {
     this.#budget.remove(state, this.#openTransactions.has(state.producerId));
   }
 
-  /** The log closes. */
   release(): void {
     for (const state of this.#states.values()) this.forget(state);
     this.#openTransactions.clear();
@@ -239,29 +236,32 @@ export class ProducerStates implements ProducerOwner {
     this.#budget.letGo(state);
   }
 
-  #refusal(
+  #rejection(
     state: ProducerState,
-    verdict: 'fenced' | 'gap' | 'old-duplicate' | 'in-transaction',
+    status: 'fenced' | 'gap' | 'old-duplicate' | 'in-transaction',
     options: BatchOptions,
   ): StorageError {
     const { producerId, producerEpoch, baseSequence } = options;
-    const who = `${this.#name}: producer ${producerId}, epoch ${producerEpoch}`;
-    switch (verdict) {
+    const prefix = `${this.#name}: producer ${producerId}, epoch ${producerEpoch}`;
+    switch (status) {
       case 'fenced':
-        return new StorageError('fenced-producer', `${who}: the epoch is ${state.epoch} by now`);
+        return new StorageError('fenced-producer', `${prefix}: fenced by producer epoch ${state.epoch}`);
       case 'gap':
         return new StorageError(
           'sequence-gap',
-          `${who}: sequence ${baseSequence} does not follow ${state.lastSequence} of epoch ${state.epoch}`,
+          `${prefix}: out of order sequence number ${baseSequence}; the last was ${state.lastSequence} in epoch ${state.epoch}`,
         );
       case 'old-duplicate':
-        return new StorageError('old-duplicate', `${who}: sequence ${baseSequence} was appended long ago`);
+        return new StorageError('old-duplicate', `${prefix}: duplicate sequence number ${baseSequence}`);
       case 'in-transaction': {
-        const began = this.transactionStartOf(state.producerId);
-        return new StorageError('invalid-transaction', `${who} has a transaction open since offset ${began}`);
+        const firstOffset = this.transactionStartOf(state.producerId);
+        return new StorageError(
+          'invalid-transaction',
+          `${prefix} has a transaction open since offset ${firstOffset}`,
+        );
       }
       default:
-        return verdict satisfies never;
+        return status satisfies never;
     }
   }
 }

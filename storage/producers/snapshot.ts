@@ -1,6 +1,5 @@
-// producer-state.snapshot: what a log knows of its producers, so that an opening need not read the log for it. FORMAT.md
-// has the bytes: a CRC-32C and one MessagePack value, all numbers as int64. A snapshot that is missing, damaged or does
-// not fit costs reading the headers of recent batches and nothing else.
+// Encodes producer-state.snapshot: a CRC-32C and one MessagePack value, with all numbers as int64
+// (docs/storage-format.md). Without a usable snapshot, recovery rebuilds producer state from batch headers.
 import { join } from 'node:path';
 import { Packr, Unpackr } from 'msgpackr/pack';
 import { crc32c } from '../base/crc32c.ts';
@@ -13,18 +12,17 @@ import { REMEMBERED_BATCHES, SEQUENCE_MAX, type SequencedBatch } from './produce
 import type { KnownProducer, ProducerStates } from './producer-states.ts';
 
 const SNAPSHOT_VERSION = 2;
-/** Its producers lack what is known of the ends of their transactions. */
-const SNAPSHOT_VERSION_WITHOUT_ENDS = 1;
+/** Version 1 lacks `coordinatorEpoch` and `controlOffset`. */
+const SNAPSHOT_VERSION_MIN = 1;
 
 export interface ProducerSnapshot {
-  /** Leader epoch of the opening that wrote it. */
   readonly leaderEpoch: number;
-  /** Batches below it are in it, those from it on are not. */
+  /** The snapshot covers exactly the batches below this offset. */
   readonly logEndOffset: number;
   readonly producers: readonly KnownProducer[];
 }
 
-/** A snapshot as bytes, taken at some moment and written when all that it speaks of is on disk. */
+/** Must not be written until the batches that it covers are flushed. */
 export interface ProducerImage {
   readonly logEndOffset: number;
   /** Every transaction that began below it had ended. */
@@ -35,13 +33,12 @@ export interface ProducerImage {
 const CHECKSUM_BYTES = 4;
 /** Upper bound for one producer, and for the header. No value or array prefix takes more than 9 bytes. */
 const PRODUCER_BYTES_MAX = 9 * (10 + 5 * REMEMBERED_BATCHES);
-/** More than a store's producers ever take; what is larger is not ours. */
+/** A sanity limit, far above any real snapshot. */
 const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024;
 
 const packr = new Packr({ useRecords: false });
 const unpackr = new Unpackr({ useRecords: false, int64AsType: 'number' });
 
-/** What `states` are now, when the log ends at `logEndOffset`. */
 export function producerImage(
   states: ProducerStates,
   leaderEpoch: number,
@@ -84,13 +81,13 @@ function int64(value: number): bigint {
 export function writeProducerSnapshot(
   fileSystem: FileSystem,
   directory: string,
-  image: ProducerImage,
+  snapshot: ProducerImage,
   durability: Durability,
 ): Promise<void> {
-  return writeWholeFile(fileSystem, join(directory, PRODUCER_SNAPSHOT_FILE), image.bytes, durability);
+  return writeWholeFile(fileSystem, join(directory, PRODUCER_SNAPSHOT_FILE), snapshot.bytes, durability);
 }
 
-/** Undefined when it is missing, damaged, or of another version. */
+/** Returns undefined if the file is missing, corrupt or has an unknown version. */
 export async function readProducerSnapshot(
   fileSystem: FileSystem,
   directory: string,
@@ -104,7 +101,7 @@ export async function readProducerSnapshot(
       unpackr.unpack(bytes.subarray(CHECKSUM_BYTES)),
       4,
     );
-    const hasMarkers = integer(version, SNAPSHOT_VERSION_WITHOUT_ENDS, SNAPSHOT_VERSION) === SNAPSHOT_VERSION;
+    const hasMarkers = integer(version, SNAPSHOT_VERSION_MIN, SNAPSHOT_VERSION) === SNAPSHOT_VERSION;
     return {
       leaderEpoch: integer(leaderEpoch, 0, 2 ** 32 - 1),
       logEndOffset: integer(logEndOffset, 0),

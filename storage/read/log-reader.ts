@@ -1,9 +1,6 @@
-// Reads of one partition: from the chunks in memory, else from the files. Whole batches only, the first one however
-// large. What comes from a file is checked against its checksums: a fetch gives records a fresh checksum, which would
-// hide that the disk had changed them.
-//
-// Segments may leave the list while their files are read (SegmentList): whatever came is forgotten then, bytes and
-// errors alike, and the read starts over from the list.
+// Reads complete batches from the tail cache or the segment files. File reads verify checksums, because Fetch computes
+// new ones that would mask corruption. If a segment is removed during a read, the result or error is discarded and the
+// read restarts.
 
 import { assert } from '../base/assert.ts';
 import type { RecordRange } from '../base/log-types.ts';
@@ -35,53 +32,49 @@ export interface LogReaderOptions {
   logStartOffset(): number;
   /** @throws StorageError closed, deleted */
   ensureOpen(): void;
-  /** An index entry led nowhere (`wrong`), or there is none where there should be. */
-  onIndexUnfit(segment: Segment, wrong: boolean): void;
-  /** Bytes of a file do not match their checksum. */
+  /** Called when an index entry is wrong or missing. */
+  onBadIndex(segment: Segment, wrong: boolean): void;
   onCorrupt(error: StorageError, segment: Segment): void;
 }
 
-/** `committed`: the range says which transactions in it were aborted. Its bound is no more than the last stable offset. */
+/** A `committed` read must end at or below the last stable offset, and reports aborted transactions. */
 export type Isolation = 'all' | 'committed';
 
-/** What a reader asks for. */
-interface Wanted {
+interface ReadRequest {
   readonly offset: number;
   readonly maxBytes: number;
   readonly bound: number;
 }
 
-/** Where in a segment's file to start. */
-interface Place {
+interface ReadStart {
   readonly position: number;
-  /** Of the batch there; −1 = whatever is there. */
+  /** Expected base offset of the batch at `position`, or −1 for any. */
   readonly expectedOffset: number;
-  /** What is worth reading from there; 0 = not known. */
+  /** Suggested read size, or 0 if unknown. */
   readonly byteLength: number;
-  /** Reads from files, one going on where the other ended, that led here. */
+  /** Number of consecutive sequential file reads so far. */
   readonly run: number;
 }
 
-const START: Place = { position: 0, expectedOffset: -1, byteLength: 0, run: 0 };
+const START: ReadStart = { position: 0, expectedOffset: -1, byteLength: 0, run: 0 };
 
 export class LogReader {
-  readonly #parts: StoreParts;
+  readonly #store: StoreParts;
   readonly #options: LogReaderOptions;
-  /** Made for the first reader. */
-  #ends: ReadEnds | undefined;
-  #ahead: ReadAhead | undefined;
+  #positions: ReadEnds | undefined;
+  #readAhead: ReadAhead | undefined;
   /**
    * The last batch that was too large for both its reader and the buffer pool. Fetch delivers such a batch in parts, and each
    * part would otherwise read and verify all of it again. The reference is weak, so that it pins no memory.
    */
   #oversized: WeakRef<FileBlock> | undefined;
 
-  constructor(parts: StoreParts, options: LogReaderOptions) {
-    this.#parts = parts;
+  constructor(store: StoreParts, options: LogReaderOptions) {
+    this.#store = store;
     this.#options = options;
   }
 
-  /** What memory holds; undefined when it is not there. `offset` is below `bound`, the end of what may be seen. */
+  /** Returns undefined on a cache miss. Requires `offset < bound`. */
   readCached(offset: number, maxBytes: number, bound: number, isolation: Isolation): RecordRange | undefined {
     const chunk = this.#options.tail.find(offset);
     if (chunk === undefined) return undefined;
@@ -90,9 +83,9 @@ export class LogReader {
     if (segment.gone) return undefined;
     const { view } = chunk;
     let at = 0;
-    this.#ends ??= new ReadEnds();
-    const end = this.#ends.find(offset, segment);
-    const known = end < 0 ? -1 : this.#ends.positionAt(end);
+    this.#positions ??= new ReadEnds();
+    const end = this.#positions.find(offset, segment);
+    const known = end < 0 ? -1 : this.#positions.positionAt(end);
     if (known >= chunk.filePosition) {
       at = known - chunk.filePosition;
     } else {
@@ -115,13 +108,13 @@ export class LogReader {
       at = end;
       nextOffset = lastOffset + 1;
     }
-    if (at > start) this.#ends.put(nextOffset, segment, chunk.filePosition + at, 0);
+    if (at > start) this.#positions.put(nextOffset, segment, chunk.filePosition + at, 0);
     const range = new ChunkRange(chunk, start, at, nextOffset);
     if (isolation === 'committed' && segment.hasTransactions) return this.#withAborted(range, segment);
     return range;
   }
 
-  /** Undefined when memory does not tell what was aborted. */
+  /** Returns undefined if the aborted transactions are not in memory. */
   #withAborted(range: ChunkRange, segment: Segment): ChunkRange | undefined {
     const span = transactionalSpan(range);
     if (span === undefined) return range;
@@ -134,24 +127,24 @@ export class LogReader {
     return range;
   }
 
-  /** From the files. @throws StorageError offset-out-of-range, corrupt, io */
+  /** Reads from the segment files. @throws StorageError offset-out-of-range, corrupt, io */
   async read(offset: number, maxBytes: number, bound: number, isolation: Isolation): Promise<RecordRange> {
-    const wanted = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), bound };
+    const request = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), bound };
     for (;;) {
-      const range = await this.#readList(wanted);
-      const isTold = range !== 'gone' && (isolation === 'all' || (await this.#findAborted(range)));
-      if (isTold) return range;
+      const range = await this.#readList(request);
+      const isComplete = range !== 'gone' && (isolation === 'all' || (await this.#findAborted(range)));
+      if (isComplete) return range;
       const logStartOffset = this.#options.logStartOffset();
       if (offset < logStartOffset) {
         throw new StorageError(
           'offset-out-of-range',
-          `offset ${offset} was deleted while it was read: the log starts at ${logStartOffset}`,
+          `offset ${offset} was deleted during the read; the log start offset is ${logStartOffset}`,
         );
       }
     }
   }
 
-  /** False when the range is of a segment that has gone meanwhile, and let go of. */
+  /** Releases the range and returns false if a segment was removed meanwhile. */
   async #findAborted(range: RecordRange): Promise<boolean> {
     if (!(range instanceof FileRange)) return true;
     const span = transactionalSpan(range);
@@ -164,128 +157,125 @@ export class LogReader {
       }
     } catch (error) {
       range.release();
-      throw storageErrorOf(error, `looking for what was aborted in ${range.segment.path}`);
+      throw storageErrorOf(error, `looking up aborted transactions in ${range.segment.path}`);
     }
     range.release();
     return false;
   }
 
-  /** Resolves when nothing is being read that no reader waits for. */
+  /** Stops prefetching. */
   async close(): Promise<void> {
-    await this.#ahead?.close();
+    await this.#readAhead?.close();
   }
 
-  /** In the segment that covers the offset, or a later one when a hole ends it. */
-  async #readList(wanted: Wanted): Promise<RecordRange | 'gone'> {
+  /** Continues into later segments if compaction left a gap at the offset. */
+  async #readList(request: ReadRequest): Promise<RecordRange | 'gone'> {
     const { segments } = this.#options;
     const { all } = segments;
     let run = 0;
-    for (let index = segments.floorIndex(wanted.offset); index < all.length; index++) {
-      const segment = all[index]!; // index is below the length
+    for (let index = segments.floorIndex(request.offset); index < all.length; index++) {
+      const segment = all[index]!;
       if (segment.gone) return 'gone';
-      if (segment.baseOffset >= wanted.bound) break;
-      const known = this.#knownPlace(segment, wanted.offset, run);
+      if (segment.baseOffset >= request.bound) break;
+      const known = this.#knownStart(segment, request.offset, run);
       run = known?.run ?? 0;
       const { path, flushedBytes } = segment;
       try {
-        const range = await this.#readSegment(segment, known, wanted);
+        const range = await this.#readSegment(segment, known, request);
         if (range !== undefined) return range;
       } catch (error) {
-        // A compacted file is renamed while it is read from: under its new name it is there.
+        // Retry if the segment was removed or renamed.
         if (segment.gone || segment.path !== path) return 'gone';
-        // What a failed write left is taken back while it is read: what was on disk before is there.
+        // Retry if a failed write was rolled back during the read.
         if (segment.flushedBytes < flushedBytes) return 'gone';
         throw storageErrorOf(error, `reading ${path}`);
       }
     }
-    return emptyRange(wanted.offset);
+    return emptyRange(request.offset);
   }
 
-  /** Where to start, when that needs no index. @param run of the reader that comes from the segment before */
-  #knownPlace(segment: Segment, offset: number, run: number): Place | undefined {
+  /** Finds the start without the index, if possible. @param run carried over from the previous segment */
+  #knownStart(segment: Segment, offset: number, run: number): ReadStart | undefined {
     if (offset <= segment.baseOffset) return { ...START, run };
-    const end = this.#ends?.find(offset, segment) ?? -1;
-    if (this.#ends === undefined || end < 0) return undefined;
-    return { ...START, position: this.#ends.positionAt(end), run: this.#ends.runAt(end) };
+    const end = this.#positions?.find(offset, segment) ?? -1;
+    if (this.#positions === undefined || end < 0) return undefined;
+    return { ...START, position: this.#positions.positionAt(end), run: this.#positions.runAt(end) };
   }
 
-  /** Undefined when all of the segment lies below the offset. */
+  /** Returns undefined if the segment ends before the offset. */
   async #readSegment(
     segment: Segment,
-    known: Place | undefined,
-    wanted: Wanted,
+    known: ReadStart | undefined,
+    request: ReadRequest,
   ): Promise<RecordRange | 'gone' | undefined> {
     if (known !== undefined) {
       if (known.position >= segment.flushedBytes) return undefined;
-      const block = await this.#ahead?.take(segment, known.position);
+      const block = await this.#readAhead?.take(segment, known.position);
       if (block !== undefined) {
-        if (segment.gone) return dropped(block, 'gone');
-        // Begun before the block is checked, so that the two go on at once.
-        this.#ahead?.readOn(segment, block.position + block.wholeEnd);
-        return this.#rangeOf(block, known.position - block.position, wanted, known.run);
+        if (segment.gone) return releasing(block, 'gone');
+        // Prefetch first, so that the I/O overlaps checksum verification.
+        this.#readAhead?.readOn(segment, block.position + block.wholeEnd);
+        return this.#rangeOf(block, known.position - block.position, request, known.run);
       }
     }
-    const place = known ?? (await this.#entryBelow(segment, wanted.offset));
+    const start = known ?? (await this.#entryBelow(segment, request.offset));
     if (segment.gone) return 'gone';
-    let found = await this.#search(segment, place, wanted);
-    if (found === 'unfit') {
-      this.#options.onIndexUnfit(segment, true);
-      found = await this.#search(segment, START, wanted);
+    let found = await this.#search(segment, start, request);
+    if (found === 'mismatch') {
+      this.#options.onBadIndex(segment, true);
+      found = await this.#search(segment, START, request);
     }
-    assert(found !== 'unfit', 'a search from the start expects nothing');
+    assert(found !== 'mismatch', 'a search from the segment start cannot mismatch');
     return found;
   }
 
-  async #entryBelow(segment: Segment, offset: number): Promise<Place> {
+  async #entryBelow(segment: Segment, offset: number): Promise<ReadStart> {
     const inMemory = segment.index?.floor(offset) ?? 'elsewhere';
     if (inMemory === 'start') return START;
     const entry = inMemory === 'elsewhere' ? await this.#options.index.floor(segment, offset) : inMemory;
     if (entry === undefined) {
-      if (segment.byteSize > UNINDEXED_BYTES_MAX && !segment.gone) this.#options.onIndexUnfit(segment, false);
+      if (segment.byteSize > UNINDEXED_BYTES_MAX && !segment.gone) this.#options.onBadIndex(segment, false);
       return START;
     }
     const byteLength = entry.nextPosition - entry.position;
     return { position: entry.position, expectedOffset: entry.offset, byteLength, run: 0 };
   }
 
-  /**
-   * Reads from `place` on until the batch is there that covers the offset, or the first one behind it. `unfit`: it is
-   * not there which was expected at `place`.
-   */
+  /** Scans to the batch that contains or follows the offset. Returns `mismatch` if the index entry was wrong. */
   async #search(
     segment: Segment,
-    place: Place,
-    wanted: Wanted,
-  ): Promise<RecordRange | 'gone' | 'unfit' | undefined> {
-    const isSequential = place.run > 0 && this.#hasRoomAhead();
+    start: ReadStart,
+    request: ReadRequest,
+  ): Promise<RecordRange | 'gone' | 'mismatch' | undefined> {
+    const isSequential = start.run > 0 && this.#canReadAhead();
     const byteLengthMin = isSequential ? READ_AHEAD_BLOCK_BYTES : READ_BYTES_MIN;
-    let byteLength = Math.max(wanted.maxBytes, Math.min(place.byteLength, SCAN_BYTES), byteLengthMin);
-    let { position, expectedOffset } = place;
-    if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'unfit' : undefined;
+    let byteLength = Math.max(request.maxBytes, Math.min(start.byteLength, SCAN_BYTES), byteLengthMin);
+    let { position, expectedOffset } = start;
+    if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'mismatch' : undefined;
     for (;;) {
       const block = await this.#load(segment, position, byteLength);
-      if (segment.gone) return dropped(block, 'gone');
+      if (segment.gone) return releasing(block, 'gone');
       let at = 0;
-      let verdict = block.check(at);
-      if (expectedOffset >= 0 && (verdict !== 'good' || block.baseOffsetAt(at) !== expectedOffset)) {
-        return dropped(block, 'unfit');
+      let status = block.check(at);
+      if (expectedOffset >= 0 && (status !== 'good' || block.baseOffsetAt(at) !== expectedOffset)) {
+        return releasing(block, 'mismatch');
       }
-      while (verdict === 'good' && block.lastOffsetAt(at) < wanted.offset) {
+      while (status === 'good' && block.lastOffsetAt(at) < request.offset) {
         at = block.endOf(at);
-        verdict = block.check(at);
+        status = block.check(at);
       }
-      if (verdict === 'good') {
-        if (isSequential) this.#ahead?.keep(block);
-        if (block.endOf(at) - at > Math.max(wanted.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
+      if (status === 'good') {
+        if (isSequential) this.#readAhead?.keep(block);
+        if (block.endOf(at) - at > Math.max(request.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
           // The pool never reuses a buffer of this size, so its contents stay valid after release.
           this.#oversized = new WeakRef(block);
         }
-        return this.#rangeOf(block, at, wanted, place.run);
+        return this.#rangeOf(block, at, request, start.run);
       }
       const isAtEnd = position + block.length === segment.flushedBytes;
-      if (isAtEnd && at === block.length) return dropped(block, undefined);
-      if (isAtEnd || verdict !== 'short')
-        throw this.#corrupt(dropped(block, segment), position + at, verdict);
+      if (isAtEnd && at === block.length) return releasing(block, undefined);
+      if (isAtEnd || status !== 'short')
+        throw this.#corrupt(releasing(block, segment), position + at, status);
       block.letGo();
       position += at;
       expectedOffset = -1;
@@ -305,41 +295,41 @@ export class LogReader {
     }
     // A descriptor opened after the log has released its files would stay cached.
     this.#options.ensureOpen();
-    const { files, pool } = this.#parts;
+    const { files, pool } = this.#store;
     return files.with(segment.path, (file) =>
       FileBlock.load(pool, file, segment, position, byteLength, BATCH_BYTES_MAX),
     );
   }
 
-  /** The batch at `at` and what follows it. The block is let go of. Undefined when the segment ends before it. */
-  #rangeOf(block: FileBlock, at: number, wanted: Wanted, run: number): RecordRange | undefined {
+  /** Returns the batches from `at` and releases the block. Undefined if they are past the segment's end offset. */
+  #rangeOf(block: FileBlock, at: number, request: ReadRequest, run: number): RecordRange | undefined {
     const { segment } = block;
-    const verdict = block.check(at);
-    if (verdict !== 'good') {
-      this.#ahead?.forget(block);
-      throw this.#corrupt(dropped(block, segment), block.position + at, verdict);
+    const status = block.check(at);
+    if (status !== 'good') {
+      this.#readAhead?.forget(block);
+      throw this.#corrupt(releasing(block, segment), block.position + at, status);
     }
-    // What lies behind the offset where the next segment begins does not count: a cut that a crash undid.
-    const bound = Math.min(wanted.bound, segment.endOffset);
+    // Ignore batches that overlap the next segment. They remain when a crash undoes a truncation.
+    const bound = Math.min(request.bound, segment.endOffset);
     if (block.lastOffsetAt(at) >= bound) {
-      return dropped(block, bound < wanted.bound ? undefined : emptyRange(wanted.offset));
+      return releasing(block, bound < request.bound ? undefined : emptyRange(request.offset));
     }
-    const range = block.rangeFrom(at, wanted.maxBytes, bound);
+    const range = block.rangeFrom(at, request.maxBytes, bound);
     const end = block.position + range.end;
-    this.#ends ??= new ReadEnds();
-    this.#ends.put(range.nextOffset, segment, end, run + 1);
-    this.#ahead?.used(block, end);
-    return dropped(block, range);
+    this.#positions ??= new ReadEnds();
+    this.#positions.put(range.nextOffset, segment, end, run + 1);
+    this.#readAhead?.used(block, end);
+    return releasing(block, range);
   }
 
-  #hasRoomAhead(): boolean {
-    this.#ahead ??= new ReadAhead(this.#parts.readAhead);
-    return this.#ahead.hasRoom();
+  #canReadAhead(): boolean {
+    this.#readAhead ??= new ReadAhead(this.#store.readAhead);
+    return this.#readAhead.hasRoom();
   }
 
-  #corrupt(segment: Segment, position: number, verdict: 'short' | 'bad' | 'newer'): StorageError {
-    const what = verdict === 'newer' ? 'is in a newer format' : 'does not match its checksum or its length';
-    const error = new StorageError('corrupt', `${segment.path}: the batch at byte ${position} ${what}`);
+  #corrupt(segment: Segment, position: number, status: 'short' | 'bad' | 'newer'): StorageError {
+    const problem = status === 'newer' ? 'is in a newer format' : 'has an invalid checksum or length';
+    const error = new StorageError('corrupt', `${segment.path}: the batch at byte ${position} ${problem}`);
     this.#options.onCorrupt(error, segment);
     return error;
   }
@@ -351,8 +341,7 @@ export function emptyRange(offset: number): RecordRange {
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** The block is let go of, and `result` is what became of it. */
-function dropped<Result>(block: FileBlock, result: Result): Result {
+function releasing<Result>(block: FileBlock, result: Result): Result {
   block.letGo();
   return result;
 }

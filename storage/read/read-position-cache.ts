@@ -1,5 +1,5 @@
-// Where recent reads of a partition ended: a sequential reader goes on there and needs no index. A few are enough,
-// because readers that follow each other closely share the same ends.
+// Caches where a partition's recent reads ended, so that sequential readers skip the index. A few slots suffice,
+// because readers close to each other share positions.
 import { READ_ENDS_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 
@@ -10,7 +10,7 @@ export class ReadEnds {
   readonly #runs: number[] = [];
   #next = 0;
 
-  /** Where it is kept that the batch at `offset` begins, or will begin, in this segment; −1 = not known. */
+  /** Returns the slot for the batch that starts, or will start, at `offset`; otherwise −1. */
   find(offset: number, segment: Segment): number {
     for (let index = 0; index < this.#offsets.length; index++) {
       if (this.#offsets[index] === offset && this.#segments[index] === segment) return index;
@@ -18,20 +18,19 @@ export class ReadEnds {
     return -1;
   }
 
-  /** In the segment's file. @param index as `find` said */
   positionAt(index: number): number {
     return this.#positions[index]!;
   }
 
-  /** How many reads from files, one going on where the other ended, led here. @param index as `find` said */
+  /** Number of consecutive sequential file reads that ended at this slot. */
   runAt(index: number): number {
     return this.#runs[index]!;
   }
 
   put(offset: number, segment: Segment, position: number, run: number): void {
-    const known = this.find(offset, segment);
-    if (known >= 0) {
-      if (run > this.#runs[known]!) this.#runs[known] = run;
+    const slot = this.find(offset, segment);
+    if (slot >= 0) {
+      if (run > this.#runs[slot]!) this.#runs[slot] = run;
       return;
     }
     this.#offsets[this.#next] = offset;

@@ -1,7 +1,5 @@
-// Offsets by time. A record's timestamp is whatever its producer said, so times need not rise with offsets: "first"
-// is always first by offset. Segments are chosen by their largest timestamp, the place in a segment by the index, and
-// the record by reading on from there. What it costs does not depend on how many segments there are: the largest
-// timestamp up to each closed segment is in memory, which can be searched by halves.
+// Finds offsets by timestamp. Timestamps need not increase, so "first" always means lowest offset. A binary search over
+// running maximum timestamps finds the segment, the index finds a position, and a scan finds the record.
 import type { RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
@@ -29,29 +27,27 @@ export class TimeLookup {
     this.#options = options;
   }
 
-  /** First record with timestamp ≥ `timestampMs` from the log start on and below `upTo`. */
+  /** First record with timestamp ≥ `timestampMs` between the log start offset and `upTo`. */
   async offsetForTime(timestampMs: number, upTo: number): Promise<TimestampedOffset | undefined> {
-    return this.#untilNothingGoes((all) => this.#offsetForTime(all, timestampMs, upTo));
+    return this.#withRetry((all) => this.#offsetForTime(all, timestampMs, upTo));
   }
 
   /** First record among those with the largest timestamp (KIP-734). */
   async offsetOfMaxTimestamp(upTo: number): Promise<TimestampedOffset | undefined> {
-    const maxTimestampMs = await this.#untilNothingGoes((all) => this.#maxTimestamp(all, upTo));
+    const maxTimestampMs = await this.#withRetry((all) => this.#maxTimestamp(all, upTo));
     return maxTimestampMs === undefined ? undefined : this.offsetForTime(maxTimestampMs, upTo);
   }
 
-  /** Looks again where segments left the list meanwhile, or their records were deleted. */
-  async #untilNothingGoes<Result>(
-    look: (all: readonly Segment[]) => Promise<Result | 'gone'>,
-  ): Promise<Result> {
-    const { segments, completion } = this.#options;
+  /** Retries if segments or records are removed during the lookup. */
+  async #withRetry<Result>(lookup: (all: readonly Segment[]) => Promise<Result | 'gone'>): Promise<Result> {
+    const { segments, completion: indexBuilder } = this.#options;
     for (;;) {
       const logStart = this.#options.partition.logStartOffset;
       const { all } = segments;
       try {
-        await completion.loadTimes(all);
+        await indexBuilder.loadTimes(all);
         if (segments.all !== all) continue;
-        const result = await look(all);
+        const result = await lookup(all);
         if (result !== 'gone') return result;
       } catch (error) {
         if (logStart === this.#options.partition.logStartOffset && segments.all === all) throw error;
@@ -64,13 +60,13 @@ export class TimeLookup {
     timestampMs: number,
     upTo: number,
   ): Promise<TimestampedOffset | undefined | 'gone'> {
-    const { segments, completion } = this.#options;
+    const { segments, completion: indexBuilder } = this.#options;
     const logStart = this.#options.partition.logStartOffset;
     const first = Math.max(segments.floorIndex(logStart), this.#maximaOf(all).countBelow(timestampMs));
     for (let index = first; index < all.length; index++) {
-      const segment = all[index]!; // index is below the length
+      const segment = all[index]!;
       if (segment.baseOffset >= upTo) return undefined;
-      const times = segment.times ?? (await completion.timesOf(segment));
+      const times = segment.times ?? (await indexBuilder.timesOf(segment));
       if (segment.gone) return 'gone';
       if (times === undefined || times.maxTimestampMs < timestampMs) continue;
       const entry = await this.#entryBefore(segment, timestampMs);
@@ -83,15 +79,15 @@ export class TimeLookup {
   }
 
   async #maxTimestamp(all: readonly Segment[], upTo: number): Promise<number | undefined | 'gone'> {
-    const { segments, completion } = this.#options;
+    const { segments, completion: indexBuilder } = this.#options;
     const logStart = this.#options.partition.logStartOffset;
     let maxTimestampMs: number | undefined;
     for (let index = segments.floorIndex(logStart); index < all.length; index++) {
-      const segment = all[index]!; // index is below the length
+      const segment = all[index]!;
       if (segment.baseOffset >= upTo) break;
-      const whole = segment.baseOffset >= logStart && segment.endOffset <= upTo;
-      const times = whole ? (segment.times ?? (await completion.timesOf(segment))) : undefined;
-      const max = whole
+      const isContained = segment.baseOffset >= logStart && segment.endOffset <= upTo;
+      const times = isContained ? (segment.times ?? (await indexBuilder.timesOf(segment))) : undefined;
+      const max = isContained
         ? times?.maxTimestampMs
         : await this.#maxTimestampWithin(segment, Math.max(logStart, segment.baseOffset), upTo);
       if (segment.gone) return 'gone';
@@ -101,17 +97,17 @@ export class TimeLookup {
   }
 
   #maximaOf(all: readonly Segment[]): RunningMaxima {
-    if (this.#maxima?.segments !== all || this.#maxima.couldBeLonger) this.#maxima = new RunningMaxima(all);
+    if (this.#maxima?.segments !== all || this.#maxima.isStale) this.#maxima = new RunningMaxima(all);
     return this.#maxima;
   }
 
-  /** The last index entry before which everything is older. */
+  /** Returns the last index entry whose preceding records are all older. */
   async #entryBefore(segment: Segment, timestampMs: number): Promise<IndexEntry | undefined> {
     const inMemory = segment.index?.floorByTime(timestampMs);
     if (inMemory === 'start') return undefined;
     const entry =
       typeof inMemory === 'object' ? inMemory : await this.#options.index.floorByTime(segment, timestampMs);
-    // Entries behind the segment's end are of bytes that are gone.
+    // Entries past the segment's end refer to truncated data.
     return entry !== undefined && entry.offset < segment.endOffset ? entry : undefined;
   }
 
@@ -139,13 +135,13 @@ export class TimeLookup {
     return undefined;
   }
 
-  /** Largest timestamp of a segment's records from `from` on and below `upTo`, which cut it at an end or both. */
+  /** Largest timestamp in the part of a segment within [from, upTo). */
   async #maxTimestampWithin(segment: Segment, from: number, upTo: number): Promise<number | undefined> {
     const end = Math.min(upTo, segment.endOffset);
     let maxTimestampMs: number | undefined;
     let start = from;
     if (from === segment.baseOffset) {
-      // The index says what is the largest before its entry.
+      // An index entry records the largest timestamp before it.
       const inMemory = segment.index?.floor(end - 1);
       const entry =
         typeof inMemory === 'object' || inMemory === 'start'
@@ -176,14 +172,14 @@ export class TimeLookup {
   }
 }
 
-/** Of each closed segment from the first on whose times are known: the largest timestamp in it and all before it. */
+/** Prefix maxima of timestamps over the leading closed segments whose times are known. */
 class RunningMaxima {
   readonly segments: readonly Segment[];
   readonly #maxima: Float64Array;
 
   constructor(segments: readonly Segment[]) {
     this.segments = segments;
-    const unknown = segments.findIndex((segment) => !isKnown(segment));
+    const unknown = segments.findIndex((segment) => !hasFinalTimes(segment));
     this.#maxima = new Float64Array(unknown < 0 ? segments.length : unknown);
     let max = Number.NEGATIVE_INFINITY;
     for (let index = 0; index < this.#maxima.length; index++) {
@@ -192,27 +188,24 @@ class RunningMaxima {
     }
   }
 
-  /** More is known by now. */
-  get couldBeLonger(): boolean {
+  get isStale(): boolean {
     const next = this.segments[this.#maxima.length];
-    return next !== undefined && isKnown(next);
+    return next !== undefined && hasFinalTimes(next);
   }
 
-  /** How many segments from the first on have nothing as late as `timestampMs`. */
+  /** Number of leading segments whose records are all older than `timestampMs`. */
   countBelow(timestampMs: number): number {
     let low = 0;
     let high = this.#maxima.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#maxima[middle]! < timestampMs)
-        low = middle + 1; // middle is below the length
+      if (this.#maxima[middle]! < timestampMs) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 }
 
-/** Whether its largest timestamp is at hand and will not change. */
-function isKnown({ times, index }: Segment): boolean {
+function hasFinalTimes({ times, index }: Segment): boolean {
   return times !== undefined && index === undefined;
 }

@@ -1,54 +1,51 @@
-// What lies in the directories of logs that are about to be opened. Who raises leader epochs asks first how far they are
-// on disk, of thousands of logs at a start, and the opening that follows each answer need not look again.
-//
-// A survey is of one opening, the next one of the same topic: had the log been open since, files would have come that the
-// survey does not know, and with them all that was appended.
+// Caches the directory scan made to find a log's leader epoch, so that opening the log need not repeat it. A scan is
+// valid only for the next open with the same topic id; after that it would miss new segments.
 import { errorCodeOf } from '../errors.ts';
 import type { StoreParts } from '../store-context.ts';
 import { type LogSurvey, surveyLog } from './recovery.ts';
 
-interface Ahead {
+interface CachedScan {
   readonly topicId: string;
-  /** Undefined as long as it is being made, and when there is nothing. */
-  survey: LogSurvey | undefined;
+  /** Undefined while in progress, or if the directory is missing. */
+  scan: LogSurvey | undefined;
 }
 
 export class LogSurveys {
-  readonly #parts: StoreParts;
-  /** By directory. One that is being made is here already: who takes it out meanwhile has it count for nobody. */
-  readonly #ahead = new Map<string, Ahead>();
+  readonly #store: StoreParts;
+  /** By directory. Entries are added before scanning, so that a concurrent `take` discards a scan in progress. */
+  readonly #entries = new Map<string, CachedScan>();
 
-  constructor(parts: StoreParts) {
-    this.#parts = parts;
+  constructor(store: StoreParts) {
+    this.#store = store;
   }
 
-  /** Undefined when the directory is missing. @throws StorageError format; what the file system throws */
+  /** Returns undefined if the directory is missing. @throws StorageError format, or a file system error */
   async make(directory: string): Promise<LogSurvey | undefined> {
     try {
-      return await surveyLog(this.#parts, directory);
+      return await surveyLog(this.#store, directory);
     } catch (error) {
       if (errorCodeOf(error) === 'ENOENT') return undefined;
       throw error;
     }
   }
 
-  /** The same of a log that nobody has open or is opening: the next opening has it too. */
+  /** The log must not be open or opening. */
   async makeAhead(directory: string, topicId: string): Promise<LogSurvey | undefined> {
-    const ahead: Ahead = { topicId, survey: undefined };
-    this.#ahead.set(directory, ahead);
-    ahead.survey = await this.make(directory);
-    return ahead.survey;
+    const entry: CachedScan = { topicId, scan: undefined };
+    this.#entries.set(directory, entry);
+    entry.scan = await this.make(directory);
+    return entry.scan;
   }
 
-  /** An opening begins: what was found ahead of it, if it was of the same topic. */
+  /** Removes the cached scan, and returns it if the topic id matches. */
   take(directory: string, topicId: string): LogSurvey | undefined {
-    const ahead = this.#ahead.get(directory);
-    this.#ahead.delete(directory);
-    return ahead?.topicId === topicId ? ahead.survey : undefined;
+    const entry = this.#entries.get(directory);
+    this.#entries.delete(directory);
+    return entry?.topicId === topicId ? entry.scan : undefined;
   }
 
-  /** A topic is going, its directories with it. What is lost for others is a look at theirs. */
+  /** Called when a topic is deleted. Other partitions rescan on open. */
   clear(): void {
-    this.#ahead.clear();
+    this.#entries.clear();
   }
 }

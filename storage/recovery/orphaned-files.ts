@@ -1,5 +1,5 @@
-// What earlier openings have left in a partition's directory and nobody needs: segments that lie wholly below the log's
-// start, whose removal a crash has undone or prevented, what compaction was writing, and old bytes that recovery had cut off.
+// Removes files left by earlier runs. Failures are logged and retried at the next open, since the files only waste
+// space.
 import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
 import { isCleanedFileName, parseCutFileName } from '../files/file-names.ts';
@@ -8,10 +8,7 @@ import { CUT_FILES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 
-/**
- * Takes the segments that lie wholly below the manifest's log start off the list, and removes their files. What fails
- * is reported, and tried again at the next opening: it takes room and does no harm.
- */
+/** Deletes the segments entirely below the manifest's log start offset, and removes them from `segments`. */
 export async function removeBelowStart(
   { fileSystem, log }: StoreParts,
   directory: string,
@@ -22,7 +19,7 @@ export async function removeBelowStart(
   const kept = segments.findIndex(({ endOffset }) => endOffset > startOffset);
   const below = segments.splice(0, kept < 0 ? segments.length : kept);
   if (below.length === 0) return;
-  // Of a process that was killed the manifest may be in memory only, and without it an emptied log forgets its end.
+  // After a kill the manifest may not be durable, and without it an emptied log would lose its end offset.
   await fileSystem.syncDirectory(directory);
   for (const { path } of below) {
     try {
@@ -33,7 +30,7 @@ export async function removeBelowStart(
   }
 }
 
-/** Files that compaction was writing are not of the log. What fails is reported: the next compaction removes them too. */
+/** Deletes the output of interrupted compactions. */
 export async function removeCompacting(
   { fileSystem, log }: StoreParts,
   directory: string,
@@ -50,9 +47,7 @@ export async function removeCompacting(
 }
 
 /**
- * Keeps the newest few `.cut` files, for whoever wants to know what a crash took, as long as the log reaches back to
- * where they were cut.
- * @param baseOffset of the oldest segment
+ * Keeps only the newest few `.cut` files, for diagnosis. @param baseOffset files from segments below this are deleted
  */
 export async function removeOldCuts(
   { fileSystem, log }: StoreParts,
@@ -64,7 +59,7 @@ export async function removeOldCuts(
     const cut = parseCutFileName(name);
     return cut === undefined ? [] : { name, ...cut };
   });
-  // A log's later cuts are of later epochs, segments and positions.
+  // Newest first.
   cuts.sort(
     (a, b) => b.leaderEpoch - a.leaderEpoch || b.baseOffset - a.baseOffset || b.position - a.position,
   );

@@ -1,5 +1,5 @@
-// Opens what an earlier run left of a partition. The log is the truth. Older segments were on disk before their
-// successor had a name, so only the newest can be torn: tail-recovery.ts looks where it ends.
+// Recovers a partition from its files. A segment is flushed before its successor is created, so only the newest one can
+// have a torn tail (see tail-recovery.ts).
 import { join } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { CHECKPOINT_FILE, MANIFEST_FILE, parseSegmentFileName } from '../files/file-names.ts';
@@ -16,33 +16,31 @@ export interface RecoveredLog {
   readonly logStartOffset: number;
   readonly logEndOffset: number;
   readonly manifest: Manifest | undefined;
-  /** Whether the next opening would have nothing to scan as it is. */
+  /** Whether the checkpoint already covers the whole log. */
   readonly checkpointAtEnd: boolean;
-  /** Set when bytes that were on disk have changed: the log ends before them and takes no appends. */
+  /** Set if flushed data is corrupt. The log then ends before the corruption and is read-only. */
   readonly corrupt: StorageError | undefined;
-  /** Of the log's producers; undefined when it has none. */
   readonly producers: ProducerStates | undefined;
-  /** The log had to be read for them: a checkpoint soon spares the next opening that. */
+  /** Whether producer state was replayed from segments, which makes an early checkpoint worthwhile. */
   readonly producersRebuilt: boolean;
 }
 
-/** How an earlier opening of the log in this process ended, when a write or a flush of it failed. */
+/** Describes an earlier instance of the log, in this process, whose write or flush failed. */
 export interface LogFailure {
   /**
-   * Bytes that were flushed of the segment with a base offset, once all is settled. What lies behind may be in memory only, whatever a later
-   * flush says, and was never acknowledged: it is cut.
+   * A segment's flushed size, once settled. Later bytes are truncated: they may never reach the disk, even after a
+   * flush.
    */
   readonly flushedBytesOf: (baseOffset: number) => number | undefined;
-  /** Whether the file system has answered everything: what still hangs may yet write. */
+  /** Whether all I/O has completed. A hung call could still write. */
   readonly isSettled: () => boolean;
-  /** The log's files are deleted: whatever still comes back leaves alone what has their names by then. */
+  /** Called on deletion, so that late completions do not touch new files with the same names. */
   readonly abandon: () => void;
 }
 
-/** What lies in a partition's directory, as far as an opening looks first. */
 export interface LogSurvey {
   readonly names: readonly string[];
-  /** Undefined when there is none, or it is damaged. */
+  /** Undefined if missing or corrupt. */
   readonly manifest: Manifest | undefined;
 }
 
@@ -55,55 +53,53 @@ export async function surveyLog({ fileSystem }: StoreParts, directory: string): 
 
 /** Highest leader epoch in the file names and the manifest; 0 when there is none. */
 export function highestEpochOf({ names, manifest }: LogSurvey): number {
-  const ofFiles = names.map((name) => parseSegmentFileName(name)?.leaderEpoch ?? 0);
-  return ofFiles.reduce((highest, epoch) => Math.max(highest, epoch), manifest?.leaderEpoch ?? 0);
+  const epochs = names.map((name) => parseSegmentFileName(name)?.leaderEpoch ?? 0);
+  return epochs.reduce((highest, epoch) => Math.max(highest, epoch), manifest?.leaderEpoch ?? 0);
 }
 
 /**
- * @param logId for its index
- * @param leaderEpoch of the opening; below what is on disk it is refused before anything is changed
- * @param failure of the last opening in this process
+ * A `leaderEpoch` below the one on disk is rejected before any segment is modified.
  * @throws StorageError fenced-epoch, format, corrupt, io
  */
 export async function recoverLog(
-  parts: StoreParts,
+  store: StoreParts,
   directory: string,
   logId: number,
   { names, manifest }: LogSurvey,
   leaderEpoch: number,
   failure: LogFailure | undefined,
 ): Promise<RecoveredLog> {
-  const { fileSystem, log } = parts;
+  const { fileSystem, log } = store;
   if (manifest === undefined && names.includes(MANIFEST_FILE)) {
-    log.warn('log.manifest-damaged', { directory, lost: 'where the log started, if that was moved' });
+    log.warn('log.manifest-damaged', { directory, lost: 'the log start offset, if it was advanced' });
   }
   const checkpoint = names.includes(CHECKPOINT_FILE)
     ? await readCheckpoint(fileSystem, directory)
     : undefined;
-  await removeCompacting(parts, directory, names);
-  const { files, empty, contradictory } = await segmentFiles(parts, directory, names);
+  await removeCompacting(store, directory, names);
+  const { files, empty, conflicting } = await segmentFiles(store, directory, names);
   const newest = files.at(-1);
-  const onDisk = [...files, ...empty, ...contradictory].reduce(
+  const onDisk = [...files, ...empty, ...conflicting].reduce(
     (highest, file) => Math.max(highest, file.leaderEpoch),
     manifest?.leaderEpoch ?? 0,
   );
   if (leaderEpoch < onDisk) {
     throw new StorageError('fenced-epoch', `${directory} has leader epoch ${onDisk}, above ${leaderEpoch}`);
   }
-  const [contradiction] = contradictory;
-  if (contradiction !== undefined) {
-    const known = { directory, files, checkpoint, names, manifest };
-    return recoverUpTo(parts, contradiction, known);
+  const [conflict] = conflicting;
+  if (conflict !== undefined) {
+    const contents = { directory, files, checkpoint, names, manifest };
+    return recoverUpTo(store, conflict, contents);
   }
   for (const { name } of empty) await fileSystem.unlink(join(directory, name));
   if (empty.length > 0) await fileSystem.syncDirectory(directory);
   const startOffset = manifest?.logStartOffset ?? 0;
-  // Of what was deleted a crash may bring back some and not what followed: producers have gone on since.
-  const left = files.filter(
+  // A crash can restore some deleted segments but not later ones, so their producer state would be stale.
+  const retained = files.filter(
     (_, index) => (files[index + 1]?.baseOffset ?? Number.POSITIVE_INFINITY) > startOffset,
   );
-  const producers = new ProducerRecovery(parts, { directory, files: left, checkpoint, names });
-  let newestEnd: TailVerdict | undefined;
+  const producers = new ProducerRecovery(store, { directory, files: retained, checkpoint, names });
+  let tailResult: TailVerdict | undefined;
   if (newest === undefined) {
     await producers.begin(startOffset);
   } else {
@@ -116,8 +112,8 @@ export async function recoverLog(
       flushedBytes: failure?.flushedBytesOf(newest.baseOffset),
       provenOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
     };
-    newestEnd = await parts.scans
-      .pass(() => recoverNewest(parts, tail, producers))
+    tailResult = await store.scans
+      .pass(() => recoverNewest(store, tail, producers))
       .catch((error: unknown) => {
         producers.release();
         throw error;
@@ -125,32 +121,32 @@ export async function recoverLog(
   }
   const segments = files.map(({ leaderEpoch, baseOffset, byteSize }, index) => {
     const next = files[index + 1];
-    const end = newestEnd !== undefined && next === undefined ? newestEnd : undefined;
+    const end = tailResult !== undefined && next === undefined ? tailResult : undefined;
     return new Segment(directory, leaderEpoch, baseOffset, {
       byteSize: end?.byteSize ?? byteSize,
       endOffset: end?.endOffset ?? next?.baseOffset ?? baseOffset,
     });
   });
-  if (newestEnd !== undefined && newestEnd.byteSize === 0 && newestEnd.corrupt === undefined) {
-    const torn = segments.pop()!; // newestEnd is that of the last of them
+  if (tailResult !== undefined && tailResult.byteSize === 0 && tailResult.corrupt === undefined) {
+    const torn = segments.pop()!; // tailResult implies at least one segment
     await fileSystem.unlink(torn.path);
     await fileSystem.syncDirectory(directory);
   }
-  if (newestEnd?.corrupt === undefined) await removeBelowStart(parts, directory, segments, manifest);
+  if (tailResult?.corrupt === undefined) await removeBelowStart(store, directory, segments, manifest);
   const oldest =
     segments[0] ?? [...files, ...empty].toSorted((a, b) => a.baseOffset - b.baseOffset)[0] ?? NO_FILE;
   const logStartOffset = Math.max(startOffset, oldest.baseOffset);
   if (logStartOffset > oldest.baseOffset) {
-    // Only the manifest says so, and a process that was killed may not have got to flush its name.
+    // Only the manifest records this offset, and a killed process may not have synced its rename.
     await fileSystem.syncDirectory(directory);
   }
-  const scannedEnd = newestEnd?.endOffset ?? 0;
+  const scannedEnd = tailResult?.endOffset ?? 0;
   const logEndOffset = Math.max(scannedEnd, logStartOffset);
-  const promised = manifest?.highWatermark ?? 0;
-  if (logEndOffset < promised) {
-    log.error('log.records-missing', { directory, logEndOffset, highWatermark: promised });
+  const highWatermark = manifest?.highWatermark ?? 0;
+  if (logEndOffset < highWatermark) {
+    log.error('log.records-missing', { directory, logEndOffset, highWatermark });
   }
-  await removeOldCuts(parts, directory, names, segments[0]?.baseOffset ?? logStartOffset);
+  await removeOldCuts(store, directory, names, segments[0]?.baseOffset ?? logStartOffset);
   const last = segments.at(-1);
   const checkpointAtEnd =
     last === undefined ||
@@ -163,7 +159,7 @@ export async function recoverLog(
     logEndOffset,
     manifest,
     checkpointAtEnd,
-    corrupt: newestEnd?.corrupt,
+    corrupt: tailResult?.corrupt,
     producers: await producers.finish(logEndOffset),
     producersRebuilt: producers.isRebuilt,
   };
@@ -172,18 +168,15 @@ export async function recoverLog(
 const NO_FILE = { baseOffset: 0 };
 
 interface SegmentFiles {
-  /** Those with something in them, in offset order. */
+  /** Non-empty files in offset order. */
   readonly files: readonly SegmentFile[];
-  /**
-   * Files without a byte. They say nothing, not even where the log ended: the one before may have been cut since, when
-   * the write that began both failed. Their names would be in the way of the next ones.
-   */
+  /** To be deleted. They do not even prove the log end offset: a failed write may have truncated the previous file. */
   readonly empty: readonly SegmentFile[];
-  /** From the first on whose name cannot be, behind those before it: nobody knows what they are. Mostly none. */
-  readonly contradictory: readonly SegmentFile[];
+  /** Files from the first duplicate base offset or decreasing leader epoch onwards. */
+  readonly conflicting: readonly SegmentFile[];
 }
 
-interface KnownLog {
+interface LogContents {
   readonly directory: string;
   readonly files: readonly SegmentFile[];
   readonly checkpoint: RecoveryCheckpoint | undefined;
@@ -191,15 +184,15 @@ interface KnownLog {
   readonly manifest: Manifest | undefined;
 }
 
-/** The log ends where a file begins that contradicts those before it. It is read up to there, and no file is touched. */
+/** Opens the log read-only up to the first conflicting segment, without modifying any file. */
 async function recoverUpTo(
-  parts: StoreParts,
+  store: StoreParts,
   { name, baseOffset }: SegmentFile,
-  { directory, files, checkpoint, names, manifest }: KnownLog,
+  { directory, files, checkpoint, names, manifest }: LogContents,
 ): Promise<RecoveredLog> {
   const path = join(directory, name);
-  const message = `${path} contradicts the files before it: the partition can be read up to offset ${baseOffset} only`;
-  parts.log.error('log.damaged', { path, offset: baseOffset });
+  const message = `${path} conflicts with the preceding segments; the partition is readable only up to offset ${baseOffset}`;
+  store.log.error('log.damaged', { path, offset: baseOffset });
   const segments = files.map(
     (file, index) =>
       new Segment(directory, file.leaderEpoch, file.baseOffset, {
@@ -209,7 +202,7 @@ async function recoverUpTo(
   );
   const logStartOffset = Math.max(manifest?.logStartOffset ?? 0, files[0]?.baseOffset ?? baseOffset);
   const logEndOffset = Math.max(baseOffset, logStartOffset);
-  const producers = new ProducerRecovery(parts, { directory, files, checkpoint, names });
+  const producers = new ProducerRecovery(store, { directory, files, checkpoint, names });
   await producers.begin(baseOffset);
   return {
     segments,
@@ -224,7 +217,7 @@ async function recoverUpTo(
 }
 
 async function segmentFiles(
-  parts: StoreParts,
+  store: StoreParts,
   directory: string,
   names: readonly string[],
 ): Promise<SegmentFiles> {
@@ -232,20 +225,20 @@ async function segmentFiles(
   for (const name of names) {
     const parsed = parseSegmentFileName(name);
     if (parsed === undefined) continue;
-    const { size, mtimeMs } = await parts.fileSystem.stat(join(directory, name));
+    const { size, mtimeMs } = await store.fileSystem.stat(join(directory, name));
     files.push({ name, ...parsed, byteSize: size, mtimeMs });
   }
   files.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
-  const filled = files.filter(({ byteSize }) => byteSize > 0);
+  const nonEmpty = files.filter(({ byteSize }) => byteSize > 0);
   const empty = files.filter(({ byteSize }) => byteSize === 0);
-  const wrong = filled.findIndex((file, index) => {
-    const before = filled[index - 1];
+  const conflictIndex = nonEmpty.findIndex((file, index) => {
+    const before = nonEmpty[index - 1];
     return (
       before !== undefined && (file.leaderEpoch < before.leaderEpoch || file.baseOffset === before.baseOffset)
     );
   });
-  if (wrong < 0) return { files: filled, empty, contradictory: [] };
-  const endOffset = filled[wrong]!.baseOffset; // found above
-  const good = filled.findIndex(({ baseOffset }) => baseOffset >= endOffset);
-  return { files: filled.slice(0, good), empty, contradictory: filled.slice(good) };
+  if (conflictIndex < 0) return { files: nonEmpty, empty, conflicting: [] };
+  const endOffset = nonEmpty[conflictIndex]!.baseOffset; // found above
+  const validCount = nonEmpty.findIndex(({ baseOffset }) => baseOffset >= endOffset);
+  return { files: nonEmpty.slice(0, validCount), empty, conflicting: nonEmpty.slice(validCount) };
 }

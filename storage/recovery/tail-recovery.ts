@@ -1,7 +1,6 @@
-// What an opening makes of the newest file of a log, the only one that can be torn: it is checked batch by batch from the
-// checkpoint on, or from its start. The first torn batch ends the log; what follows is kept aside and cut before
-// anything is appended; what is kept is written again and flushed before the log counts as open, since a killed process
-// leaves bytes that are in memory only, even behind a flush.
+// Verifies the newest segment from the checkpoint, or from its start. The first torn batch ends the log: the rest is
+// copied to a `.cut` file and truncated. The remaining tail is rewritten and flushed before the log opens, because a
+// killed process can leave data that exists only in the page cache, even after a flush.
 import { join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
@@ -28,8 +27,7 @@ export interface TailVerdict {
   readonly corrupt: StorageError | undefined;
 }
 
-/** A place in a file: what begins at `position` begins at `offset`. */
-interface Place {
+interface BatchBoundary {
   readonly position: number;
   readonly offset: number;
 }
@@ -39,14 +37,14 @@ export interface NewestFile {
   readonly logId: number;
   readonly file: SegmentFile;
   readonly checkpoint: RecoveryCheckpoint | undefined;
-  /** What an opening of this process that failed flushed of the file: what lies behind is cut. */
+  /** The flushed size before a failure in this process. Later bytes are truncated. */
   readonly flushedBytes: number | undefined;
-  /** Bytes below this offset were on disk once; a bad batch there is damage and not a torn write. */
+  /** Data below this offset was once flushed, so an invalid batch there is corruption and not a torn write. */
   readonly provenOffset: number;
 }
 
 export async function recoverNewest(
-  parts: StoreParts,
+  store: StoreParts,
   newest: NewestFile,
   producers: ProducerRecovery,
 ): Promise<TailVerdict> {
@@ -57,13 +55,13 @@ export async function recoverNewest(
   if (claimed.position === file.byteSize) {
     return { byteSize: file.byteSize, endOffset: claimed.offset, corrupt: undefined };
   }
-  const handle = await parts.fileSystem.open(path, 'write');
+  const handle = await store.fileSystem.open(path, 'write');
   try {
     let start = claimed;
     let scan = new BatchScan(Math.min(start.position, end), end);
     let offset = await scanBatches(handle, scan, file, start.offset, producers);
-    const isTold = offset > claimed.offset || (await isProven(parts, newest, handle, end));
-    if (!isTold) {
+    const isConfirmed = offset > claimed.offset || (await confirmCheckpoint(store, newest, handle, end));
+    if (!isConfirmed) {
       scan = new BatchScan(0, end);
       offset = await scanBatches(handle, scan, file, file.baseOffset, producers);
       if (offset !== claimed.offset || scan.position + scan.byteLength !== claimed.position) {
@@ -72,20 +70,20 @@ export async function recoverNewest(
       }
     }
     const byteSize = scan.position + scan.byteLength;
-    parts.counters.recoveredBytes += byteSize - start.position;
+    store.counters.recoveredBytes += byteSize - start.position;
     if (
       byteSize < end &&
       offset < provenOffset &&
-      (await goodBatchFollows(handle, byteSize, file, offset, provenOffset))
+      (await validBatchFollows(handle, byteSize, file, offset, provenOffset))
     ) {
-      const message = `${path} is damaged at byte ${byteSize}, offset ${offset}: the partition can be read up to there only`;
-      parts.log.error('log.damaged', { path, position: byteSize, offset });
+      const message = `${path} is corrupt at byte ${byteSize}, offset ${offset}; the partition is readable only up to that offset`;
+      store.log.error('log.damaged', { path, position: byteSize, offset });
       return { byteSize, endOffset: offset, corrupt: new StorageError('corrupt', message) };
     }
-    if (byteSize < file.byteSize) await cutTail(parts, newest, handle, { position: byteSize, offset });
-    // No more than that was written behind the last flush that went well, or one batch that is larger.
-    const doubtful = Math.min(scan.position, byteSize - UNFLUSHED_LOG_BYTES_MAX);
-    await writeAgain(parts, path, handle, Math.max(start.position, doubtful), byteSize);
+    if (byteSize < file.byteSize) await truncateTail(store, newest, handle, { position: byteSize, offset });
+    // At most UNFLUSHED_LOG_BYTES_MAX, or one larger batch, was written after the last successful flush.
+    const unflushedStart = Math.min(scan.position, byteSize - UNFLUSHED_LOG_BYTES_MAX);
+    await rewrite(store, path, handle, Math.max(start.position, unflushedStart), byteSize);
     await handle.datasync();
     return { byteSize, endOffset: offset, corrupt: undefined };
   } finally {
@@ -93,8 +91,8 @@ export async function recoverNewest(
   }
 }
 
-/** The checkpoint counts when it names the newest segment and lies within it. */
-export function startOfScan(file: SegmentFile, checkpoint: RecoveryCheckpoint | undefined): Place {
+/** Uses the checkpoint only if it lies within this segment. */
+export function startOfScan(file: SegmentFile, checkpoint: RecoveryCheckpoint | undefined): BatchBoundary {
   if (
     checkpoint !== undefined &&
     checkpoint.segmentBase === file.baseOffset &&
@@ -106,19 +104,17 @@ export function startOfScan(file: SegmentFile, checkpoint: RecoveryCheckpoint | 
   return startOf(file);
 }
 
-function startOf({ baseOffset }: SegmentFile): Place {
+function startOf({ baseOffset }: SegmentFile): BatchBoundary {
   return { position: 0, offset: baseOffset };
 }
 
 /**
- * No good batch lies where the checkpoint says that one may. Either what was written first behind it is torn, or the
- * checkpoint is wrong: of the file as it was before somebody replaced it, or of a version that wrote no checksum.
- * Believed, a wrong one would cost the records behind it. It is right when batches end exactly there, and it takes few
- * to see that: those from the last index entry before it on. False when that shows nothing, or no entry helps: a scan of
- * the whole file tells then.
+ * Called when no valid batch follows the checkpoint. Either the next write was torn, or the checkpoint is wrong (the
+ * file was replaced, or the checkpoint predates checksums) and trusting it would lose records. It is confirmed if a
+ * scan from the preceding index entry ends exactly there. Otherwise the caller scans the whole file.
  */
-async function isProven(
-  parts: StoreParts,
+async function confirmCheckpoint(
+  store: StoreParts,
   { directory, logId, file, checkpoint }: NewestFile,
   handle: OpenFile,
   end: number,
@@ -127,10 +123,10 @@ async function isProven(
   if (position === 0) return offset === file.baseOffset;
   if (position > end) return false;
   const segment = new Segment(directory, file.leaderEpoch, file.baseOffset);
-  const entry = await new OffsetIndex(parts.index, logId)
+  const entry = await new OffsetIndex(store.index, logId)
     .floor(segment, offset - 1)
     .catch((error: unknown) => {
-      parts.log.warn('log.index-not-read', { directory, error });
+      store.log.warn('log.index-not-read', { directory, error });
       return undefined;
     });
   if (entry === undefined || entry.position >= position) return false;
@@ -139,10 +135,7 @@ async function isProven(
   return reached === offset && scan.position + scan.byteLength === position;
 }
 
-/**
- * Scans good batches of the file's epoch, each where the last one ended or, after compaction, above; returns the offset
- * behind them. `scan` stands on the last.
- */
+/** Scans valid, ascending batches of the file's epoch. Returns their end offset and leaves `scan` at their end. */
 async function scanBatches(
   handle: OpenFile,
   scan: BatchScan,
@@ -158,7 +151,10 @@ async function scanBatches(
       continue;
     }
     if (step === 'newer') {
-      throw new StorageError('format', `${file.name} was written in a newer format than this version reads`);
+      throw new StorageError(
+        'format',
+        `${file.name} was written in a newer format; upgrade to a newer release`,
+      );
     }
     if (step !== 'good') return offset;
     const { view, at } = scan;
@@ -174,8 +170,8 @@ async function scanBatches(
   }
 }
 
-/** Whether a good batch below `provenOffset` lies behind the bad one: then it is not the end that was torn. */
-async function goodBatchFollows(
+/** A valid batch below `provenOffset` after an invalid one indicates corruption and not a torn tail. */
+async function validBatchFollows(
   handle: OpenFile,
   position: number,
   file: SegmentFile,
@@ -193,33 +189,30 @@ async function goodBatchFollows(
   return false;
 }
 
-/**
- * Copies what is cut beside the segment, then cuts. A copy that fails (a full disk) does not keep the log shut. Zeros at
- * the end of it are nothing: room that was made ahead.
- */
-async function cutTail(
-  parts: StoreParts,
+/** Backs up the tail and truncates it, even if the backup fails. Preallocated zeros are not backed up. */
+async function truncateTail(
+  store: StoreParts,
   { directory, file, provenOffset }: NewestFile,
   handle: OpenFile,
-  { position, offset }: Place,
+  { position, offset }: BatchBoundary,
 ): Promise<void> {
   const bytesEnd = await endOfBytes(handle, position, file.byteSize);
-  const isRoom = bytesEnd === position && offset >= provenOffset;
-  const cutBytes = isRoom ? 0 : Math.min(bytesEnd + CUT_ZEROS_MAX, file.byteSize) - position;
+  const isPreallocated = bytesEnd === position && offset >= provenOffset;
+  const cutBytes = isPreallocated ? 0 : Math.min(bytesEnd + CUT_ZEROS_MAX, file.byteSize) - position;
   const name = cutFileName(segmentFileName(file.leaderEpoch, file.baseOffset), position);
   let keptAs: string | undefined = name;
   try {
-    if (!isRoom) await keepAside(parts, join(directory, name), handle, position, cutBytes);
+    if (!isPreallocated) await keepAside(store, join(directory, name), handle, position, cutBytes);
   } catch (error) {
     keptAs = undefined;
-    parts.log.error('log.cut-not-kept', { path: join(directory, name), error });
+    store.log.error('log.cut-not-kept', { path: join(directory, name), error });
   }
   await handle.truncate(position);
   await handle.datasync();
-  if (isRoom) return;
-  await parts.fileSystem.syncDirectory(directory);
-  parts.counters.cutBytes += cutBytes;
-  parts.log.warn('log.tail-cut', {
+  if (isPreallocated) return;
+  await store.fileSystem.syncDirectory(directory);
+  store.counters.cutBytes += cutBytes;
+  store.log.warn('log.tail-cut', {
     directory,
     segment: file.name,
     position,
@@ -230,11 +223,11 @@ async function cutTail(
 }
 
 /**
- * When a flush failed, and the process ended before it had taken back what it wrote, the bytes are in memory alone and
- * no later flush writes them: the system believes that it has. What is written anew is flushed anew.
+ * After a failed flush, the kernel may mark pages clean without having written them. If the process died before rolling
+ * back, only rewriting the pages gets them flushed.
  */
-async function writeAgain(
-  parts: StoreParts,
+async function rewrite(
+  store: StoreParts,
   path: string,
   handle: OpenFile,
   from: number,
@@ -249,23 +242,23 @@ async function writeAgain(
       position += count;
     }
   } catch (error) {
-    // A file system that never overwrites in place may have no room for it; a full disk must not keep a log shut.
+    // On a copy-on-write file system a rewrite needs space. A full disk must not prevent the log from opening.
     if (errorCodeOf(error) !== 'ENOSPC') throw error;
-    parts.log.warn('log.not-written-again', { path, position: from, error });
+    store.log.warn('log.not-written-again', { path, position: from, error });
   }
 }
 
-/** Copies `length` bytes from `position` on into a new file, durably but for its name. */
+/** Copies a byte range to a new file and flushes it. The caller syncs the directory. */
 export async function keepAside(
-  parts: Pick<StoreParts, 'fileSystem'>,
+  store: Pick<StoreParts, 'fileSystem'>,
   path: string,
   handle: OpenFile,
   position: number,
   length: number,
 ): Promise<void> {
-  // A crash between the copy and the cut leaves the same bytes here.
-  await parts.fileSystem.unlink(path).catch(() => {});
-  const copy = await parts.fileSystem.open(path, 'create');
+  // A crash between copying and truncating leaves an earlier copy.
+  await store.fileSystem.unlink(path).catch(() => {});
+  const copy = await store.fileSystem.open(path, 'create');
   try {
     const bytes = Buffer.allocUnsafeSlow(Math.min(length, SCAN_BYTES));
     for (let done = 0; done < length; ) {

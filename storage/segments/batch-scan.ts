@@ -1,6 +1,4 @@
-// Steps through a file batch by batch, judging each: for recovery, for indexing anew, and to find the batch that
-// holds an offset. `step` is synchronous and asks for more bytes when it has not enough, so that small batches cost
-// no promise each.
+// Scans and verifies a file batch by batch. `step` is synchronous, so small batches do not cost a promise each.
 
 import type { OpenFile } from '../files/file-system.ts';
 import {
@@ -13,14 +11,13 @@ import {
 } from '../format/frame.ts';
 import { SCAN_BYTES } from '../limits.ts';
 
-/** `end`: nothing is left. `more`: call `load` and step again. Else the verdict on the batch at `position`. */
+/** `more` means: call `load`, then `step` again. */
 export type ScanStep = 'end' | 'more' | BatchVerdict;
 
-/** The file has fewer bytes than whoever scans it was told. */
 export class FileEndsEarly extends Error {}
 
 export class BatchScan {
-  /** The batch that `step` judged: its file position, and where it lies in `bytes`. */
+  /** File position of the current batch. `at` is its position in `bytes`. */
   position: number;
   bytes: Buffer = Buffer.alloc(0);
   view: DataView = viewOf(this.bytes);
@@ -28,12 +25,11 @@ export class BatchScan {
   byteLength = 0;
   readonly #end: number;
   readonly #readBytes: number;
-  /** File position of `bytes[0]`, and how many of its bytes count. */
+  /** File position of `bytes[0]`. */
   #bytesPosition: number;
   #loaded = 0;
-  #wanted = 0;
+  #required = 0;
 
-  /** @param end file position that counts as the end; @param readBytes how much to read at a time */
   constructor(start: number, end: number, readBytes = SCAN_BYTES) {
     this.position = start;
     this.#bytesPosition = start;
@@ -41,42 +37,45 @@ export class BatchScan {
     this.#readBytes = readBytes;
   }
 
-  /** Judges the batch behind the last good one. After anything but `good` and `more` there is no next step. */
+  /** Verifies the next batch. Any result other than `good` or `more` ends the scan. */
   step(): ScanStep {
     const position = this.position + this.byteLength;
-    const left = this.#end - position;
-    if (left === 0) return 'end';
+    const remaining = this.#end - position;
+    if (remaining === 0) return 'end';
     const at = position - this.#bytesPosition;
     const loaded = this.#loaded - at;
-    if (loaded < Math.min(BATCH_FRAME_BYTES, left)) return this.#want(Math.min(BATCH_FRAME_BYTES, left));
-    if (left >= BATCH_FRAME_BYTES && looksLikeBatch(this.view, at)) {
-      const whole = Math.min(batchByteLengthAt(this.view, at), left);
-      if (loaded < whole) return this.#want(whole);
+    if (loaded < Math.min(BATCH_FRAME_BYTES, remaining))
+      return this.#require(Math.min(BATCH_FRAME_BYTES, remaining));
+    if (remaining >= BATCH_FRAME_BYTES && looksLikeBatch(this.view, at)) {
+      const required = Math.min(batchByteLengthAt(this.view, at), remaining);
+      if (loaded < required) return this.#require(required);
     }
-    const verdict = verifyBatch(this.bytes, this.view, at, this.#loaded);
+    const status = verifyBatch(this.bytes, this.view, at, this.#loaded);
     this.position = position;
     this.at = at;
-    this.byteLength = verdict === 'good' ? batchByteLengthAt(this.view, at) : 0;
-    return verdict;
+    this.byteLength = status === 'good' ? batchByteLengthAt(this.view, at) : 0;
+    return status;
   }
 
-  /** Reads on, from the batch that `step` could not judge. Earlier bytes are gone. */
+  /** Refills the buffer, starting at the next batch. */
   async load(file: OpenFile): Promise<void> {
     const position = this.position + this.byteLength;
-    const length = Math.min(Math.max(this.#wanted, this.#readBytes), this.#end - position);
+    const length = Math.min(Math.max(this.#required, this.#readBytes), this.#end - position);
     if (length > this.bytes.length) {
       this.bytes = Buffer.allocUnsafeSlow(length);
       this.view = viewOf(this.bytes);
     }
     this.#loaded = await file.read(this.bytes, 0, length, position);
     this.#bytesPosition = position;
-    if (this.#loaded < this.#wanted) {
-      throw new FileEndsEarly(`the file ends at ${position + this.#loaded}, not at ${this.#end}`);
+    if (this.#loaded < this.#required) {
+      throw new FileEndsEarly(
+        `unexpected end of file at byte ${position + this.#loaded}; expected ${this.#end} bytes`,
+      );
     }
   }
 
-  #want(bytes: number): 'more' {
-    this.#wanted = bytes;
+  #require(bytes: number): 'more' {
+    this.#required = bytes;
     return 'more';
   }
 }

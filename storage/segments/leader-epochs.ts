@@ -1,5 +1,4 @@
-// Which leader epoch began at which offset, and so where an epoch ends. One segment holds one epoch, so the names of
-// the files say it all; leader-epochs.json beside them is for people and other tools, and is never trusted over them.
+// Leader epoch boundaries, derived from segment names. leader-epochs.json is informational, for operators and tools.
 
 import { join } from 'node:path';
 import type { EpochEnd } from '../base/log-types.ts';
@@ -10,7 +9,6 @@ import type { SegmentList } from './segment.ts';
 
 export type EpochStart = readonly [epoch: number, startOffset: number];
 
-/** In order of epochs and of offsets. */
 export function epochStarts(segments: SegmentList): EpochStart[] {
   const starts: EpochStart[] = [];
   for (const { leaderEpoch, baseOffset } of segments) {
@@ -20,23 +18,21 @@ export function epochStarts(segments: SegmentList): EpochStart[] {
 }
 
 /**
- * Where the newest epoch at or below `leaderEpoch` ends: the start of the next one, or the log's end for the newest
- * (KIP-101, KIP-279). Undefined when all epochs of the log are newer.
- * @param present what a log without a file is in, and where it ends
+ * Returns the end of the latest epoch at or below `leaderEpoch` (KIP-101, KIP-279), or undefined if all are newer.
+ * @param current the epoch and end offset to use for a log without segments
  */
 export function endOfEpoch(
   segments: SegmentList,
   leaderEpoch: number,
-  present: EpochEnd,
+  current: EpochEnd,
 ): EpochEnd | undefined {
   const { all } = segments;
-  if (all.length === 0) return present.leaderEpoch <= leaderEpoch ? present : undefined;
+  if (all.length === 0) return current.leaderEpoch <= leaderEpoch ? current : undefined;
   let low = 0;
   let high = all.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (all[middle]!.leaderEpoch <= leaderEpoch)
-      low = middle + 1; // middle is below the length
+    if (all[middle]!.leaderEpoch <= leaderEpoch) low = middle + 1;
     else high = middle;
   }
   const last = all[low - 1];

@@ -1,22 +1,17 @@
-// How old a segment is and whether a log has to let go of it. Pure: segments and times in, decisions out.
+// Pure retention rules. A segment's age is the greater of the time since its largest timestamp and the time since its
+// last append. Future timestamps thus cannot keep a segment forever, while backdated records are old immediately.
 //
-// A segment is as old as its largest record timestamp says, but what lies in the future of its last append counts as
-// that append: a device with a wrong clock must not keep a segment for ever. In numbers, the older of two ages counts.
-// Where timestamps are the producer's (CreateTime), records that are back-dated are old from the start; where they are
-// the append time, both ages are the same.
-//
-// The wall clock may jump. What this process has appended is aged by the monotonic clock. For what an earlier process
-// has appended there is only the wall clock's word: a time in the future is one of a clock that was wrong, and is
-// replaced by the present, from which on the segment ages.
+// The wall clock may jump, so appends by this process are aged with the monotonic clock. An earlier process's append
+// time that lies in the future is reset to the present.
 import type { Clock } from '../base/environment.ts';
 import type { LogConfig } from '../log-config.ts';
 
 export interface AgedSegment {
-  /** −1, and anything below, when none of its records has a timestamp. */
+  /** Negative if no record has a timestamp. */
   readonly maxTimestampMs: number;
-  /** Wall clock of its last append. */
+  /** Wall-clock time of the last append. */
   readonly appendedAtMs: number;
-  /** Monotonic clock of its last append; undefined when an earlier process has made it. */
+  /** Undefined if an earlier process wrote the segment. */
   readonly appendedAtMonotonicMs: number | undefined;
 }
 
@@ -29,7 +24,7 @@ export function momentOf(clock: Clock): Moment {
   return { wallMs: clock.now(), monotonicMs: clock.monotonic() };
 }
 
-/** Negative when only the future knows it. */
+/** Negative if both times are in the future. */
 export function ageMsOf(segment: AgedSegment, now: Moment): number {
   const sinceAppendMs =
     segment.appendedAtMonotonicMs === undefined
@@ -40,7 +35,6 @@ export function ageMsOf(segment: AgedSegment, now: Moment): number {
     : Math.max(sinceAppendMs, now.wallMs - segment.maxTimestampMs);
 }
 
-/** Whether the clock that stamped the last append was ahead of the present one. */
 export function isAppendedInFuture(segment: AgedSegment, now: Moment): boolean {
   return segment.appendedAtMonotonicMs === undefined && segment.appendedAtMs > now.wallMs;
 }
@@ -50,10 +44,9 @@ export function isExpired(segment: AgedSegment, now: Moment, config: LogConfig):
 }
 
 /**
- * How many of the oldest segments go for the log's size: as many as leave `retentionBytes` or more, so that a log
- * never falls below what it may keep.
- * @param sizes of closed segments, oldest first
- * @param logBytes of all segments, the one that is appended to included
+ * Counts the oldest segments that can be deleted while leaving at least `retentionBytes`.
+ * @param sizes sizes of the closed segments, oldest first
+ * @param logBytes total size, including the active segment
  */
 export function surplusCount(sizes: Iterable<number>, logBytes: number, config: LogConfig): number {
   let surplusBytes = logBytes - config.retentionBytes;
@@ -66,7 +59,7 @@ export function surplusCount(sizes: Iterable<number>, logBytes: number, config: 
   return count;
 }
 
-/** A segment takes appends for so long: until its age, or until compaction may wait no longer for it. */
+/** A compacted log also rolls in time to meet `maxCompactionLagMs`. */
 export function rollAfterMs(config: LogConfig): number {
   return config.compacts ? Math.min(config.segmentMs, config.maxCompactionLagMs) : config.segmentMs;
 }

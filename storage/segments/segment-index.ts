@@ -1,14 +1,14 @@
-// The index entries of one segment in memory: sparse, one per interval of log bytes, at batch starts, in runs of up to
-// 128. A run has the bytes of its row in the database (FORMAT.md, "Index").
+// The in-memory sparse index of one segment. Entries are grouped into runs, each encoded as one database row
+// (docs/storage-format.md).
 import type { ControlRecord } from '../format/control-record.ts';
 import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';
 import { SegmentTransactions, type TransactionSummary } from './segment-transactions.ts';
 
-/** A place to start: the batch at `position` begins at `offset`; all before it in the segment is older or equal. */
+/** The base offset and file position of a batch. */
 export interface IndexEntry {
   readonly offset: number;
   readonly position: number;
-  /** Of the next entry; −1 when it is not at hand. */
+  /** Position of the next entry in the run, or −1. */
   readonly nextPosition: number;
   /** Largest timestamp in the segment before `position`. */
   readonly maxTimestampBeforeMs: number;
@@ -17,22 +17,20 @@ export interface IndexEntry {
 export interface SegmentTimes {
   readonly firstTimestampMs: number;
   readonly maxTimestampMs: number;
-  /** Wall clock of the last append. */
+  /** Wall-clock time of the last append. */
   readonly appendedAtMs: number;
-  /** Undefined when no control batch stands in the segment. */
+  /** Undefined if the segment has no control batches. */
   readonly transactions?: TransactionSummary | undefined;
 }
 
-/** offset above the run's first u32, position u32, largest timestamp before i64. */
+/** Offset delta u32, position u32, largest preceding timestamp i64. */
 export const ENTRY_BYTES = 4 + 4 + 8;
-/** Older than every record that has a time. */
 const NO_TIMESTAMP = -1;
 const RUN_ENTRIES_MAX = 128;
 const RUN_ENTRIES_MIN = 8;
-/** Runs of a growing segment that stay in memory after they went to the database: 4 MiB of log at 4 KiB an entry. */
+/** Persisted runs kept in memory. They cover 4 MiB of log at 4 KiB per entry. */
 const RUNS_IN_MEMORY_MAX = 8;
 
-/** Up to 128 entries, in the bytes of their row. */
 export class IndexRun {
   readonly firstOffset: number;
   bytes: Buffer;
@@ -84,20 +82,20 @@ export class IndexRun {
     return this.#view.getUint32(index * ENTRY_BYTES + 4);
   }
 
-  /** Last entry for which `goesBefore` holds; it holds for a prefix of the run, the first entry included. */
-  last(goesBefore: (index: number) => boolean): IndexEntry {
+  /** Returns the last entry that satisfies `matches`, which must hold for a non-empty prefix of the run. */
+  last(matches: (index: number) => boolean): IndexEntry {
     let low = 0;
     let high = this.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if (goesBefore(middle)) low = middle;
+      if (matches(middle)) low = middle;
       else high = middle - 1;
     }
     return this.entryAt(low);
   }
 }
 
-/** Entries of a segment that grows, or is being indexed anew: in memory first, then in the database. */
+/** The index of a segment that is active or being reindexed. */
 export class SegmentIndex {
   readonly #intervalBytes: number;
   readonly #runs: IndexRun[] = [];
@@ -107,12 +105,12 @@ export class SegmentIndex {
   #firstTimestampMs: number | undefined;
   #maxTimestampMs: number | undefined;
   #entries = 0;
-  /** Wall clock of the last append; whoever notes batches says it. */
+  /** Wall-clock time of the last append. Set by the caller of `addBatch`. */
   appendedAtMs: number;
   /** Undefined before the first control batch. */
   transactions: SegmentTransactions | undefined;
 
-  /** @param from the entry to go on behind, when the database has entries already */
+  /** @param from the last persisted entry, when resuming */
   constructor(intervalBytes: number, appendedAtMs: number, from?: IndexEntry) {
     this.#intervalBytes = intervalBytes;
     this.appendedAtMs = appendedAtMs;
@@ -132,7 +130,7 @@ export class SegmentIndex {
     };
   }
 
-  /** What the entries noted here take, in memory and in the database. */
+  /** Encoded size of all entries added, including persisted ones. */
   get byteLength(): number {
     return this.#entries * ENTRY_BYTES + (this.transactions?.byteLength ?? 0);
   }
@@ -141,28 +139,23 @@ export class SegmentIndex {
     this.#firstTimestampMs = firstTimestampMs;
   }
 
-  /** A batch follows that compaction has left no record. */
+  /** Adds a batch that compaction has emptied. */
   noteEmpty(offset: number, position: number): void {
-    this.#noteAny(offset, position, undefined, NO_TIMESTAMP);
+    this.#add(offset, position, undefined, NO_TIMESTAMP);
   }
 
-  /** A batch follows: the next one behind the last noted. */
+  /** Batches must be added in file order. */
   note(offset: number, position: number, firstTimestampMs: number, maxTimestampMs: number): void {
-    this.#noteAny(offset, position, firstTimestampMs, maxTimestampMs);
+    this.#add(offset, position, firstTimestampMs, maxTimestampMs);
   }
 
-  /** The batch noted last is a control batch. */
+  /** Records that the last batch added is a transaction marker. */
   noteEnd(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
     this.transactions ??= new SegmentTransactions();
     this.transactions.note(offset, producerId, aborts, control);
   }
 
-  #noteAny(
-    offset: number,
-    position: number,
-    firstTimestampMs: number | undefined,
-    maxTimestampMs: number,
-  ): void {
+  #add(offset: number, position: number, firstTimestampMs: number | undefined, maxTimestampMs: number): void {
     if (position - this.#lastPosition >= this.#intervalBytes && this.#maxTimestampMs !== undefined) {
       this.#lastPosition = position;
       this.#entries++;
@@ -179,20 +172,17 @@ export class SegmentIndex {
     }
   }
 
-  /** The entry at or below `offset`; `start` when there is none; `elsewhere` when only the database knows. */
+  /** Returns the entry at or below `offset`, `start` if there is none, or `elsewhere` if the database is needed. */
   floor(offset: number): IndexEntry | 'start' | 'elsewhere' {
     return this.#find((run, index) => run.offsetAt(index) <= offset);
   }
 
-  /** The last entry before which everything is older than `timestampMs`. */
+  /** Returns the last entry whose preceding records are all older than `timestampMs`. */
   floorByTime(timestampMs: number): IndexEntry | 'start' | 'elsewhere' {
     return this.#find((run, index) => run.maxTimestampBeforeAt(index) < timestampMs);
   }
 
-  /**
-   * Runs that the database has not, of entries below `offset`: what lies above is not on disk yet, and an entry must
-   * not outlive its batch. The last run is open, and only of interest when no more follows.
-   */
+  /** Unpersisted runs below the flushed `offset`. An entry must not be persisted before its batch. */
   unstored(offset: number, withOpenRun: boolean): IndexRun[] {
     return this.#runs.filter(
       (run, index) =>
@@ -202,13 +192,13 @@ export class SegmentIndex {
     );
   }
 
-  /** Whether a run is full and the database has it not. */
+  /** Whether a full run is waiting to be persisted. */
   get hasFullRuns(): boolean {
     const full = this.#runs.at(-2);
     return full !== undefined && !full.stored;
   }
 
-  /** Forgets old runs that the database has. */
+  /** Evicts old persisted runs. */
   shrink(): void {
     while (this.#runs.length > RUNS_IN_MEMORY_MAX && this.#runs[0]!.stored) {
       this.#runs.shift();
@@ -216,10 +206,10 @@ export class SegmentIndex {
     }
   }
 
-  #find(goesBefore: (run: IndexRun, index: number) => boolean): IndexEntry | 'start' | 'elsewhere' {
+  #find(matches: (run: IndexRun, index: number) => boolean): IndexEntry | 'start' | 'elsewhere' {
     for (let index = this.#runs.length - 1; index >= 0; index--) {
-      const run = this.#runs[index]!; // index is below the length
-      if (goesBefore(run, 0)) return run.last((entry) => goesBefore(run, entry));
+      const run = this.#runs[index]!;
+      if (matches(run, 0)) return run.last((entry) => matches(run, entry));
     }
     return this.#hasEarlier ? 'elsewhere' : 'start';
   }

@@ -1,21 +1,19 @@
-// What one segment's control batches say: the transactions that were aborted by them, in the order of the control
-// batches, in runs that have the bytes of their rows in the database (FORMAT.md, "Index"); and which transactions were
-// over by the end of the segment. In memory while the segment is appended to or indexed anew, and not there at all
-// without a control batch.
+// The in-memory aborted transaction index of a segment that is active or being reindexed. Entries are in marker order,
+// in runs that are each encoded as one database row (docs/storage-format.md).
 import type { AbortedTransaction } from '../base/log-types.ts';
 import type { ControlRecord } from '../format/control-record.ts';
 import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';
 
-/** What is to be known of a closed segment to find out whether its rows are worth looking at. */
+/** Lets a search skip a closed segment without loading its rows. */
 export interface TransactionSummary {
   readonly abortedCount: number;
-  /** Of the aborted ones; `Infinity` without any. */
+  /** Lowest first offset of an aborted transaction, or `Infinity`. */
   readonly firstOffsetMin: number;
   /** Every transaction that began below it had ended by the segment's last control batch. */
   readonly stableOffset: number;
 }
 
-/** producer id, first offset, last offset (the control batch's), last stable offset behind that; i64 each. */
+/** Four i64 values: producer id, first offset, marker offset, last stable offset after the marker. */
 export const ABORTED_BYTES = 4 * 8;
 const FIRST_OFFSET_AT = 8;
 const LAST_OFFSET_AT = FIRST_OFFSET_AT + 8;
@@ -23,11 +21,10 @@ const STABLE_OFFSET_AT = LAST_OFFSET_AT + 8;
 export const ABORTED_RUN_LENGTH = 128;
 const RUN_LENGTH_MIN = 4;
 
-/** Up to 128 aborted transactions, in the bytes of their row. */
 export class AbortedRun {
   bytes: Buffer;
   length: number;
-  /** How many of them the database has. */
+  /** Number of persisted entries. */
   stored = 0;
   #view: DataView;
 
@@ -50,7 +47,6 @@ export class AbortedRun {
     this.length++;
   }
 
-  /** Drops those from `length` on. */
   cut(length: number): void {
     this.length = length;
     this.stored = Math.min(this.stored, length);
@@ -76,7 +72,7 @@ export class AbortedRun {
     return readInt64(this.#view, index * ABORTED_BYTES + STABLE_OFFSET_AT);
   }
 
-  /** How many have their control batch below `offset`. */
+  /** Counts the entries whose marker is below `offset`. */
   countBelow(offset: number): number {
     let low = 0;
     let high = this.length;
@@ -89,14 +85,13 @@ export class AbortedRun {
   }
 }
 
-/** Undefined when the row is none of so many aborted transactions. */
+/** Returns undefined if the row is missing, malformed or too short. */
 export function abortedRunOf(row: Buffer | undefined, length: number): AbortedRun | undefined {
   if (row === undefined || row.length < length * ABORTED_BYTES || row.length % ABORTED_BYTES !== 0)
     return undefined;
   return new AbortedRun(row, length);
 }
 
-/** How many of the aborted transactions the run with this number has. */
 export function runLength(number: number, abortedCount: number): number {
   return Math.min(ABORTED_RUN_LENGTH, abortedCount - number * ABORTED_RUN_LENGTH);
 }
@@ -106,7 +101,7 @@ export class SegmentTransactions {
   #firstOffsetMin = Number.POSITIVE_INFINITY;
   #stableOffset = -1;
 
-  /** @param runs of the segment's first control batches, all of them full but the last */
+  /** @param runs existing entries; all runs but the last must be full */
   constructor(runs: AbortedRun[] = []) {
     this.#runs = runs;
     for (const run of runs) {
@@ -133,7 +128,6 @@ export class SegmentTransactions {
     return this.#abortedCount * ABORTED_BYTES;
   }
 
-  /** A control batch at `offset` follows. */
   note(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
     const { firstOffset, stableOffset } = control;
     this.#stableOffset = Math.max(this.#stableOffset, stableOffset);
@@ -147,7 +141,7 @@ export class SegmentTransactions {
     run.add(producerId, firstOffset, offset, stableOffset);
   }
 
-  /** Runs that have what the database has not, of control batches below `offset`: it must not outlive its batch. */
+  /** Runs with unpersisted entries below the flushed `offset`. An entry must not be persisted before its marker. */
   unstored(offset: number): { readonly number: number; readonly run: AbortedRun; readonly length: number }[] {
     return this.#runs.flatMap((run, number) => {
       if (run.stored === run.length) return [];

@@ -1,5 +1,5 @@
-// One data file of a partition, and the partition's files in order. A segment holds one leader epoch and is appended
-// to only by the opening of the log that made it; after that it is closed for good.
+// Segment files and their list. A segment holds one leader epoch, and only the log instance that created it appends to
+// it.
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { segmentFileName } from '../files/file-names.ts';
@@ -9,26 +9,23 @@ export class Segment {
   readonly leaderEpoch: number;
   readonly baseOffset: number;
   path: string;
-  /** All finished batches, on disk or not yet. */
+  /** Includes unflushed batches. */
   byteSize: number;
-  /** What is on disk: a file is read below it only. */
+  /** File reads never go past this position. */
   flushedBytes: number;
   /** One past the last offset that its batches cover. */
   endOffset: number;
-  /**
-   * It left the list: deleted, or replaced by its compacted self. Whoever waited for its file looks here before judging
-   * what came, and starts over from the list.
-   */
+  /** Set once deleted or replaced by compaction. Readers must check it after each await, and restart if it is set. */
   gone = false;
-  /** Whether a batch of a transaction, or of its end, was appended to it in this opening. */
+  /** Whether this log instance appended a transactional batch or marker. */
   hasTransactions = false;
-  /** Entries in memory; only while it is appended to. */
+  /** Present only while the segment is active. */
   index: SegmentIndex | undefined = undefined;
-  /** Known at once while appended to; of a closed segment once its index has been looked at. */
+  /** Loaded lazily from the index once the segment is closed. */
   times: SegmentTimes | undefined = undefined;
   /**
-   * Monotonic clock of its first and its last append; undefined when an earlier process made it. A segment that takes
-   * the place of others has the latest of their `appendedAt…`, here and in `times`, or its records would age anew.
+   * Undefined if an earlier process wrote the segment. A compacted segment inherits the latest append time of its
+   * sources, here and in `times`, so that compaction does not reset its age.
    */
   firstAppendMonotonicMs: number | undefined = undefined;
   appendedAtMonotonicMs: number | undefined = undefined;
@@ -48,13 +45,12 @@ export class Segment {
   }
 }
 
-/** Where a range of a segment begins in its file. */
 export interface RangePlace {
   readonly segment: Segment;
   readonly position: number;
 }
 
-/** Segments in offset order. Each change makes another array, so that who holds one may step through it at leisure. */
+/** Segments in offset order. The array is copy-on-write, so it is safe to iterate across awaits. */
 export class SegmentList {
   #segments: readonly Segment[];
   #rewriteCount = 0;
@@ -68,7 +64,6 @@ export class SegmentList {
     return this.#rewriteCount;
   }
 
-  /** As they are now. */
   get all(): readonly Segment[] {
     return this.#segments;
   }
@@ -95,12 +90,12 @@ export class SegmentList {
     this.#segments = [...this.#segments, segment];
   }
 
-  /** Puts `next` in the place of `replaced`, which are neighbours and are gone from now on. */
+  /** Replaces adjacent segments and marks them as gone. */
   replace(replaced: readonly Segment[], next: readonly Segment[]): void {
     const from = replaced[0] === undefined ? -1 : this.#segments.indexOf(replaced[0]);
     assert(
       from >= 0 && replaced.every((segment, index) => this.#segments[from + index] === segment),
-      'segments that are replaced are neighbours in the list',
+      'the replaced segments are adjacent',
     );
     this.#segments = this.#segments.slice(0, from).concat(next, this.#segments.slice(from + replaced.length));
     for (const segment of replaced) segment.gone = true;
@@ -114,8 +109,7 @@ export class SegmentList {
     let high = this.#segments.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if (this.#segments[middle]!.baseOffset <= offset)
-        low = middle; // middle is between low and high
+      if (this.#segments[middle]!.baseOffset <= offset) low = middle;
       else high = middle - 1;
     }
     return low;

@@ -1,9 +1,8 @@
-// Zeros at the end of a file: room that was made ahead of batches (preallocation.ts), or what a file system that has lost
-// power leaves where nothing was written.
+// Detects trailing zeros, which preallocation or a power failure can leave in a file.
 import type { OpenFile } from '../files/file-system.ts';
 import { SCAN_BYTES } from '../limits.ts';
 
-/** Behind the last byte between `from` and `end` that is not zero; `from` when there is none. */
+/** Returns the position after the last non-zero byte in [from, end), or `from` if there is none. */
 export async function endOfBytes(file: OpenFile, from: number, end: number): Promise<number> {
   const block = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, Math.max(0, end - from)));
   const zeros = Buffer.alloc(block.length);

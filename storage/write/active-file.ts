@@ -1,5 +1,4 @@
-// The file that the commits of a log go to: what of it is written, what is on disk, what somebody was told of, and the
-// room ahead in it. When a commit has failed it is cut back to what stays.
+// The segment file being written. Tracks its written, flushed and acknowledged sizes, and rolls back failed writes.
 
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import { errorCodeOf } from '../errors.ts';
@@ -9,23 +8,22 @@ import { type RoomParts, SegmentRoom } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
 
 export class CommitFile {
-  readonly #parts: RoomParts;
+  readonly #store: RoomParts;
   readonly #name: string;
   #segment: Segment | undefined;
   #segmentBytes = 0;
-  #room: SegmentRoom | undefined;
-  /** End of what was written; of what somebody was told is committed. */
+  #preallocator: SegmentRoom | undefined;
   #writtenBytes = 0;
-  #toldBytes = 0;
-  /** Written behind the last flush: at most UNFLUSHED_LOG_BYTES_MAX, or one chunk that is larger. */
+  #acknowledgedBytes = 0;
+  /** At most UNFLUSHED_LOG_BYTES_MAX, or one larger chunk. */
   #unsyncedBytes = 0;
   #datasyncFailed = false;
-  /** Whether the last write was its own flush. */
+  /** Whether the last write used O_DSYNC. */
   #isSynchronous = false;
 
-  /** @param name of the log, for messages */
-  constructor(parts: RoomParts, name: string) {
-    this.#parts = parts;
+  /** @param name the log's name, for messages */
+  constructor(store: RoomParts, name: string) {
+    this.#store = store;
     this.#name = name;
   }
 
@@ -41,84 +39,87 @@ export class CommitFile {
     return this.#unsyncedBytes > 0;
   }
 
-  /** Recovery writes again what may be in memory alone, and must know how much that is. */
+  /** Enforces the bound on unflushed data that recovery relies on when rewriting the tail. */
   isDueBefore({ start, end }: DirtyRange): boolean {
     return this.#unsyncedBytes > 0 && this.#unsyncedBytes + end - start > UNFLUSHED_LOG_BYTES_MAX;
   }
 
-  /** Another file, just made. */
+  /** Switches to a newly created segment. */
   begin(segment: Segment, segmentBytes: number): void {
     this.#segment = segment;
     this.#segmentBytes = segmentBytes;
-    this.#room = undefined;
+    this.#preallocator = undefined;
     this.#writtenBytes = 0;
-    this.#toldBytes = 0;
+    this.#acknowledgedBytes = 0;
   }
 
-  /** No file: the segment is on disk, and nothing lies ahead in its file. */
+  /** The segment must be flushed and have no preallocated space. */
   leave(): void {
     this.#segment = undefined;
-    this.#room = undefined;
+    this.#preallocator = undefined;
     this.#writtenBytes = 0;
-    this.#toldBytes = 0;
+    this.#acknowledgedBytes = 0;
   }
 
-  /** What the write of the range has to wait for, or zeros might come over it. Never rejects. */
+  /** A write of the range must await the result, or zeros could overwrite it. Never rejects. */
   busyBelow({ chunk, end }: DirtyRange): Promise<void> | undefined {
-    return this.#room?.busyBelow(chunk.filePosition + end);
+    return this.#preallocator?.busyBelow(chunk.filePosition + end);
   }
 
-  /**
-   * Writes where the range lies, and tells whether that is on disk as well; `wrote` is to be called for it, in the order of
-   * the ranges. Rejects as files do.
-   * @param isBeside another write is under way
-   */
-  write(range: DirtyRange, synchronous: boolean | undefined, isBeside: boolean): Promise<boolean> {
+  /** Writes a range and returns whether it is already durable. Call `wrote` afterwards, in range order. */
+  write(
+    range: DirtyRange,
+    synchronous: boolean | undefined,
+    usesSecondDescriptor: boolean,
+  ): Promise<boolean> {
     const { chunk, start, end } = range;
     const write = async (file: OpenFile): Promise<boolean> => {
       const isSynchronous = file.isSynchronous === true;
       try {
         await file.write(chunk.bytes, start, end - start, chunk.filePosition + start);
       } catch (error) {
-        // Which of the two failed is not told.
+        // With O_DSYNC, a failed write is indistinguishable from a failed flush.
         if (isSynchronous) this.#datasyncFailed = true;
         throw error;
       }
       return isSynchronous;
     };
     // Set by `begin`.
-    return this.#parts.files.with(this.#segment!.path, write, synchronous, isBeside ? 'beside' : 'shared');
+    return this.#store.files.with(
+      this.#segment!.path,
+      write,
+      synchronous,
+      usesSecondDescriptor ? 'concurrent' : 'shared',
+    );
   }
 
   wrote({ chunk, start, end }: DirtyRange, isOnDisk: boolean): void {
     this.#isSynchronous = isOnDisk;
     this.#writtenBytes = chunk.filePosition + end;
-    if (isOnDisk) this.#makeRoom(end - start);
+    if (isOnDisk) this.#preallocate(end - start);
     else {
-      this.#room?.passed(this.#writtenBytes);
+      this.#preallocator?.passed(this.#writtenBytes);
       this.#unsyncedBytes += end - start;
     }
   }
 
-  /** A file that is small has none: most logs are quiet. */
-  #makeRoom(length: number): void {
+  #preallocate(length: number): void {
     const segment = this.#segment;
-    if (segment === undefined || this.#writtenBytes < this.#parts.roomAfterBytes) return;
-    this.#room ??= new SegmentRoom(this.#parts, segment, this.#segmentBytes);
-    this.#room.wrote(this.#writtenBytes, length);
+    if (segment === undefined || this.#writtenBytes < this.#store.roomAfterBytes) return;
+    this.#preallocator ??= new SegmentRoom(this.#store, segment, this.#segmentBytes);
+    this.#preallocator.wrote(this.#writtenBytes, length);
   }
 
-  /** Somebody is told that all that was written is committed. */
+  /** Records that everything written so far has been acknowledged. */
   told(): void {
-    this.#toldBytes = this.#writtenBytes;
+    this.#acknowledgedBytes = this.#writtenBytes;
   }
 
-  /** All that was written is on disk when it resolves. Rejects as files do. */
   async datasync(): Promise<void> {
     const segment = this.#segment;
     if (segment === undefined) return;
     try {
-      await this.#parts.files.with(segment.path, (file) => file.datasync());
+      await this.#store.files.with(segment.path, (file) => file.datasync());
       this.#unsyncedBytes = 0;
     } catch (error) {
       this.#datasyncFailed = true;
@@ -126,58 +127,54 @@ export class CommitFile {
     }
   }
 
-  /** Whether the file may be longer than what was written. */
   get isRoomHeld(): boolean {
-    return this.#room?.isHeld === true;
+    return this.#preallocator?.isHeld === true;
   }
 
   get isFilling(): boolean {
-    return this.#room?.isFilling === true;
+    return this.#preallocator?.isFilling === true;
   }
 
-  /**
-   * All that was written is on disk, and the file ends there, when it resolves. Nothing is being written meanwhile: room
-   * has been stopped (`stopRoom`). Rejects as files do.
-   */
+  /** Truncates preallocated space and flushes. Requires `stopPreallocation` first, and no write in flight. */
   async end(): Promise<void> {
-    const room = this.#room;
+    const preallocator = this.#preallocator;
     const segment = this.#segment;
     if (segment === undefined) return;
-    if (room?.isHeld) await this.#parts.files.with(segment.path, (file) => file.truncate(this.#writtenBytes));
+    if (preallocator?.isHeld)
+      await this.#store.files.with(segment.path, (file) => file.truncate(this.#writtenBytes));
     await this.datasync();
-    room?.release();
-    this.#room = undefined;
+    preallocator?.release();
+    this.#preallocator = undefined;
   }
 
-  /** Resolves when no room is being made any more, which a disk that hangs may prevent. Never rejects. */
+  /** Waits for zeros in flight, indefinitely if the disk hangs. Never rejects. */
   async stopRoom(): Promise<void> {
-    await this.#room?.stop();
+    await this.#preallocator?.stop();
   }
 
   releaseRoom(): void {
-    this.#room?.release();
+    this.#preallocator?.release();
   }
 
   /**
-   * Cuts what nobody was told of, and what a failed flush may have left in memory alone: the next process would find it
-   * in the file, flush it with success, and lose it with the power. What was told before its flush and did not fail is
-   * flushed: a write that finds the disk full takes nothing with it that was written before. A cut that fails is reported,
-   * and left to recovery.
+   * Truncates unacknowledged data and anything that a failed flush may have left only in the page cache. The next
+   * process would otherwise flush it without error and lose it on power failure. If only a write failed, as on a full
+   * disk, earlier acknowledged data is kept and flushed. A failed truncation is logged and left to recovery.
    */
   async takeBack(): Promise<void> {
     const segment = this.#segment;
     if (segment === undefined) return;
-    const position = this.#datasyncFailed ? segment.flushedBytes : this.#toldBytes;
-    // Before the file ends there, so that no reader looks for what is going.
+    const position = this.#datasyncFailed ? segment.flushedBytes : this.#acknowledgedBytes;
+    // Update first, so that readers stay out of the truncated range.
     segment.flushedBytes = Math.min(segment.flushedBytes, position);
-    const { files, log } = this.#parts;
+    const { files, log } = this.#store;
     try {
       await files.with(segment.path, async (file) => {
         await file.truncate(position);
         await file.datasync();
       });
       segment.flushedBytes = position;
-      this.#room?.release();
+      this.#preallocator?.release();
     } catch (error) {
       if (errorCodeOf(error) === 'ENOENT') return;
       log.warn('log.not-taken-back', { log: this.#name, position, error });

@@ -1,9 +1,6 @@
-// Encodes a batch straight into a partition's open chunk. FORMAT.md has the bytes, record-frame.ts and batch-frame.ts what
-// is the same in every frame; here is how they get there without an object per record: integers through the chunk's
-// DataView, slices by copyWithin inside one buffer.
-//
-// The open batch is invisible until `finish`, so whatever goes wrong before that is undone by forgetting it. When
-// the chunk is too small the open batch moves to a larger one; what was finished stays where it is.
+// Encodes a batch directly into a partition's newest chunk, without allocating per record (docs/storage-format.md). The
+// batch is invisible until `finish`, so an error needs no rollback. If it outgrows the chunk, it moves to a larger one;
+// finished batches stay in place.
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
@@ -27,21 +24,21 @@ import {
 import { BATCH_BYTES_MAX } from '../limits.ts';
 import { SourceWindow, WINDOW_BYTES_MIN } from './source-window.ts';
 
-/** Below this a loop is faster than the object that a slice for `set` costs. */
+/** Below this size, a loop is faster than allocating a subarray for `set`. */
 const LOOP_BYTES_MAX = 48;
-/** Room for the batch when stage() has no hint to go by: frames may be this many times the source. */
+/** Assumed ratio of encoded size to source size when there is no hint. */
 const UNHINTED_GROWTH = 3;
 
-/** Gives a chunk with at least `roomBytes` free after what it has finished; the old one gets no more batches. */
-export type ChunkSource = (roomBytes: number) => Chunk;
+/** Returns a new chunk with at least `minBytes` free. The previous chunk receives no more batches. */
+export type ChunkSource = (minBytes: number) => Chunk;
 
-/** Structurally the port's RecordWriter; what follows `endRecord` is for PartitionLog. */
+/** Implements the port's RecordWriter. The members after `endRecord` are for LogAppender. */
 export class BatchWriter {
   readonly #nextChunk: ChunkSource;
   #chunk: Chunk;
   #bytes: Buffer;
   #view: DataView;
-  /** Where the batch frame begins, where the next byte goes, what it must not pass. */
+  /** Start of the batch, write position and end of usable space in the chunk. */
   #batchAt = 0;
   #at = 0;
   #limit = 0;
@@ -49,11 +46,11 @@ export class BatchWriter {
   #isStaging = false;
   readonly #window = new SourceWindow();
   lastingSource: Uint8Array | undefined;
-  /** A record of the batch has headers, or is one that somebody looks for. */
+  /** Set if a record has headers, or by a caller that needs to find the batch later. */
   isMarked = false;
   #recordAt = -1;
   #headersLeft = 0;
-  /** Of the record before, if it has no headers: see {@link repeatRecord}. Where its frame begins, from the batch's on. */
+  /** The previous record, for {@link repeatRecord}. `#lastDelta` is its position relative to the batch. */
   #lastKey: Uint8Array | undefined;
   #lastAttributes: Uint8Array | null = null;
   #lastDelta = 0;
@@ -79,21 +76,21 @@ export class BatchWriter {
     return this.#baseOffset + this.#recordCount;
   }
 
-  /** What `stage` returned positions for. */
+  /** The buffer that positions returned by `stage` refer to. */
   get staged(): Uint8Array {
     return this.#staged;
   }
 
   /**
-   * Copies `bytes` once to the far end of the chunk, so that each slice of them is then a move inside one buffer.
-   * Returns what to add to positions in `bytes`. A later call replaces the former.
+   * Copies `bytes` to the end of the chunk, so that slices can be copied with copyWithin. Returns their position in
+   * `staged`. Replaces any previously staged bytes.
    */
   stage(bytes: Uint8Array): number {
     assert(this.#recordAt < 0, 'stage is called between records');
     const open = this.#at - this.#batchAt;
     const hint = this.#options.byteLengthHint ?? open + UNHINTED_GROWTH * bytes.length;
-    const room = Math.max(hint, open) + RECORD_FIXED_BYTES_MAX;
-    if (this.#batchAt + room + bytes.length > this.#bytes.length) this.#moveToRoomOf(room + bytes.length);
+    const capacity = Math.max(hint, open) + RECORD_FIXED_BYTES_MAX;
+    if (this.#batchAt + capacity + bytes.length > this.#bytes.length) this.#relocate(capacity + bytes.length);
     const stagedAt = this.#bytes.length - bytes.length;
     this.#bytes.set(bytes, stagedAt);
     this.#staged = this.#bytes;
@@ -113,7 +110,7 @@ export class BatchWriter {
     assert(this.#recordAt < 0, 'endRecord comes before the next startRecord');
     const keyLength = keyEnd < 0 ? 0 : keyEnd - keyStart;
     if (this.#at + RECORD_FIXED_BYTES_MAX + keyLength > this.#limit) {
-      this.#makeRoom(RECORD_FIXED_BYTES_MAX + keyLength);
+      this.#grow(RECORD_FIXED_BYTES_MAX + keyLength);
     }
     const view = this.#view;
     const bytes = this.#bytes;
@@ -139,7 +136,9 @@ export class BatchWriter {
     }
   }
 
-  /** A whole record like the one before but for its value and its time. @returns false when that is another: nothing is written */
+  /**
+   * Fast path for a record with the previous one's key and attributes. Writes nothing and returns false if they differ.
+   */
   repeatRecord(
     timestampMs: number,
     key: Uint8Array,
@@ -149,11 +148,14 @@ export class BatchWriter {
     attributes: Uint8Array | null,
   ): boolean {
     if (key !== this.#lastKey || attributes !== this.#lastAttributes) return false;
-    assert(this.#recordAt < 0 && valueStart >= 0, 'a record that is repeated is whole, and has a value');
-    const headBytes = this.#lastHeadBytes; // all that stands before the value
+    assert(
+      this.#recordAt < 0 && valueStart >= 0,
+      'repeatRecord is called between records, with a non-null value',
+    );
+    const headBytes = this.#lastHeadBytes; // everything before the value
     const valueLength = valueEnd - valueStart;
     const need = headBytes + valueLength;
-    if (this.#at + need > this.#limit) this.#makeRoom(need);
+    if (this.#at + need > this.#limit) this.#grow(need);
     const recordAt = this.#at;
     const lastAt = this.#batchAt + this.#lastDelta;
     copyWithin.call(this.#bytes, recordAt, lastAt, lastAt + headBytes);
@@ -168,11 +170,11 @@ export class BatchWriter {
   }
 
   header(source: Uint8Array, nameStart: number, nameEnd: number, valueStart: number, valueEnd: number): void {
-    assert(this.#recordAt >= 0 && this.#headersLeft > 0, 'as many headers as startRecord announced');
+    assert(this.#recordAt >= 0 && this.#headersLeft > 0, 'the header count matches startRecord');
     const nameLength = nameEnd - nameStart;
     const valueLength = valueEnd < 0 ? 0 : valueEnd - valueStart;
     const need = 2 * PREFIX_BYTES_MAX + nameLength + valueLength;
-    if (this.#at + need > this.#limit) this.#makeRoom(need);
+    if (this.#at + need > this.#limit) this.#grow(need);
     const view = this.#view;
     const bytes = this.#bytes;
     let at = writeStrPrefix(bytes, view, this.#at, nameLength);
@@ -197,7 +199,7 @@ export class BatchWriter {
     const valueLength = valueEnd < 0 ? 0 : valueEnd - valueStart;
     const attributesLength = attributes === null ? 0 : attributes.length;
     const need = 8 + attributesLength + valueLength;
-    if (this.#at + need > this.#limit) this.#makeRoom(need);
+    if (this.#at + need > this.#limit) this.#grow(need);
     const recordAt = this.#recordAt;
     const valueAt = this.#at + 8 + attributesLength;
     writeRecordLengths(this.#view, recordAt, this.#at, attributesLength, valueLength);
@@ -236,17 +238,16 @@ export class BatchWriter {
     return this.#batchAt;
   }
 
-  /** Bytes of the batch so far, its frame included. */
+  /** Includes the batch frame. */
   get byteLength(): number {
     return this.#at - this.#batchAt;
   }
 
-  /** Whether a record was started and not ended. */
   get inRecord(): boolean {
     return this.#recordAt >= 0;
   }
 
-  /** Opens a batch behind what `chunk` has finished. @param controlAttributes of one that ends a transaction */
+  /** Opens a batch after the chunk's finished batches. @param controlAttributes non-zero for a transaction marker */
   begin(
     chunk: Chunk,
     baseOffset: number,
@@ -264,20 +265,20 @@ export class BatchWriter {
     this.#recordCount = 0;
     this.#recordAt = -1;
     this.isMarked = false;
-    this.#forgetSources();
-    if (this.#at > this.#limit) this.#makeRoom(0);
+    this.#releaseSources();
+    if (this.#at > this.#limit) this.#grow(0);
   }
 
-  /** Takes back the record that is being written and those after the first `recordCount`, which end at `byteLength`. */
+  /** Rolls the open batch back to an earlier record boundary. */
   rewind(recordCount: number, byteLength: number, maxTimestampMs: number): void {
     this.#recordAt = -1;
     this.#recordCount = recordCount;
     this.#maxTimestampMs = maxTimestampMs;
     this.#at = this.#batchAt + byteLength;
-    this.#forgetSources();
+    this.#releaseSources();
   }
 
-  /** Ends what `stage` began: the far end of the chunk is free again. */
+  /** Frees the space used by `stage`. */
   unstage(): void {
     if (!this.#isStaging) return;
     this.#isStaging = false;
@@ -286,13 +287,13 @@ export class BatchWriter {
 
   /** Moves the open batch into a chunk of its own, for a new segment. */
   moveToNextChunk(): void {
-    this.#moveToRoomOf(this.byteLength);
+    this.#relocate(this.byteLength);
   }
 
-  /** Completes the batch frame. The batch is then whole, from `batchAt` on; no more records. */
+  /** Completes the batch by writing its frame. */
   finish(): void {
     assert(this.#recordAt < 0 && this.#recordCount > 0, 'a batch has at least one record, and all are ended');
-    this.#forgetSources();
+    this.#releaseSources();
     writeBatchFrame(this.#bytes, this.#view, this.#batchAt, {
       options: this.#options,
       controlAttributes: this.#controlAttributes,
@@ -315,8 +316,7 @@ export class BatchWriter {
     this.#window.forget();
   }
 
-  /** What the batch was made of is let go of. */
-  #forgetSources(): void {
+  #releaseSources(): void {
     this.lastingSource = undefined;
     this.#lastKey = undefined;
     this.#lastAttributes = null;
@@ -324,40 +324,43 @@ export class BatchWriter {
     if (!this.#isStaging) this.#limit = this.#bytes.length;
   }
 
-  /** Moves on to a chunk where `needBytes` more fit; at least doubles, so that a batch moves few times. */
-  #makeRoom(needBytes: number): void {
+  /** Makes `needBytes` more available. Growth at least doubles the capacity, so that moves are rare. */
+  #grow(needBytes: number): void {
     if (!this.#isStaging) {
       this.#window.forget();
       this.#limit = this.#bytes.length;
       if (this.#at + needBytes <= this.#limit) return;
     }
     const staged = this.#staged;
-    this.#moveToRoomOf(2 * this.byteLength + needBytes);
-    // Positions given out by stage() stay valid: they are in the old buffer, only slower to copy from.
+    this.#relocate(2 * this.byteLength + needBytes);
+    // Staged positions stay valid in the old buffer, although copying from it is slower.
     this.#staged = staged;
   }
 
-  #moveToRoomOf(roomBytes: number): void {
+  #relocate(minBytes: number): void {
     const length = this.byteLength;
-    if (length > BATCH_BYTES_MAX || roomBytes > 2 * BATCH_BYTES_MAX) {
-      throw new StorageError('record-too-large', `a batch would pass ${BATCH_BYTES_MAX} bytes`);
+    if (length > BATCH_BYTES_MAX || minBytes > 2 * BATCH_BYTES_MAX) {
+      throw new StorageError(
+        'record-too-large',
+        `the batch would exceed the maximum size of ${BATCH_BYTES_MAX} bytes`,
+      );
     }
     const from = this.#bytes;
     const fromAt = this.#batchAt;
     const recordDelta = this.#recordAt - fromAt;
-    this.#use(this.#nextChunk(roomBytes));
+    this.#use(this.#nextChunk(minBytes));
     this.#batchAt = this.#chunk.filled;
     this.#at = this.#batchAt + length;
     if (this.#recordAt >= 0) this.#recordAt = this.#batchAt + recordDelta;
     this.#bytes.set(from.subarray(fromAt, fromAt + length), this.#batchAt);
   }
 
-  /** Behind a value, which comes last in its record, a window of its source may lie. */
+  /** The value is a record's last field, so the space after it can hold a SourceWindow. */
   #copyValue(source: Uint8Array, start: number, end: number, to: number): void {
     const length = end - start;
-    const isFit =
+    const fitsWindow =
       length >= LOOP_BYTES_MAX && length <= WINDOW_BYTES_MIN && start >= 0 && end <= source.length;
-    const isWindowed = isFit && source === this.lastingSource && !this.#isStaging;
+    const isWindowed = fitsWindow && source === this.lastingSource && !this.#isStaging;
     const at = isWindowed ? this.#window.find(source, start, end, this.#bytes, to + length) : -1;
     if (isWindowed) this.#limit = this.#window.begin(this.#bytes);
     if (at < 0) this.#copy(source, start, end, to);
@@ -379,5 +382,5 @@ export class BatchWriter {
   }
 }
 
-/** Looked up once. */
+/** Avoids a property lookup per call. */
 const { copyWithin } = Uint8Array.prototype;

@@ -1,6 +1,5 @@
-// The dial between safety and speed: after how many records, or how much time, what was written is flushed. With
-// `flushMessages` 1 every write is followed by its flush. Above it, several writes share one, and what waits for it
-// cannot leave the memory; so the flush is also due when much waits, or when memory is short.
+// Decides when written data is flushed: after `flushMessages` records or `flushMs`. Unflushed chunks cannot be evicted,
+// so a flush is also due when many bytes are pending or the cache is over its limit.
 
 import type { Clock, Timer } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
@@ -16,17 +15,15 @@ export interface FlushPolicy {
 export interface FlushDialOptions {
   readonly policy: FlushPolicy;
   readonly clock: Clock;
-  /** What waits in all logs together. */
+  /** Store-wide total. */
   unflushedBytes(): number;
-  /** The cache holds more than it may. */
   memoryIsShort(): boolean;
-  /** The flush is due, and no write may come that would bring it. */
+  /** Called when a flush becomes due without a write to trigger it. */
   onDue(): void;
 }
 
-/** What one flush has covered. */
+/** The data covered by one flush. */
 export interface Flushed {
-  /** One past the last offset. */
   readonly endOffset: number;
   readonly batches: number;
   readonly bytes: number;
@@ -35,17 +32,17 @@ export interface Flushed {
 export class FlushDial {
   readonly #options: FlushDialOptions;
   #policy: FlushPolicy;
-  /** Of the flush that comes next. */
+  /** Result of the next flush. */
   #outcome = new Outcome();
-  /** Written, and on disk when that flush is done. */
+  /** Written but not yet flushed. */
   #ranges: DirtyRange[] = [];
   #endOffset = 0;
   #batches = 0;
   #records = 0;
   #bytes = 0;
-  /** When the first of it came. */
+  /** Time of the oldest unflushed write. */
   #sinceMs = 0;
-  #asked = false;
+  #requested = false;
   #timer: Timer | undefined;
 
   constructor(options: FlushDialOptions) {
@@ -53,17 +50,16 @@ export class FlushDial {
     this.#policy = options.policy;
   }
 
-  /** A group that begins now. */
   newGroup(): CommitGroup {
     return new CommitGroup(this.#policy.flushMessages <= 1, this.#outcome);
   }
 
-  /** What is written and not flushed is flushed when the new policy asks for more. */
+  /** A stricter policy triggers an immediate flush. */
   setPolicy(policy: FlushPolicy): void {
     const { flushMessages, flushMs } = this.#policy;
     this.#policy = policy;
     if (policy.flushMessages >= flushMessages && policy.flushMs >= flushMs) return;
-    this.#asked = true;
+    this.#requested = true;
     this.#options.onDue();
   }
 
@@ -71,19 +67,19 @@ export class FlushDial {
     return this.#batches === 0;
   }
 
-  /** Somebody, or the time, wants the flush whatever the policy says. */
+  /** Whether a caller or the timer has forced a flush. */
   get isAsked(): boolean {
-    return this.#asked;
+    return this.#requested;
   }
 
   ask(): Promise<StorageError | undefined> {
-    this.#asked = true;
+    this.#requested = true;
     return this.#outcome.promise;
   }
 
-  /** Whether the commit of these ends with a flush. */
+  /** Whether this write must be followed by a flush. */
   isDue(group: CommitGroup | undefined, ranges: readonly DirtyRange[]): boolean {
-    if (group?.durable || this.#asked) return true;
+    if (group?.durable || this.#requested) return true;
     const { flushMessages, flushMs } = this.#policy;
     if (this.#records + (group?.records ?? 0) >= flushMessages || flushMs === 0) return true;
     let bytes = this.#bytes;
@@ -95,11 +91,11 @@ export class FlushDial {
     );
   }
 
-  /** A flush is decided: groups that begin from now on wait for the one after it. Returns its outcome. */
+  /** Starts a flush and returns its outcome. Later groups wait for the next one. */
   begin(): Outcome {
     const outcome = this.#outcome;
     this.#outcome = new Outcome();
-    this.#asked = false;
+    this.#requested = false;
     this.#timer?.cancel();
     this.#timer = undefined;
     return outcome;
@@ -118,14 +114,14 @@ export class FlushDial {
     this.#records += group.records;
   }
 
-  /** They are on disk: a segment is flushed when the next one begins. */
+  /** Called once the ranges are on disk, after a flush or a segment roll. */
   takeRanges(): readonly DirtyRange[] {
     const ranges = this.#ranges;
     this.#ranges = [];
     return ranges;
   }
 
-  /** All that was written is on disk. */
+  /** Returns and resets the totals after a flush. */
   take(): Flushed {
     const flushed = { endOffset: this.#endOffset, batches: this.#batches, bytes: this.#bytes };
     this.#batches = 0;
@@ -134,7 +130,7 @@ export class FlushDial {
     return flushed;
   }
 
-  /** A commit ended with its write: the flush comes in time. One timer for many commits. */
+  /** Arms the `flushMs` timer, unless it is already running. */
   startTimer(): void {
     const { clock } = this.#options;
     const { flushMs } = this.#policy;
@@ -142,12 +138,12 @@ export class FlushDial {
     this.#timer = clock.setTimer(Math.max(0, this.#sinceMs + flushMs - clock.monotonic()), () => {
       this.#timer = undefined;
       if (this.isEmpty) return;
-      this.#asked = true;
+      this.#requested = true;
       this.#options.onDue();
     });
   }
 
-  /** Nothing is flushed any more. */
+  /** Stops the timer and returns the outcome of the flush that will now never run. */
   close(): Outcome {
     this.#timer?.cancel();
     this.#timer = undefined;

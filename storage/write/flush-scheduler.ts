@@ -1,15 +1,15 @@
-// Starts commits at the end of the tick: all appends of a tick, of every connection, share them.
+// Defers writes to the end of the event-loop iteration, so that appends from all connections share them.
 
 export class CommitScheduler {
   #waiting: Startable[] = [];
 
-  schedule(committer: Startable): void {
-    this.#waiting.push(committer);
+  schedule(target: Startable): void {
+    this.#waiting.push(target);
     if (this.#waiting.length > 1) return;
     setImmediate(() => {
       const due = this.#waiting;
       this.#waiting = [];
-      for (const each of due) each.start();
+      for (const flusher of due) flusher.start();
     });
   }
 }

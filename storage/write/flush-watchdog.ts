@@ -1,11 +1,10 @@
-// Tells when a commit was not done in its time. One timer for many commits: when it fires it looks how old the oldest
-// under way is, and comes back later.
+// Detects hung flushes. A single timer checks the oldest flush in flight and rearms itself.
 import type { Clock, Timer } from '../base/environment.ts';
 
 export interface CommitWatchdogOptions {
   readonly clock: Clock;
   readonly timeoutMs: number;
-  /** When the oldest commit under way began; undefined when none is, or nobody wants to know. */
+  /** Start time of the oldest flush in flight, if any. */
   startedAtMs(): number | undefined;
   onTimeout(): void;
 }
@@ -18,7 +17,6 @@ export class CommitWatchdog {
     this.#options = options;
   }
 
-  /** A commit has begun. */
   watch(): void {
     if (this.#timer === undefined) this.#watchFor(this.#options.timeoutMs);
   }

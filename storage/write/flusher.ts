@@ -1,13 +1,9 @@
-// Group commit of one partition: a write and a flush, shared by every batch that is finished when they start; what is
-// finished meanwhile goes with the next. Also the rule that after a failed or hung write or flush nothing is retried: the
-// page cache may have dropped what it failed to write, so a second fdatasync that succeeds proves nothing.
+// Group commit for one partition: all finished batches share a write and, if the policy requires it, a flush. Groups
+// that must be durable use O_DSYNC, which halves the thread pool round trips. A second durable write may overlap the
+// first to keep the disk busy, but results are always applied in order.
 //
-// A commit is a write and, when the dial says so (flush-policy.ts), a flush; its group is told with the one or the other.
-// One that is told with its flush goes through a file whose writes are flushes: half as many turns of the thread pool.
-//
-// Beside such a commit a second one may be under way, if enough waits for it: then the disk need not wait until this
-// process comes to hear that the first is done. Whatever they tell and count is in their order: the second one has not
-// happened before the first one has.
+// A failed or hung write or flush is never retried. The page cache may have dropped the data, so a later successful
+// fdatasync would prove nothing.
 
 import type { Clock } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
@@ -23,87 +19,85 @@ import type { CommitGroup, Outcome, RunningCommit } from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
 export interface CommitHost {
-  /** Finishes the shared batch, so that it goes with the group that starts now. */
+  /** Finishes the shared batch, so that the next write includes it. */
   sealShared(): void;
   takeDirty(): DirtyRange[];
-  /** A segment has a successor from this size on. */
   segmentBytes(): number;
   /**
    * Flushes the newest segment found at recovery, once, before it gets a successor. A killed process may have truncated
    * it without flushing, and a power loss would then restore a tail that recovery no longer checks.
    */
   flushRecoveredSegment(): Promise<void>;
-  /** Makes the file of a segment, durably named. */
+  /** Creates the file and syncs its directory. */
   createSegment(segment: Segment, synchronous: boolean): Promise<void>;
-  /** The segment is whole and on disk, and its successor begins. */
+  /** The segment is complete and flushed. */
   segmentClosed(segment: Segment): void;
-  /** These bytes are on disk. */
   bytesFlushed(ranges: readonly DirtyRange[]): void;
-  /** All that was written is on disk. Called after `bytesFlushed`, before the promises that say so resolve. */
-  flushed(flushed: Flushed, tookMs: number): void;
-  /** All below the offset may be seen. Called before the promises that say so resolve, and after `flushed` if that comes too. */
+  /** Called after `bytesFlushed` and before the flush's promises resolve. */
+  flushed(flushed: Flushed, durationMs: number): void;
+  /**
+   * Records below the offset may become visible. Called before promises resolve, and after `flushed` for a durable
+   * group.
+   */
   committed(endOffset: number): void;
   flushFailed(error: StorageError): void;
-  /** Finished bytes of all partitions that are not on disk. */
+  /** Store-wide total. */
   unflushedBytes(): number;
-  /** What is not on disk cannot leave the memory. */
   memoryIsShort(): boolean;
 }
 
-/** What committers share. */
 export interface CommitterParts extends RoomParts {
   readonly scheduler: CommitScheduler;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
-  /** What a second commit has at least. */
+  /** Minimum pending bytes to start a second concurrent flush. */
   readonly commitBesideBytes: number;
 }
 
 export class Committer {
   readonly #host: CommitHost;
-  readonly #parts: CommitterParts;
+  readonly #store: CommitterParts;
   readonly #name: string;
-  readonly #dial: FlushDial;
+  readonly #trigger: FlushDial;
   readonly #file: CommitFile;
-  /** The group that batches join now. */
+  /** The group that new batches join. */
   #open: CommitGroup | undefined;
-  /** The commit under way, and the one beside it. */
+  /** The writes in flight, in order. */
   #first: RunningCommit | undefined;
   #second: RunningCommit | undefined;
-  /** Resolves when the last commit that began has ended. */
+  /** Resolves when the latest write has ended. */
   #ended: Promise<void> | undefined;
-  /** Commits that the file system may still have something of. */
+  /** Writes with outstanding I/O, including timed-out ones. */
   #unsettled = 0;
-  /** All below it is committed, as far as this opening knows. */
-  #committedOffset = 0;
+  #acknowledgedOffset = 0;
   #scheduled = false;
   #failure: StorageError | undefined;
-  /** Made for the first commit: most logs are quiet. */
+  /** Created on first use. */
   #watchdog: CommitWatchdog | undefined;
-  /** Since when the room ahead in the file is being cut off, and commits wait. */
-  #roomEndsSinceMs: number | undefined;
-  #roomEnded: (() => void) | undefined;
+  /** Set while preallocated space is being truncated, which blocks writes. */
+  #trimStartedAtMs: number | undefined;
+  #onTrimmed: (() => void) | undefined;
   readonly #idleWaiters: (() => void)[] = [];
   #abandoned = false;
 
-  constructor(host: CommitHost, parts: CommitterParts, name: string, policy: FlushPolicy) {
+  constructor(host: CommitHost, store: CommitterParts, name: string, policy: FlushPolicy) {
     this.#host = host;
-    this.#parts = parts;
+    this.#store = store;
     this.#name = name;
-    this.#file = new CommitFile(parts, name);
-    this.#dial = new FlushDial({
+    this.#file = new CommitFile(store, name);
+    this.#trigger = new FlushDial({
       policy,
-      clock: parts.clock,
+      clock: store.clock,
       unflushedBytes: () => host.unflushedBytes(),
       memoryIsShort: () => host.memoryIsShort(),
       onDue: () => this.#schedule(),
     });
   }
 
-  /** The group that a batch finished now belongs to; its commit is on its way. */
+  /** Returns the open group and schedules its write. */
   join(): CommitGroup {
     if (this.#open === undefined) {
-      this.#open = this.#dial.newGroup();
+      this.#open = this.#trigger.newGroup();
       this.#schedule();
     } else if (this.#first !== undefined) {
       this.#schedule();
@@ -111,104 +105,103 @@ export class Committer {
     return this.#open;
   }
 
-  /** The group that commits what ends at `endOffset`; undefined when it is committed. */
+  /** Returns the group that covers `endOffset`, or undefined if that offset is already acknowledged. */
   covering(endOffset: number): CommitGroup | undefined {
-    if (endOffset <= this.#committedOffset) return undefined;
+    if (endOffset <= this.#acknowledgedOffset) return undefined;
     const running = [this.#first?.group, this.#second?.group];
     return running.find((group) => group !== undefined && endOffset <= group.endOffset) ?? this.#open;
   }
 
   setPolicy(policy: FlushPolicy): void {
-    this.#dial.setPolicy(policy);
+    this.#trigger.setPolicy(policy);
   }
 
-  /** Resolves when all that was appended is on disk, or with why it never will be. */
+  /** Flushes all appended records. Resolves with the error on failure. */
   flush(): Promise<StorageError | undefined> {
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
     if (this.#open === undefined) {
       const last = this.#second ?? this.#first;
       if (last?.flush !== undefined) return last.flush.promise;
-      if (last === undefined && this.#dial.isEmpty) return Promise.resolve(undefined);
+      if (last === undefined && this.#trigger.isEmpty) return Promise.resolve(undefined);
     }
-    const flushed = this.#dial.ask();
+    const flushed = this.#trigger.ask();
     this.#schedule();
     return flushed;
   }
 
-  /** Resolves when nothing waits for its commit or is under way. */
+  /** Resolves when no write is pending or in flight. */
   idle(): Promise<void> {
     if (this.#isIdle) return Promise.resolve();
     return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
-  /** Whether the file may be longer than its batches. */
   get hasRoom(): boolean {
     return this.#file.isRoomHeld;
   }
 
-  /** Lets the file end where its batches do, if nothing is under way: commits wait meanwhile. Resolves with a failure, too. */
+  /** Truncates preallocated space if the flusher is idle. Never rejects. */
   endRoom(): Promise<void> {
     if (!this.#file.isRoomHeld || this.#failure !== undefined || !this.#isIdle) return Promise.resolve();
-    this.#roomEndsSinceMs = this.#parts.clock.monotonic();
+    this.#trimStartedAtMs = this.#store.clock.monotonic();
     this.#watch();
-    void this.#endRoom();
+    void this.#trim();
     return new Promise((resolve) => {
-      this.#roomEnded = resolve;
+      this.#onTrimmed = resolve;
     });
   }
 
-  async #endRoom(): Promise<void> {
+  async #trim(): Promise<void> {
     try {
       await this.#file.stopRoom();
       if (this.#failure === undefined) await this.#file.end();
     } catch (error) {
-      this.#fail(storageErrorOf(error, `cutting ${this.#name}`));
+      this.#fail(storageErrorOf(error, `truncating ${this.#name}`));
     }
-    if (this.#failure !== undefined) await this.#takeBack();
-    this.#roomEndsSinceMs = undefined;
-    this.#roomEnded?.();
+    if (this.#failure !== undefined) await this.#rollBack();
+    this.#trimStartedAtMs = undefined;
+    this.#onTrimmed?.();
     this.start();
-    this.#tellIdle();
+    this.#notifyIdle();
   }
 
-  /** Begins a commit of what there is: for the scheduler, and when the one before is done. */
+  /** Starts the next write, if one is pending and allowed. */
   start(): void {
     this.#scheduled = false;
-    if (this.#failure !== undefined || this.#second !== undefined || this.#roomEndsSinceMs !== undefined)
+    if (this.#failure !== undefined || this.#second !== undefined || this.#trimStartedAtMs !== undefined)
       return;
-    if (this.#open === undefined && (!this.#dial.isAsked || this.#dial.isEmpty)) return;
-    if (this.#first !== undefined && !this.#mayRunBeside(this.#first)) return;
+    if (this.#open === undefined && (!this.#trigger.isAsked || this.#trigger.isEmpty)) return;
+    if (this.#first !== undefined && !this.#mayOverlap(this.#first)) return;
     try {
       this.#host.sealShared();
     } catch (error) {
       this.#fail(storageErrorOf(error, `finishing a batch of ${this.#name}`));
       return;
     }
-    const commit = this.#begin();
-    if (this.#first === undefined) this.#first = commit;
-    else this.#second = commit;
+    const write = this.#begin();
+    if (this.#first === undefined) this.#first = write;
+    else this.#second = write;
     this.#unsettled++;
     this.#watch();
-    this.#ended = this.#commit(commit).then(
+    this.#ended = this.#write(write).then(
       () => {
         try {
-          this.#finish(commit);
+          this.#finish(write);
         } catch (error) {
-          // A fault of this program, which is not the other logs' and not the process's.
-          this.#fail(storageErrorOf(error, `ending a commit of ${this.#name}`));
+          // Confine an internal error to this log.
+          this.#fail(storageErrorOf(error, `completing a flush of ${this.#name}`));
         }
-        return this.#comeToRest();
+        return this.#settle();
       },
       (error: unknown) => {
         this.#fail(storageErrorOf(error, `writing ${this.#name}`));
-        return this.#comeToRest();
+        return this.#settle();
       },
     );
   }
 
-  /** Whether the file system has nothing more of ours; after a failure it may hang for long. */
+  /** Whether all I/O has completed. After a timeout this may take a long time. */
   get isSettled(): boolean {
-    return this.#unsettled === 0 && this.#roomEndsSinceMs === undefined && !this.#file.isFilling;
+    return this.#unsettled === 0 && this.#trimStartedAtMs === undefined && !this.#file.isFilling;
   }
 
   /** Whether the segment may still be written to or flushed. */
@@ -216,52 +209,51 @@ export class Committer {
     return this.#file.segment === segment;
   }
 
-  /** Lets go of a segment that is on disk and takes no more appends; false when something is under way, or lies ahead. */
+  /** Closes a fully flushed segment. Returns false if a write is pending or space is still preallocated. */
   leave(segment: Segment): boolean {
     if (this.#failure !== undefined || !this.#isIdle || this.#file.segment !== segment) return false;
     if (this.#file.isRoomHeld) return false;
     this.#file.leave();
     this.#host.segmentClosed(segment);
-    this.#parts.files.drop(segment.path);
+    this.#store.files.drop(segment.path);
     return true;
   }
 
-  /** The log's files are deleted: what comes back late must not touch those of its successor, which has their names. */
+  /** Called on deletion, so that late completions do not touch new files with the same names. */
   abandon(): void {
     this.#abandoned = true;
     void this.#file.stopRoom();
   }
 
-  /** Stops the timers. Nothing is under way any more, or nobody waits for it. */
+  /** The flusher must be idle or failed. */
   close(): void {
     this.#watchdog?.cancel();
-    this.#dial.close();
+    this.#trigger.close();
     this.#file.releaseRoom();
   }
 
   get #isIdle(): boolean {
     if (this.#failure !== undefined) return true;
-    return this.#open === undefined && this.#first === undefined && this.#roomEndsSinceMs === undefined;
+    return this.#open === undefined && this.#first === undefined && this.#trimStartedAtMs === undefined;
   }
 
   #schedule(): void {
     if (this.#scheduled || this.#second !== undefined) return;
-    // It goes with the next commit.
+    // #finish starts the next write.
     if (this.#first !== undefined && !this.#file.isSynchronous) return;
     this.#scheduled = true;
-    this.#parts.scheduler.schedule(this);
+    this.#store.scheduler.schedule(this);
   }
 
   /**
-   * Whether the open group may be written while that commit is under way: both end with their flush, there is enough of it
-   * to be worth one, and no more is on its way than recovery writes again. Where a write is not its flush, a flush would
-   * be of both.
+   * Writes may overlap only with O_DSYNC, since one fdatasync would cover both. The second must be large enough to be
+   * worthwhile, and the total must not exceed what recovery rewrites.
    */
-  #mayRunBeside({ group, byteLength }: RunningCommit): boolean {
+  #mayOverlap({ group, byteLength }: RunningCommit): boolean {
     const open = this.#open;
     if (open?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
-    if (open.byteLength < this.#parts.commitBesideBytes) return false;
-    // The shared batch is not in it yet.
+    if (open.byteLength < this.#store.commitBesideBytes) return false;
+    // The open shared batch is not yet counted in `byteLength`.
     return byteLength + open.byteLength + SHARED_BATCH_BYTES_MAX <= UNFLUSHED_LOG_BYTES_MAX;
   }
 
@@ -269,63 +261,71 @@ export class Committer {
     const group = this.#open;
     const ranges = this.#host.takeDirty();
     this.#open = undefined;
-    const flush = this.#dial.isDue(group, ranges) ? this.#dial.begin() : undefined;
+    const flush = this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
     const byteLength = ranges.reduce((sum, { start, end }) => sum + end - start, 0);
     const first = this.#first;
-    const before = first === undefined ? undefined : this.#ended;
-    const isBeside = first !== undefined && !first.isBeside;
-    const startedAtMs = this.#parts.clock.monotonic();
-    return { group, ranges, byteLength, flush, startedAtMs, isBeside, before };
+    const previous = first === undefined ? undefined : this.#ended;
+    const usesSecondDescriptor = first !== undefined && !first.isBeside;
+    const startedAtMs = this.#store.clock.monotonic();
+    return {
+      group,
+      ranges,
+      byteLength,
+      flush,
+      startedAtMs,
+      isBeside: usesSecondDescriptor,
+      before: previous,
+    };
   }
 
-  async #commit(commit: RunningCommit): Promise<void> {
-    const { group, ranges } = commit;
+  async #write(write: RunningCommit): Promise<void> {
+    const { group, ranges } = write;
     const file = this.#file;
     for (const range of ranges) {
       const segment = range.chunk.segment!; // set with the chunk's first finished batch
-      // A file begins when all before it is on disk.
-      if (segment !== file.segment && commit.before !== undefined) await commit.before;
-      // Given up by the watchdog, or the one before has failed: nothing more is written.
+      // Create a segment only after all earlier data is on disk.
+      if (segment !== file.segment && write.before !== undefined) await write.before;
+      // Stop if the watchdog fired or the previous write failed.
       if (this.#failure !== undefined) return;
-      if (segment !== file.segment) await this.#changeTo(segment, group?.durable === true);
+      if (segment !== file.segment) await this.#rollTo(segment, group?.durable === true);
       if (this.#failure !== undefined) return;
       if (file.isDueBefore(range)) await file.datasync();
       const zeros = file.busyBelow(range);
       if (zeros !== undefined) await zeros;
-      // Asked right before the file is: behind a failure its name may be another's.
+      // Recheck immediately before writing: after a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
-      const isOnDisk = await file.write(range, group?.durable, commit.isBeside);
-      if (commit.before !== undefined) await commit.before;
-      commit.before = undefined;
+      const isOnDisk = await file.write(range, group?.durable, write.isBeside);
+      if (write.before !== undefined) await write.before;
+      write.before = undefined;
       if (this.#failure !== undefined) return;
       file.wrote(range, isOnDisk);
-      this.#dial.wroteRange(range);
+      this.#trigger.wroteRange(range);
     }
     if (this.#failure !== undefined) return;
-    if (group !== undefined) this.#wrote(group, commit.startedAtMs);
-    if (commit.flush !== undefined && file.hasUnsynced) await file.datasync();
+    if (group !== undefined) this.#wrote(group, write.startedAtMs);
+    if (write.flush !== undefined && file.hasUnsynced) await file.datasync();
   }
 
   #wrote(group: CommitGroup, startedAtMs: number): void {
-    this.#dial.wroteGroup(group, startedAtMs);
+    this.#trigger.wroteGroup(group, startedAtMs);
     if (!group.durable) {
       this.#file.told();
-      this.#tellCommitted(group);
+      this.#acknowledge(group);
     }
     group.settleWritten(undefined);
   }
 
-  /** The old file is on disk before the new one has a name: so only the newest file can have a torn tail. */
-  async #changeTo(segment: Segment, synchronous: boolean): Promise<void> {
+  /** Flushes the old segment before creating the new one, so that only the newest can have a torn tail. */
+  async #rollTo(segment: Segment, synchronous: boolean): Promise<void> {
     const file = this.#file;
     const previous = file.segment;
     if (previous !== undefined) {
       await file.stopRoom();
-      // A failure meanwhile: the file's name may be another's.
+      // After a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
       await file.end();
       if (this.#failure !== undefined) return;
-      this.#host.bytesFlushed(this.#dial.takeRanges());
+      this.#host.bytesFlushed(this.#trigger.takeRanges());
     } else {
       await this.#host.flushRecoveredSegment();
       if (this.#failure !== undefined) return;
@@ -333,29 +333,29 @@ export class Committer {
     await this.#host.createSegment(segment, synchronous);
     file.begin(segment, this.#host.segmentBytes());
     if (previous === undefined) return;
-    // Not before: without a successor what nobody was told of is cut again, and the index must not speak of it.
+    // Only now: had the creation failed, unacknowledged data would be truncated, and the index must not refer to it.
     this.#host.segmentClosed(previous);
-    this.#parts.files.drop(previous.path);
+    this.#store.files.drop(previous.path);
   }
 
-  #finish(commit: RunningCommit): void {
-    // The watchdog may have given up on this commit: what was said to have failed stays failed.
+  #finish(write: RunningCommit): void {
+    // A write that the watchdog has failed stays failed.
     if (this.#failure !== undefined) return;
-    if (commit.flush === undefined) this.#dial.startTimer();
-    else this.#finishFlush(commit, commit.flush);
-    // Only now: until here whoever waits for it is told of a failure with all others.
+    if (write.flush === undefined) this.#trigger.startTimer();
+    else this.#finishFlush(write, write.flush);
+    // Dequeue last, so that an exception above still fails this write's waiters.
     this.#first = this.#second;
     this.#second = undefined;
-    // Not at the end of the tick: what joined meanwhile has waited for a whole commit, and the disk would wait for it.
-    if (this.#open !== undefined || this.#dial.isAsked) this.start();
-    this.#tellIdle();
+    // Start immediately: the open group has already waited for a whole write, and the disk is idle.
+    if (this.#open !== undefined || this.#trigger.isAsked) this.start();
+    this.#notifyIdle();
   }
 
   #finishFlush({ group, startedAtMs }: RunningCommit, flush: Outcome): void {
-    this.#host.bytesFlushed(this.#dial.takeRanges());
+    this.#host.bytesFlushed(this.#trigger.takeRanges());
     this.#file.told();
-    this.#host.flushed(this.#dial.take(), this.#parts.clock.monotonic() - startedAtMs);
-    if (group?.durable) this.#tellCommitted(group);
+    this.#host.flushed(this.#trigger.take(), this.#store.clock.monotonic() - startedAtMs);
+    if (group?.durable) this.#acknowledge(group);
     flush.settle(undefined);
   }
 
@@ -365,13 +365,13 @@ export class Committer {
   }
 
   #newWatchdog(): CommitWatchdog {
-    const { clock, flushTimeoutMs } = this.#parts;
-    const late = `${this.#name}: a flush was not done in ${flushTimeoutMs} ms`;
+    const { clock, flushTimeoutMs } = this.#store;
+    const message = `${this.#name}: flush timed out after ${flushTimeoutMs} ms`;
     return new CommitWatchdog({
       clock,
       timeoutMs: flushTimeoutMs,
-      startedAtMs: () => this.#first?.startedAtMs ?? this.#roomEndsSinceMs,
-      onTimeout: () => this.#fail(new StorageError('io', late)),
+      startedAtMs: () => this.#first?.startedAtMs ?? this.#trimStartedAtMs,
+      onTimeout: () => this.#fail(new StorageError('io', message)),
     });
   }
 
@@ -380,41 +380,42 @@ export class Committer {
     this.#failure = error;
     this.#watchdog?.cancel();
     const running = [this.#first, this.#second];
-    for (const group of [...running.map((each) => each?.group), this.#open]) group?.settleWritten(error);
-    for (const flush of [...running.map((each) => each?.flush), this.#dial.close()]) flush?.settle(error);
+    for (const group of [...running.map((write) => write?.group), this.#open]) group?.settleWritten(error);
+    for (const flush of [...running.map((write) => write?.flush), this.#trigger.close()])
+      flush?.settle(error);
     this.#first = undefined;
     this.#second = undefined;
     this.#open = undefined;
     void this.#file.stopRoom();
-    this.#roomEnded?.();
+    this.#onTrimmed?.();
     this.#host.flushFailed(error);
-    this.#tellIdle();
+    this.#notifyIdle();
   }
 
-  /** A promise only after a failure: commits that go well are many. */
-  #comeToRest(): Promise<void> | undefined {
-    // What is still to come back would be written behind the cut.
+  /** Returns a promise only after a failure, to avoid allocating on the hot path. */
+  #settle(): Promise<void> | undefined {
+    // The last outstanding write rolls back, or another could land after the truncation.
     if (this.#failure === undefined || this.#unsettled > 1) {
       this.#unsettled--;
       return undefined;
     }
-    return this.#takeBack().finally(() => {
+    return this.#rollBack().finally(() => {
       this.#unsettled--;
     });
   }
 
-  async #takeBack(): Promise<void> {
-    // What is still under way would come behind the cut.
+  async #rollBack(): Promise<void> {
+    // Zeros in flight would extend the file again after the truncation.
     await this.#file.stopRoom();
     if (!this.#abandoned) await this.#file.takeBack();
   }
 
-  #tellCommitted({ endOffset }: CommitGroup): void {
-    this.#committedOffset = endOffset;
+  #acknowledge({ endOffset }: CommitGroup): void {
+    this.#acknowledgedOffset = endOffset;
     this.#host.committed(endOffset);
   }
 
-  #tellIdle(): void {
+  #notifyIdle(): void {
     if (!this.#isIdle) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }

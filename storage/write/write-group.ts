@@ -1,4 +1,4 @@
-// What those who append are given to wait for: batches that share one write, and one flush, share their promises.
+// Append results. Batches that share a write or flush share its promise.
 
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
@@ -8,26 +8,24 @@ import type { StoredBatch } from '../producers/producer-state.ts';
 export interface Commit {
   readonly written: Promise<StorageError | undefined>;
   readonly flushed: Promise<StorageError | undefined>;
-  /** The batch is as safe as the log's configuration asks, and seen: `flushed` if `flushMessages` is 1, else `written`. */
+  /** Resolves when the batch may be acknowledged and read: `flushed` if `flushMessages` is 1, otherwise `written`. */
   readonly committed: Promise<StorageError | undefined>;
 }
 
-/** Appends of one group commit get the same promise objects. */
 export interface Append extends Commit {
   readonly baseOffset: number;
-  /** Set when nothing was appended, because the batch lies in the log already: this one. */
+  /** The original batch, if this append was a duplicate and wrote nothing. */
   readonly repeats?: StoredBatch;
 }
 
-/** Batches that one write covers. One flush covers them too, and those of other groups unless it is `durable`. */
+/** The batches of one write. Unless the group is `durable`, it may share its flush with others. */
 export class CommitGroup implements Commit {
   batches = 0;
   records = 0;
-  /** Of its finished batches. */
+  /** Excludes the open shared batch. */
   byteLength = 0;
-  /** One past the last offset in it. */
   endOffset = 0;
-  /** It is committed with its flush, not with its write. */
+  /** Whether acknowledgement waits for the flush. */
   readonly durable: boolean;
   readonly #written = new Outcome();
   readonly #flushed: Outcome;
@@ -45,7 +43,6 @@ export class CommitGroup implements Commit {
     return this.#flushed.promise;
   }
 
-  /** See {@link Commit}. */
   get committed(): Promise<StorageError | undefined> {
     return this.durable ? this.flushed : this.written;
   }
@@ -55,17 +52,16 @@ export class CommitGroup implements Commit {
   }
 }
 
-/** A commit under way: what it writes, and who is told. */
 export interface RunningCommit {
   readonly group: CommitGroup | undefined;
   readonly ranges: readonly DirtyRange[];
   readonly byteLength: number;
-  /** Of the flush that ends it. */
+  /** Undefined if no flush follows the write. */
   readonly flush: Outcome | undefined;
   readonly startedAtMs: number;
-  /** It has the file open by itself: the one that it runs beside has it open the usual way. */
+  /** Overlapping writes use different descriptors. */
   readonly isBeside: boolean;
-  /** Resolves when the one before has ended, or failed. */
+  /** Resolves when the previous write has ended or failed. */
   before: Promise<void> | undefined;
 }
 
@@ -93,13 +89,13 @@ export class GroupedAppend implements Append {
 
 const DONE: Promise<undefined> = Promise.resolve(undefined);
 
-/** Of a batch that lies in the log already: it is as safe as it was made then. */
+/** The result for a duplicate batch, which follows the durability of the original. */
 export class RepeatedAppend implements Append {
   readonly repeats: StoredBatch;
   readonly #group: CommitGroup | undefined;
   readonly #flush: () => Promise<StorageError | undefined>;
 
-  /** @param group undefined = committed long ago; @param flush resolves when all is on disk that was committed */
+  /** @param group undefined if the original is already acknowledged */
   constructor(
     batch: StoredBatch,
     group: CommitGroup | undefined,
@@ -127,7 +123,7 @@ export class RepeatedAppend implements Append {
   }
 }
 
-/** A promise made when somebody asks for it: most groups have waiters for one of their two. */
+/** A lazily created promise. Most groups have waiters for only one of their two outcomes. */
 export class Outcome {
   #promise: Promise<StorageError | undefined> | undefined;
   #resolve: ((error: StorageError | undefined) => void) | undefined;
@@ -135,11 +131,11 @@ export class Outcome {
   #error: StorageError | undefined;
 
   get promise(): Promise<StorageError | undefined> {
-    return this.#promise ?? this.#make();
+    return this.#promise ?? this.#create();
   }
 
-  /** Apart from the getter, in which the closure would be prepared for each record that asks. */
-  #make(): Promise<StorageError | undefined> {
+  /** Separate from the getter, which would otherwise allocate a closure context on every call. */
+  #create(): Promise<StorageError | undefined> {
     this.#promise = this.#settled
       ? Promise.resolve(this.#error)
       : new Promise((resolve) => {

@@ -288,7 +288,7 @@ describe('a segment that leaves the log while a reader waits for its file', () =
       aborted: {} as AbortedTransactions, // nobody asks
       logStartOffset: () => 0,
       ensureOpen: () => {},
-      onIndexUnfit: () => {},
+      onBadIndex: () => {},
       onCorrupt: (error) => damage.push(error),
     });
 
