@@ -128,9 +128,13 @@ describe('a control batch', () => {
   }
 
   it.each<[string, (value: Buffer) => void, string]>([
-    ['of another first offset', (value) => value.writeBigInt64BE(7n, 4), 'it began at 7: it began at 9'],
-    ['of no transaction', (value) => value.writeBigInt64BE(-1n, 4), 'none was open: it began at 9'],
-    ['of another stable offset', (value) => value.writeBigInt64BE(11n, 12), 'said to be 11: it is 0'],
+    ['of another first offset', (value) => value.writeBigInt64BE(7n, 4), 'first offset 7, expected 9'],
+    ['of no transaction', (value) => value.writeBigInt64BE(-1n, 4), 'first offset none, expected 9'],
+    [
+      'of another stable offset',
+      (value) => value.writeBigInt64BE(11n, 12),
+      'last stable offset 11, expected 0',
+    ],
   ])('%s is told', (_title, spoil, message) =>
     withDirectory(async (directory) => {
       await written(directory);

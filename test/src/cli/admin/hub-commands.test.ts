@@ -98,7 +98,7 @@ describe('topics', () => {
   });
 
   it.each([
-    [['topics', 'describe', 'nothing'], 1, /there is no topic nothing/],
+    [['topics', 'describe', 'nothing'], 1, /topic "nothing" does not exist/],
     [['topics', 'create', 'a/b'], 2, /a topic name may contain only/],
     [['topics', 'alter', 'nothing'], 2, /Nothing to change/],
     [['topics', 'create', 'b', '--partitions', 'two'], 2, /non-negative integer/],
@@ -211,7 +211,7 @@ describe('produce and consume', () => {
   });
 
   it.each([
-    [['consume', 'nothing'], 1, /there is no topic nothing/],
+    [['consume', 'nothing'], 1, /topic "nothing" does not exist/],
     [['consume', 'log:9'], 1, /no partition 9/],
     [['consume', 'log', 'a:b:c'], 2, /It must be from:to/],
     [
@@ -257,7 +257,7 @@ describe('groups', () => {
     );
     expect(await outputOf(['groups', 'describe', 'g'])).toMatch(/\nread +0 +0 +3 +3 +/);
     expect(await outputOf(['groups', 'delete', 'g'])).toBe('Deleted group g.\n');
-    expect((await run(['groups', 'describe', 'g'])).err).toMatch(/there is no group g/);
+    expect((await run(['groups', 'describe', 'g'])).err).toMatch(/group "g" does not exist/);
     expect((await run(['groups', 'reset', 'g', '--to', 'noon'])).exitCode).toBe(2);
     expect((await run(['groups', 'reset', 'g'])).exitCode).toBe(2);
   });
@@ -386,7 +386,11 @@ describe('sub and pub', () => {
     [['sub', 'a/#/b'], 2, /Invalid topic filter "a\/#\/b"/],
     [['sub', '#', '--qos', '3'], 2, /0, 1 or 2/],
     [['sub', '#', '--count', '0'], 2, /1 or more/],
-    [['sub', '#', '--from', 'somewhere'], 2, /Subscription rejected: The history .*--from takes earliest/],
+    [
+      ['sub', '#', '--from', 'somewhere'],
+      2,
+      /Subscription rejected: Invalid replay start.*--from takes earliest/,
+    ],
     [['pub', 'a/#', '-m', 'x'], 2, /must not be empty or contain wildcards/],
     [['pub', 'a', '-m', 'x', '--url', 'ftp://x'], 2, /Invalid MQTT URL/],
     [['pub', 'a', '-m', 'x', '--url', `mqtt://${unreachable}`], 3, /cannot be reached/],

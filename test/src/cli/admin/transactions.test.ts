@@ -81,7 +81,7 @@ it.each(['describe', 'abort'])(
 );
 
 it.each([
-  [['transactions', 'describe', 'none'], 1, /there is no transactional id none/],
+  [['transactions', 'describe', 'none'], 1, /transactional ID "none" does not exist/],
   [['transactions', 'abort', 'closed'], 1, /nothing is open/],
   [['transactions', 'abort'], 2, /missing required argument/],
   [['transactions', 'list', '--output', 'xml'], 2, /Allowed choices are table, json/],
