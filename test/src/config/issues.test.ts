@@ -459,26 +459,26 @@ describe('mappings', () => {
       'an unknown capture',
       `${LISTENER}${rule('match = "a/{b}"\nkey = "{c}"')}`,
       [
-        'polylog.toml:7: mapping[0].key: {c} is no capture of match (known here: {b}, {mqttTopic}, {clientId})',
+        'polylog.toml:7: mapping[0].key: {c} is not captured by match (available: {b}, {mqttTopic}, {clientId})',
       ],
     ],
     [
       'an illegal name',
       `${LISTENER}${rule('match = "a/{b}"\ntopic = "a/{b}"')}`,
-      ['polylog.toml:7: mapping[0].topic: "a/{b}" makes no legal topic name (A-Z a-z 0-9 . _ -)'],
+      ['polylog.toml:7: mapping[0].topic: "a/{b}" is not a valid topic name (A-Z a-z 0-9 . _ -)'],
     ],
     [
       'an unreachable rule',
       `${LISTENER}${rule('match = "#"')}${first}`,
       [
-        'polylog.toml:8: mapping[1].match: "device/{id}/state" never counts: [[mapping]] 1 ("#") matches all of it and comes first (the first rule that matches wins; put the narrower one before it)',
+        'polylog.toml:8: mapping[1].match: "device/{id}/state" is unreachable: [[mapping]] 1 ("#") comes first and matches all of its topics (the first matching rule wins; put the narrower rule first)',
       ],
     ],
     [
       'an ambiguous reverse mapping',
       `${LISTENER}${first}${rule('match = "sensor/{id}/state"\ntopic = "states"\nkey = "{id}"')}`,
       [
-        'polylog.toml:11: mapping[1].topic: a record of Kafka could be of this rule or of [[mapping]] 1 ("device/{id}/state"): topic and key may be the same (let topic or key tell them apart, or say direction = "in" for one of them)',
+        'polylog.toml:11: mapping[1].topic: ambiguous reverse mapping: this rule and [[mapping]] 1 ("device/{id}/state") can produce the same Kafka topic and key (use a distinct topic or key, or set direction = "in" on one of the rules)',
       ],
     ],
     [
