@@ -1,15 +1,15 @@
-// Errors that nobody foresaw: they become the generic code, and are logged here, once.
+// Logs unexpected errors and maps them to UNKNOWN_SERVER_ERROR.
 
 import type { Hub } from '../port/index.ts';
 import { ERROR_CODES, type ErrorCode, RECORDS_ERROR_CODES } from './error-codes.ts';
 import { RecordsError } from './records/errors.ts';
 
-export function unexpected(hub: Hub, what: string, error: unknown): ErrorCode {
-  hub.log.error('kafka-request-failed', { what, error });
+export function unexpected(hub: Hub, operation: string, error: unknown): ErrorCode {
+  hub.log.error('kafka-request-failed', { what: operation, error });
   return ERROR_CODES.UNKNOWN_SERVER_ERROR;
 }
 
-/** Of an error thrown while a batch was read: the client's fault if it is a RecordsError. */
-export function recordsCode(hub: Hub, what: string, error: unknown): ErrorCode {
-  return error instanceof RecordsError ? RECORDS_ERROR_CODES[error.code] : unexpected(hub, what, error);
+/** Maps an error thrown while decoding a batch. Anything but a RecordsError is an internal error. */
+export function recordsCode(hub: Hub, operation: string, error: unknown): ErrorCode {
+  return error instanceof RecordsError ? RECORDS_ERROR_CODES[error.code] : unexpected(hub, operation, error);
 }

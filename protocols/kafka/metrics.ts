@@ -1,17 +1,16 @@
-// What the front end counts beside its work, and gives when somebody asks for metrics.
+// Counters, histograms and metric collection for the Kafka front end.
 import type { Histogram, Hub, MetricSink } from '../port/index.ts';
 import type { TransactionStatistics } from './transactions/statistics.ts';
 
 export interface KafkaCounters {
   connectionsAccepted: number;
-  /** Connections closed as soon as they were made, for whatever limit. */
+  /** Connections refused by any limit. */
   connectionsRefused: number;
-  /** Of those, because their address had as many as it may. */
+  /** Connections refused by the per-address limit. */
   addressLimitRefused: number;
-  /** Records that producers sent and the log took, those that it refused later among them, and their bytes as they came. */
+  /** Includes records whose flush later failed. `bytesAppended` is their size on the wire. */
   recordsAppended: number;
   bytesAppended: number;
-  /** Records of the batches that were fetched. */
   recordsFetched: number;
 }
 
@@ -26,7 +25,7 @@ export function newCounters(): KafkaCounters {
   };
 }
 
-/** From the moment a request's turn has come until its answer is written; a Fetch's wait is also counted by itself. */
+/** Request latency per API, from the start of processing until the response is written. */
 export class RequestTimings {
   readonly #hub: Hub;
   readonly #byName = new Map<string, Histogram>();
@@ -37,7 +36,6 @@ export class RequestTimings {
     this.fetchWait = hub.histogram();
   }
 
-  /** @param api by its name */
   of({ name }: { readonly name: string }): Histogram {
     let timings = this.#byName.get(name);
     if (timings === undefined) {
@@ -63,7 +61,7 @@ export function collectCounters(counters: KafkaCounters, sink: MetricSink): void
   sink.add('records_delivered_total', counters.recordsFetched, { sink: 'kafka' });
 }
 
-/** What several readers are given, and what requests and answers hold that are on their way. */
+/** Reports the memory of the encoded range cache and of connection buffers. */
 export function collectBuffers(encoded: BoundedBytes, connections: BoundedBytes, sink: MetricSink): void {
   for (const [use, { byteLength, bytesMax }] of [
     ['kafka_encoded', encoded],

@@ -1,4 +1,4 @@
-// What a Kafka front end can be told, each with its default. Sizes are bytes, times milliseconds.
+// Options of the Kafka front end and their defaults.
 
 import type { FetchSessionLimits } from './fetch/sessions.ts';
 import type { CoordinatorSettings } from './groups/coordinator.ts';
@@ -7,65 +7,57 @@ import type { PendingOffsetLimits } from './groups/transactional-offsets.ts';
 import type { TransactionSettings } from './transactions/coordinator.ts';
 
 export interface KafkaOptions {
-  /** Longest request; a longer one closes its connection before anything is buffered. */
+  /** A larger request closes the connection before it is buffered. */
   readonly requestBytesMax?: number;
-  /** Requests of one connection that are taken and not answered; beyond it the socket is not read. */
+  /** In-flight requests per connection before backpressure applies. */
   readonly unansweredRequestsMax?: number;
-  /** Answers of one connection that its peer has not read; beyond it no further request is taken. */
+  /** Unsent response bytes per connection before backpressure applies. */
   readonly writeBacklogBytesMax?: number;
-  /** Requests that have not come whole and answers that are not read, of all connections together. */
+  /** Memory for partial requests and unsent responses, across all connections. */
   readonly connectionBytesTotalMax?: number;
-  /** Connections of one address, of all listeners; 0 = any number. */
+  /** Counted across all listeners. 0 means unlimited. */
   readonly connectionsPerAddressMax?: number;
-  /** Records of one connection that are appended and not acknowledged; beyond it no further request is taken. */
+  /** Unacknowledged record bytes per connection before backpressure applies. */
   readonly heldBytesMax?: number;
-  /** A connection without traffic and without a request under way is closed after this; 0 = never. */
+  /** Closes connections with no traffic and no request in flight. 0 disables the timeout. */
   readonly idleTimeoutMs?: number;
-  /** Record data in one Fetch answer, whatever the client asks for. Larger batches are split. */
+  /** Caps the record bytes in a Fetch response. Larger batches are split. */
   readonly fetchBytesMax?: number;
-  /** Longest that a Fetch may wait. */
   readonly fetchMaxWaitMs?: number;
-  /** Fetch sessions that are kept; clients without one send full requests. */
   readonly fetchSessionsMax?: number;
-  /** Memory that fetch sessions may take together. */
+  /** Total memory for fetch sessions. */
   readonly fetchSessionBytesMax?: number;
-  /** Of both, what clients of one address may take; 0 to 1. */
+  /** The fraction of the fetch session limits that one address may use, from 0 to 1. */
   readonly fetchSessionClientShare?: number;
-  /** Records of one batch after decompression. */
+  /** Maximum decompressed size of a batch. */
   readonly decompressedBytesMax?: number;
   readonly groupMinSessionTimeoutMs?: number;
   readonly groupMaxSessionTimeoutMs?: number;
   /** How long a new group waits for more members. */
   readonly groupInitialRebalanceDelayMs?: number;
-  /** Groups of this node. */
   readonly groupsMax?: number;
-  /** Groups that clients of one address may make. */
+  /** Groups that one client address may create. */
   readonly groupsPerClientMax?: number;
-  /** Of members of the consumer protocol (KIP-848), for which the server sets it: without a heartbeat they are out. */
+  /** Applies to the consumer protocol (KIP-848), where the server sets the timeout. */
   readonly groupConsumerSessionTimeoutMs?: number;
-  /** How often they are told to send one. */
   readonly groupConsumerHeartbeatIntervalMs?: number;
-  /** Members of one group, those given an id and not joined yet included. */
+  /** Maximum group size, including pending members. */
   readonly groupMembersMax?: number;
-  /** Longest text that may be kept with an offset. */
   readonly offsetMetadataBytesMax?: number;
-  /** How long offsets outlive the last member of their group. */
+  /** How long offsets are retained after their group becomes empty. */
   readonly offsetsRetentionMs?: number;
-  /** Longest that a producer may ask its transactions to last. */
   readonly transactionTimeoutMaxMs?: number;
-  /** A transactional id that has done nothing for so long is forgotten. */
   readonly transactionalIdExpirationMs?: number;
-  /** How often transactions are looked for that have lasted too long. */
+  /** Interval between checks for timed-out transactions. */
   readonly transactionAbortCheckMs?: number;
-  /** Transactional ids of this node. */
   readonly transactionalIdsMax?: number;
-  /** Transactional ids that clients of one address may make. */
+  /** Transactional ids that one client address may create. */
   readonly transactionalIdsPerClientMax?: number;
-  /** Partitions and groups of one transaction. */
+  /** Partitions plus groups per transaction. */
   readonly transactionPartitionsMax?: number;
-  /** Offsets of one transaction; of all that have not ended, twice as many of one group. */
+  /** Pending offsets per transaction. The limit per group is twice this. */
   readonly transactionOffsetsMax?: number;
-  /** How long a request waits for the end of the transaction before, until its client is told to come again. */
+  /** How long a request waits for the previous transaction before failing with CONCURRENT_TRANSACTIONS. */
   readonly transactionWaitMs?: number;
 }
 
@@ -87,11 +79,10 @@ export interface KafkaSettings {
   readonly transactions: TransactionSettings;
 }
 
-/** Puts other values into settings that are in use: whoever reads a field when it matters sees them from now on. */
+/** Updates settings in place, so that components holding a reference see the new values. */
 export function changeSettings(live: KafkaSettings, next: KafkaSettings): void {
   const { fetchSessions, groups, offsets, pendingOffsets, transactions, ...plain } = next;
   const { consumer, ...groupLimits } = groups;
-  // Nobody else may write to them, which is what their types say; this is how they change.
   Object.assign(live, plain);
   Object.assign(live.fetchSessions, fetchSessions);
   Object.assign(live.groups, groupLimits);
@@ -111,7 +102,7 @@ export function kafkaSettings(options: KafkaOptions): KafkaSettings {
     requestBytesMax: options.requestBytesMax ?? 100 * MEBIBYTE,
     unansweredRequestsMax: options.unansweredRequestsMax ?? 256,
     writeBacklogBytesMax: options.writeBacklogBytesMax ?? 16 * MEBIBYTE,
-    // One request of the largest size must have room beside others, and takes twice its size while it is gathered.
+    // A maximum-size request needs twice its size during reassembly, and must fit alongside others.
     connectionBytesTotalMax:
       options.connectionBytesTotalMax ?? Math.max(512 * MEBIBYTE, 4 * (options.requestBytesMax ?? 0)),
     connectionsPerAddressMax: options.connectionsPerAddressMax ?? 0,

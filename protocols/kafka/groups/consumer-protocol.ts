@@ -1,12 +1,10 @@
 // Codecs for the subscription and assignment embedded in JoinGroup and SyncGroup. The bytes are untrusted, and
 // malformed input decodes to undefined. Each starts with an int16 version; newer versions only append fields.
 
-import { WireError } from '../wire/errors.ts';
 import { array, bytes, int32, string } from '../wire/fields.ts';
 import { type Message, message } from '../wire/message.ts';
-import { WireReader } from '../wire/reader.ts';
 import type { Fields, StructValue } from '../wire/schema.ts';
-import { WireWriter } from '../wire/writer.ts';
+import { decodeStored, encodeStored } from '../wire/stored-message.ts';
 
 const VERSION_MAX = 3;
 
@@ -56,30 +54,16 @@ export function decodeAssignment(assignment: Buffer): readonly TopicPartitions[]
   return decoded(ConsumerAssignment, assignment)?.value.assignedPartitions;
 }
 
-const writer = new WireWriter();
-
 export function encodeAssignment(version: number, assignedPartitions: readonly TopicPartitions[]): Buffer {
-  writer.rewind(0);
-  writer.int16(version);
-  ConsumerAssignment.write(writer, version, {
-    assignedPartitions: assignedPartitions.map(({ topic, partitions }) => ({
-      topic,
-      partitions: [...partitions],
-    })),
-  });
-  return writer.take();
+  return encodeStored(version, ConsumerAssignment, { assignedPartitions });
 }
 
 function decoded<F extends Fields>(
   schema: Message<F>,
   source: Buffer,
 ): { readonly version: number; readonly value: StructValue<F> } | undefined {
-  try {
-    const reader = new WireReader(source);
-    const version = Math.min(VERSION_MAX, Math.max(0, reader.int16()));
+  return decodeStored(source, (reader, declared) => {
+    const version = Math.min(VERSION_MAX, Math.max(0, declared));
     return { version, value: schema.read(reader, version) };
-  } catch (error) {
-    if (error instanceof WireError) return undefined;
-    throw error;
-  }
+  });
 }

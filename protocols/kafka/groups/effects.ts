@@ -89,8 +89,8 @@ export function memberTimer(memberId: string): TimerKey {
   return `member ${memberId}`;
 }
 
-export function refuseJoin(turn: Turn, ticket: number, errorCode: ErrorCode, memberId: string): void {
-  const answer: JoinAnswer = {
+export function failedJoin(errorCode: ErrorCode, memberId: string): JoinAnswer {
+  return {
     errorCode,
     memberId,
     generation: -1,
@@ -100,7 +100,10 @@ export function refuseJoin(turn: Turn, ticket: number, errorCode: ErrorCode, mem
     skipAssignment: false,
     members: [],
   };
-  turn.effects.push({ kind: 'join-answer', ticket, answer });
+}
+
+export function refuseJoin(turn: Turn, ticket: number, errorCode: ErrorCode, memberId: string): void {
+  turn.effects.push({ kind: 'join-answer', ticket, answer: failedJoin(errorCode, memberId) });
 }
 
 /** The JoinGroup result for the current generation. Only the leader receives the member list. */

@@ -172,14 +172,9 @@ export function encodeGroup(groupId: string, record: GroupRecord | null): StateR
             leader: record.leaderId,
             currentStateTimestamp: record.stateSinceMs,
             members: record.members.map((member) => ({
-              memberId: member.memberId,
-              groupInstanceId: member.groupInstanceId,
-              clientId: member.clientId,
-              clientHost: member.clientHost,
+              ...member,
               rebalanceTimeout: member.rebalanceTimeoutMs,
               sessionTimeout: member.sessionTimeoutMs,
-              subscription: member.subscription,
-              assignment: member.assignment,
             })),
           }),
   };

@@ -1,7 +1,7 @@
 // AddOffsetsToTxn adds a group's offsets partition to a transaction, so that it receives a marker. KIP-890 clients rely
 // on TxnOffsetCommit instead.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { AddOffsetsToTxnRequest, AddOffsetsToTxnResponse } from '../messages/add-offsets-to-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
@@ -15,18 +15,13 @@ export const addOffsetsToTxn = defineApi({
   max: 4,
   request: AddOffsetsToTxnRequest,
   response: AddOffsetsToTxnResponse,
-  handle: handleAddOffsetsToTxn,
+  async handle(request, call): Promise<AddOffsetsToTxnResponse> {
+    const { transactionalId, groupId } = request;
+    if (!allows(call, 'write', 'transactional-id', transactionalId))
+      return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
+    if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
+    const { transactions, transactionalOffsets } = call.kafka;
+    const code = await transactions.add(request, [transactionalOffsets.placeOf(groupId)], 0, [groupId]);
+    return { errorCode: clientFenceCode(code, call.version, FENCED_VERSION_MIN) };
+  },
 });
-
-async function handleAddOffsetsToTxn(
-  request: AddOffsetsToTxnRequest,
-  call: Call,
-): Promise<AddOffsetsToTxnResponse> {
-  const { transactionalId, groupId } = request;
-  if (!allows(call, 'write', 'transactional-id', transactionalId))
-    return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
-  if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
-  const { transactions, transactionalOffsets } = call.kafka;
-  const code = await transactions.add(request, [transactionalOffsets.placeOf(groupId)], 0, [groupId]);
-  return { errorCode: clientFenceCode(code, call.version, FENCED_VERSION_MIN) };
-}

@@ -21,31 +21,26 @@ export const addPartitionsToTxn = defineApi({
   max: 5,
   request: AddPartitionsToTxnRequest,
   response: AddPartitionsToTxnResponse,
-  handle: handleAddPartitionsToTxn,
+  async handle(request, call): Promise<AddPartitionsToTxnResponse> {
+    if (call.version < BATCHED_VERSION_MIN) {
+      const claim = {
+        transactionalId: request.v3AndBelowTransactionalId,
+        producerId: request.v3AndBelowProducerId,
+        producerEpoch: request.v3AndBelowProducerEpoch,
+      };
+      return { resultsByTopicV3AndBelow: await addPartitions(call, claim, request.v3AndBelowTopics) };
+    }
+    if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId))
+      return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, resultsByTransaction: [] };
+    const resultsByTransaction = await Promise.all(
+      request.transactions.map(async (transaction) => ({
+        transactionalId: transaction.transactionalId,
+        topicResults: await resultsOf(call, transaction),
+      })),
+    );
+    return { errorCode: ERROR_CODES.NONE, resultsByTransaction };
+  },
 });
-
-async function handleAddPartitionsToTxn(
-  request: AddPartitionsToTxnRequest,
-  call: Call,
-): Promise<AddPartitionsToTxnResponse> {
-  if (call.version < BATCHED_VERSION_MIN) {
-    const claim = {
-      transactionalId: request.v3AndBelowTransactionalId,
-      producerId: request.v3AndBelowProducerId,
-      producerEpoch: request.v3AndBelowProducerEpoch,
-    };
-    return { resultsByTopicV3AndBelow: await addPartitions(call, claim, request.v3AndBelowTopics) };
-  }
-  if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId))
-    return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, resultsByTransaction: [] };
-  const resultsByTransaction = await Promise.all(
-    request.transactions.map(async (transaction) => ({
-      transactionalId: transaction.transactionalId,
-      topicResults: await resultsOf(call, transaction),
-    })),
-  );
-  return { errorCode: ERROR_CODES.NONE, resultsByTransaction };
-}
 
 async function resultsOf(call: Call, transaction: Transaction): Promise<TopicResult[]> {
   const { topics, verifyOnly } = transaction;

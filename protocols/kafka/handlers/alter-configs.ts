@@ -1,6 +1,6 @@
 // AlterConfigs (KIP-133) replaces a topic's configs; omitted ones revert to their defaults. Atomic per resource.
 
-import { type Call, defineApi } from '../api.ts';
+import { defineApi } from '../api.ts';
 import { alterResources, invalid } from '../configs/changes.ts';
 import { AlterConfigsRequest, AlterConfigsResponse } from '../messages/alter-configs.ts';
 
@@ -13,15 +13,13 @@ export const alterConfigs = defineApi({
   max: 2,
   request: AlterConfigsRequest,
   response: AlterConfigsResponse,
-  handle: handleAlterConfigs,
+  async handle(request, call): Promise<AlterConfigsResponse> {
+    const { resources, validateOnly } = request;
+    return {
+      responses: await alterResources(call, resources, { changesOf, others: 'reset', validateOnly }),
+    };
+  },
 });
-
-async function handleAlterConfigs(request: AlterConfigsRequest, call: Call): Promise<AlterConfigsResponse> {
-  const { resources, validateOnly } = request;
-  return {
-    responses: await alterResources(call, resources, { changesOf, others: 'reset', validateOnly }),
-  };
-}
 
 function changesOf({ configs }: ResourceRequest) {
   const unset = configs.find(({ value }) => value === null);

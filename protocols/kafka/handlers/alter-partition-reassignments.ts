@@ -18,25 +18,20 @@ export const alterPartitionReassignments = defineApi({
   max: 0,
   request: AlterPartitionReassignmentsRequest,
   response: AlterPartitionReassignmentsResponse,
-  handle: handleAlterPartitionReassignments,
+  handle(request, call): AlterPartitionReassignmentsResponse {
+    if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) {
+      const errorMessage = 'Cluster authorization failed.';
+      return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, responses: [] };
+    }
+    if (asksTooMuch(request.topics.map(({ partitions }) => partitions.length)))
+      return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MUCH_ASKED, responses: [] };
+    const responses = request.topics.map(({ name, partitions }) => ({
+      name,
+      partitions: partitions.map((partition) => reassign(call, name, partition)),
+    }));
+    return { errorCode: ERROR_CODES.NONE, responses };
+  },
 });
-
-function handleAlterPartitionReassignments(
-  request: AlterPartitionReassignmentsRequest,
-  call: Call,
-): AlterPartitionReassignmentsResponse {
-  if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) {
-    const errorMessage = 'Cluster authorization failed.';
-    return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, responses: [] };
-  }
-  if (asksTooMuch(request.topics.map(({ partitions }) => partitions.length)))
-    return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MUCH_ASKED, responses: [] };
-  const responses = request.topics.map(({ name, partitions }) => ({
-    name,
-    partitions: partitions.map((partition) => reassign(call, name, partition)),
-  }));
-  return { errorCode: ERROR_CODES.NONE, responses };
-}
 
 function reassign(
   call: Call,

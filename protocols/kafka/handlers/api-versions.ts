@@ -17,17 +17,15 @@ export const apiVersions = defineApi({
   max: 4,
   request: ApiVersionsRequest,
   response: ApiVersionsResponse,
-  handle: handleApiVersions,
+  handle(request, call): ApiVersionsResponse {
+    const { clientSoftwareName, clientSoftwareVersion } = request;
+    const isNamed = call.version >= CLIENT_NAME_VERSION_MIN;
+    if (isNamed && !(CLIENT_NAME.test(clientSoftwareName) && CLIENT_NAME.test(clientSoftwareVersion)))
+      return { errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] };
+    return respond(call.kafka, call.version, ERROR_CODES.NONE);
+  },
   answerUnserved: handleUnsupportedVersion,
 });
-
-function handleApiVersions(request: ApiVersionsRequest, call: Call): ApiVersionsResponse {
-  const { clientSoftwareName, clientSoftwareVersion } = request;
-  const isNamed = call.version >= CLIENT_NAME_VERSION_MIN;
-  if (isNamed && !(CLIENT_NAME.test(clientSoftwareName) && CLIENT_NAME.test(clientSoftwareVersion)))
-    return { errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] };
-  return respond(call.kafka, call.version, ERROR_CODES.NONE);
-}
 
 function handleUnsupportedVersion({ kafka }: Call): WrittenOutcome {
   const response = respond(kafka, 0, ERROR_CODES.UNSUPPORTED_VERSION);

@@ -34,15 +34,10 @@ export const consumerGroupDescribe = defineApi({
   max: 1,
   request: ConsumerGroupDescribeRequest,
   response: ConsumerGroupDescribeResponse,
-  handle: handleConsumerGroupDescribe,
+  handle(request, call): ConsumerGroupDescribeResponse {
+    return { groups: request.groupIds.map((groupId) => describe(request, call, groupId)) };
+  },
 });
-
-function handleConsumerGroupDescribe(
-  request: ConsumerGroupDescribeRequest,
-  call: Call,
-): ConsumerGroupDescribeResponse {
-  return { groups: request.groupIds.map((groupId) => describe(request, call, groupId)) };
-}
 
 function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: string): GroupAnswer {
   const { groups } = call.kafka;

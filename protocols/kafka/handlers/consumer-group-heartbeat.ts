@@ -23,36 +23,31 @@ export const consumerGroupHeartbeat = defineApi({
   max: 1,
   request: ConsumerGroupHeartbeatRequest,
   response: ConsumerGroupHeartbeatResponse,
-  handle: handleConsumerGroupHeartbeat,
+  async handle(request, call): Promise<ConsumerGroupHeartbeatResponse> {
+    const { groupId, memberId, memberEpoch, instanceId } = request;
+    if (!allows(call, 'read', 'group', groupId))
+      return refused(fault('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
+    const hidden = request.subscribedTopicNames?.some((name) => !allows(call, 'describe', 'topic', name));
+    if (hidden === true) return refused(fault('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
+    const problem = requestFault(request, call.version);
+    if (problem !== undefined) return refused(problem);
+    const { consumers } = call.kafka.groups;
+    if (memberEpoch < 0) {
+      const left = await consumers.leave(groupId, { memberId, instanceId, memberEpoch });
+      if ('errorCode' in left) return refused(left);
+      return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
+    }
+    const answer = await consumers.heartbeat(groupId, heartbeatOf(request, call));
+    if ('errorCode' in answer) return refused(answer);
+    return {
+      errorCode: ERROR_CODES.NONE,
+      memberId: answer.memberId,
+      memberEpoch: answer.memberEpoch,
+      heartbeatIntervalMs: call.kafka.settings.groups.consumer.heartbeatIntervalMs,
+      assignment: answer.assignment && { topicPartitions: listOf(answer.assignment) },
+    };
+  },
 });
-
-async function handleConsumerGroupHeartbeat(
-  request: ConsumerGroupHeartbeatRequest,
-  call: Call,
-): Promise<ConsumerGroupHeartbeatResponse> {
-  const { groupId, memberId, memberEpoch, instanceId } = request;
-  if (!allows(call, 'read', 'group', groupId))
-    return refused(fault('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
-  const hidden = request.subscribedTopicNames?.some((name) => !allows(call, 'describe', 'topic', name));
-  if (hidden === true) return refused(fault('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
-  const problem = requestFault(request, call.version);
-  if (problem !== undefined) return refused(problem);
-  const { consumers } = call.kafka.groups;
-  if (memberEpoch < 0) {
-    const left = await consumers.leave(groupId, { memberId, instanceId, memberEpoch });
-    if ('errorCode' in left) return refused(left);
-    return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
-  }
-  const answer = await consumers.heartbeat(groupId, heartbeatOf(request, call));
-  if ('errorCode' in answer) return refused(answer);
-  return {
-    errorCode: ERROR_CODES.NONE,
-    memberId: answer.memberId,
-    memberEpoch: answer.memberEpoch,
-    heartbeatIntervalMs: call.kafka.settings.groups.consumer.heartbeatIntervalMs,
-    assignment: answer.assignment && { topicPartitions: listOf(answer.assignment) },
-  };
-}
 
 function requestFault(request: ConsumerGroupHeartbeatRequest, version: number): Fault | undefined {
   const { groupId, memberId, memberEpoch, instanceId, rackId, serverAssignor } = request;

@@ -17,25 +17,20 @@ export const createPartitions = defineApi({
   max: 3,
   request: CreatePartitionsRequest,
   response: CreatePartitionsResponse,
-  handle: handleCreatePartitions,
+  async handle(request, call): Promise<CreatePartitionsResponse> {
+    const counts = new Map<string, number>();
+    for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
+    const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
+    const results = await Promise.all(
+      [...distinct].map((topic) =>
+        (counts.get(topic.name) ?? 0) > 1
+          ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
+          : extendTopic(request, call, topic),
+      ),
+    );
+    return { results };
+  },
 });
-
-async function handleCreatePartitions(
-  request: CreatePartitionsRequest,
-  call: Call,
-): Promise<CreatePartitionsResponse> {
-  const counts = new Map<string, number>();
-  for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
-  const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
-  const results = await Promise.all(
-    [...distinct].map((topic) =>
-      (counts.get(topic.name) ?? 0) > 1
-        ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
-        : extendTopic(request, call, topic),
-    ),
-  );
-  return { results };
-}
 
 async function extendTopic(
   request: CreatePartitionsRequest,

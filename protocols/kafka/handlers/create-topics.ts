@@ -19,23 +19,21 @@ export const createTopics = defineApi({
   max: 7,
   request: CreateTopicsRequest,
   response: CreateTopicsResponse,
-  handle: handleCreateTopics,
+  async handle(request, call): Promise<CreateTopicsResponse> {
+    const counts = new Map<string, number>();
+    for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
+    const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
+    const topics = await Promise.all(
+      [...distinct].map((topic) =>
+        (counts.get(topic.name) ?? 0) > 1
+          ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
+          : createTopic(request, call, topic),
+      ),
+    );
+    logRefused(call, topics);
+    return { topics };
+  },
 });
-
-async function handleCreateTopics(request: CreateTopicsRequest, call: Call): Promise<CreateTopicsResponse> {
-  const counts = new Map<string, number>();
-  for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
-  const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
-  const topics = await Promise.all(
-    [...distinct].map((topic) =>
-      (counts.get(topic.name) ?? 0) > 1
-        ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
-        : createTopic(request, call, topic),
-    ),
-  );
-  logRefused(call, topics);
-  return { topics };
-}
 
 /** Logs failures, because many clients hide the error message. Creating an existing topic is routine. */
 function logRefused(call: Call, topics: readonly TopicAnswer[]): void {

@@ -11,16 +11,14 @@ export const deleteGroups = defineApi({
   max: 2,
   request: DeleteGroupsRequest,
   response: DeleteGroupsResponse,
-  handle: handleDeleteGroups,
+  async handle(request, call): Promise<DeleteGroupsResponse> {
+    const groupIds = [...new Set(request.groupsNames)];
+    const results = await Promise.all(
+      groupIds.map(async (groupId) => ({ groupId, errorCode: await deleteGroup(call, groupId) })),
+    );
+    return { results };
+  },
 });
-
-async function handleDeleteGroups(request: DeleteGroupsRequest, call: Call): Promise<DeleteGroupsResponse> {
-  const groupIds = [...new Set(request.groupsNames)];
-  const results = await Promise.all(
-    groupIds.map(async (groupId) => ({ groupId, errorCode: await deleteGroup(call, groupId) })),
-  );
-  return { results };
-}
 
 async function deleteGroup(call: Call, groupId: string): Promise<ErrorCode> {
   if (!allows(call, 'delete', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;

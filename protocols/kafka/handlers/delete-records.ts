@@ -24,30 +24,25 @@ export const deleteRecords = defineApi({
   max: 2,
   request: DeleteRecordsRequest,
   response: DeleteRecordsResponse,
-  handle: handleDeleteRecords,
-});
-
-async function handleDeleteRecords(
-  request: DeleteRecordsRequest,
-  call: Call,
-): Promise<DeleteRecordsResponse> {
-  const { clock } = call.kafka.hub;
-  const deadlineMs = clock.monotonic() + request.timeoutMs;
-  const topics: DeleteRecordsResponse['topics'][number][] = [];
-  for (const { name, partitions } of request.topics) {
-    const answers: PartitionAnswer[] = [];
-    for (let from = 0; from < partitions.length; from += CONCURRENCY) {
-      // Keep at least 1 ms, because 0 disables the timeout.
-      const timeoutMs = request.timeoutMs <= 0 ? 0 : Math.max(1, deadlineMs - clock.monotonic());
-      const chunk = partitions.slice(from, from + CONCURRENCY);
-      answers.push(
-        ...(await Promise.all(chunk.map((item) => deleteInPartition(call, name, item, timeoutMs)))),
-      );
+  async handle(request, call): Promise<DeleteRecordsResponse> {
+    const { clock } = call.kafka.hub;
+    const deadlineMs = clock.monotonic() + request.timeoutMs;
+    const topics: DeleteRecordsResponse['topics'][number][] = [];
+    for (const { name, partitions } of request.topics) {
+      const answers: PartitionAnswer[] = [];
+      for (let from = 0; from < partitions.length; from += CONCURRENCY) {
+        // Keep at least 1 ms, because 0 disables the timeout.
+        const timeoutMs = request.timeoutMs <= 0 ? 0 : Math.max(1, deadlineMs - clock.monotonic());
+        const chunk = partitions.slice(from, from + CONCURRENCY);
+        answers.push(
+          ...(await Promise.all(chunk.map((item) => deleteInPartition(call, name, item, timeoutMs)))),
+        );
+      }
+      topics.push({ name, partitions: answers });
     }
-    topics.push({ name, partitions: answers });
-  }
-  return { topics };
-}
+    return { topics };
+  },
+});
 
 async function deleteInPartition(
   call: Call,

@@ -24,26 +24,24 @@ export const deleteTopics = defineApi({
   max: 6,
   request: DeleteTopicsRequest,
   response: DeleteTopicsResponse,
-  handle: handleDeleteTopics,
+  async handle(request, call): Promise<DeleteTopicsResponse> {
+    const refs: readonly TopicRef[] =
+      call.version >= BY_ID_VERSION_MIN
+        ? request.topics
+        : request.topicNames.map((name) => ({ name, topicId: ZERO_UUID }));
+    const byTopic = new Map<string, TopicRef[]>();
+    for (const ref of refs) {
+      const key = viewOf(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
+      const duplicates = byTopic.get(key);
+      if (duplicates === undefined) byTopic.set(key, [ref]);
+      else duplicates.push(ref);
+    }
+    const responses = await Promise.all(
+      [...byTopic.values()].map((duplicates) => answerOf(request, call, duplicates)),
+    );
+    return { responses };
+  },
 });
-
-async function handleDeleteTopics(request: DeleteTopicsRequest, call: Call): Promise<DeleteTopicsResponse> {
-  const refs: readonly TopicRef[] =
-    call.version >= BY_ID_VERSION_MIN
-      ? request.topics
-      : request.topicNames.map((name) => ({ name, topicId: ZERO_UUID }));
-  const byTopic = new Map<string, TopicRef[]>();
-  for (const ref of refs) {
-    const key = viewOf(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
-    const duplicates = byTopic.get(key);
-    if (duplicates === undefined) byTopic.set(key, [ref]);
-    else duplicates.push(ref);
-  }
-  const responses = await Promise.all(
-    [...byTopic.values()].map((duplicates) => answerOf(request, call, duplicates)),
-  );
-  return { responses };
-}
 
 /** @param duplicates all references to one topic; at least one */
 async function answerOf(

@@ -1,6 +1,6 @@
 // DescribeCluster. Controller endpoints are not supported (KIP-919), and brokers are never fenced (KIP-1073).
 
-import { type Call, defineApi } from '../api.ts';
+import { defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeClusterRequest, DescribeClusterResponse } from '../messages/describe-cluster.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
@@ -16,27 +16,25 @@ export const describeCluster = defineApi({
   max: 2,
   request: DescribeClusterRequest,
   response: DescribeClusterResponse,
-  handle: handleDescribeCluster,
+  handle(request, call): DescribeClusterResponse {
+    const { cluster } = call.kafka.hub;
+    const { endpointType, includeClusterAuthorizedOperations } = request;
+    if (endpointType !== BROKERS) {
+      const errorCode =
+        endpointType === CONTROLLERS
+          ? ERROR_CODES.MISMATCHED_ENDPOINT_TYPE
+          : ERROR_CODES.UNSUPPORTED_ENDPOINT_TYPE;
+      const errorMessage = `Unsupported endpoint type ${endpointType}. This is a broker endpoint.`;
+      return { errorCode, errorMessage, clusterId: '', brokers: [] };
+    }
+    return {
+      errorCode: ERROR_CODES.NONE,
+      clusterId: cluster.clusterId,
+      controllerId: cluster.controller(),
+      brokers: brokers(call).map(({ nodeId, host, port, rack }) => ({ brokerId: nodeId, host, port, rack })),
+      clusterAuthorizedOperations: includeClusterAuthorizedOperations
+        ? clusterOperations(call)
+        : OPERATIONS_UNKNOWN,
+    };
+  },
 });
-
-function handleDescribeCluster(request: DescribeClusterRequest, call: Call): DescribeClusterResponse {
-  const { cluster } = call.kafka.hub;
-  const { endpointType, includeClusterAuthorizedOperations } = request;
-  if (endpointType !== BROKERS) {
-    const errorCode =
-      endpointType === CONTROLLERS
-        ? ERROR_CODES.MISMATCHED_ENDPOINT_TYPE
-        : ERROR_CODES.UNSUPPORTED_ENDPOINT_TYPE;
-    const errorMessage = `Unsupported endpoint type ${endpointType}. This is a broker endpoint.`;
-    return { errorCode, errorMessage, clusterId: '', brokers: [] };
-  }
-  return {
-    errorCode: ERROR_CODES.NONE,
-    clusterId: cluster.clusterId,
-    controllerId: cluster.controller(),
-    brokers: brokers(call).map(({ nodeId, host, port, rack }) => ({ brokerId: nodeId, host, port, rack })),
-    clusterAuthorizedOperations: includeClusterAuthorizedOperations
-      ? clusterOperations(call)
-      : OPERATIONS_UNKNOWN,
-  };
-}

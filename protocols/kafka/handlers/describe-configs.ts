@@ -36,26 +36,24 @@ export const describeConfigs = defineApi({
   max: 4,
   request: DescribeConfigsRequest,
   response: DescribeConfigsResponse,
-  handle: handleDescribeConfigs,
-});
-
-function handleDescribeConfigs(request: DescribeConfigsRequest, call: Call): DescribeConfigsResponse {
-  const distinct = new Map(
-    request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),
-  );
-  const results: ResourceAnswer[] = [];
-  for (const resource of distinct.values()) {
-    results.push(
-      results.length < RESOURCES_MAX
-        ? describeResource(request, call, resource)
-        : refused(resource, {
-            code: ERROR_CODES.INVALID_REQUEST,
-            message: `A request can describe at most ${RESOURCES_MAX} resources.`,
-          }),
+  handle(request, call): DescribeConfigsResponse {
+    const distinct = new Map(
+      request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),
     );
-  }
-  return { results };
-}
+    const results: ResourceAnswer[] = [];
+    for (const resource of distinct.values()) {
+      results.push(
+        results.length < RESOURCES_MAX
+          ? describeResource(request, call, resource)
+          : refused(resource, {
+              code: ERROR_CODES.INVALID_REQUEST,
+              message: `A request can describe at most ${RESOURCES_MAX} resources.`,
+            }),
+      );
+    }
+    return { results };
+  },
+});
 
 function describeResource(
   request: DescribeConfigsRequest,

@@ -19,19 +19,17 @@ export const describeGroups = defineApi({
   max: 6,
   request: DescribeGroupsRequest,
   response: DescribeGroupsResponse,
-  handle: handleDescribeGroups,
+  handle(request, call): DescribeGroupsResponse {
+    return { groups: request.groups.map((groupId) => describe(request, call, groupId)) };
+  },
 });
-
-function handleDescribeGroups(request: DescribeGroupsRequest, call: Call): DescribeGroupsResponse {
-  return { groups: request.groups.map((groupId) => describe(request, call, groupId)) };
-}
 
 function describe(request: DescribeGroupsRequest, call: Call, groupId: string): GroupAnswer {
   const { groups } = call.kafka;
   if (!allows(call, 'describe', 'group', groupId))
-    return refused(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, '');
+    return refused(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
   const availability = groups.availability(groupId);
-  if (availability !== ERROR_CODES.NONE) return refused(groupId, availability, '');
+  if (availability !== ERROR_CODES.NONE) return refused(groupId, availability);
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)
     : OPERATIONS_UNKNOWN;
@@ -73,7 +71,7 @@ function memberOf(group: Group, member: Member, isStable: boolean): GroupAnswer[
 function refused(
   groupId: string,
   errorCode: ErrorCode,
-  groupState: string,
+  groupState = '',
   errorMessage: string | null = null,
 ): GroupAnswer {
   return { errorCode, errorMessage, groupId, groupState, protocolType: '', protocolData: '', members: [] };

@@ -18,25 +18,20 @@ export const describeLogDirs = defineApi({
   max: 4,
   request: DescribeLogDirsRequest,
   response: DescribeLogDirsResponse,
-  handle: handleDescribeLogDirs,
+  async handle(request, call): Promise<DescribeLogDirsResponse> {
+    const { hub } = call.kafka;
+    if (!allows(call, 'describe', 'cluster', hub.cluster.clusterId))
+      return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, results: [] };
+    const space = call.version >= SPACE_VERSION_MIN ? await hub.diskSpace() : undefined;
+    const directory: DirectoryAnswer = {
+      errorCode: ERROR_CODES.NONE,
+      logDir: hub.settings.dataDirectory,
+      topics: topicsOf(request, call),
+      ...(space ?? {}),
+    };
+    return { errorCode: ERROR_CODES.NONE, results: [directory] };
+  },
 });
-
-async function handleDescribeLogDirs(
-  request: DescribeLogDirsRequest,
-  call: Call,
-): Promise<DescribeLogDirsResponse> {
-  const { hub } = call.kafka;
-  if (!allows(call, 'describe', 'cluster', hub.cluster.clusterId))
-    return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, results: [] };
-  const space = call.version >= SPACE_VERSION_MIN ? await hub.diskSpace() : undefined;
-  const directory: DirectoryAnswer = {
-    errorCode: ERROR_CODES.NONE,
-    logDir: hub.settings.dataDirectory,
-    topics: topicsOf(request, call),
-    ...(space ?? {}),
-  };
-  return { errorCode: ERROR_CODES.NONE, results: [directory] };
-}
 
 function topicsOf({ topics: asked }: DescribeLogDirsRequest, call: Call): TopicAnswer[] {
   const { topics } = call.kafka.hub;

@@ -13,24 +13,22 @@ export const describeProducers = defineApi({
   max: 0,
   request: DescribeProducersRequest,
   response: DescribeProducersResponse,
-  handle: handleDescribeProducers,
+  handle(request, call): DescribeProducersResponse {
+    const described = new Set<string>();
+    const describeOnce = (name: string, index: number): PartitionAnswer => {
+      const key = `${name}/${index}`;
+      if (described.has(key)) return refused(index, ERROR_CODES.INVALID_REQUEST);
+      described.add(key);
+      return describePartition(call, name, index);
+    };
+    return {
+      topics: request.topics.map(({ name, partitionIndexes }) => ({
+        name,
+        partitions: partitionIndexes.map((index) => describeOnce(name, index)),
+      })),
+    };
+  },
 });
-
-function handleDescribeProducers(request: DescribeProducersRequest, call: Call): DescribeProducersResponse {
-  const described = new Set<string>();
-  const describeOnce = (name: string, index: number): PartitionAnswer => {
-    const key = `${name}/${index}`;
-    if (described.has(key)) return refused(index, ERROR_CODES.INVALID_REQUEST);
-    described.add(key);
-    return describePartition(call, name, index);
-  };
-  return {
-    topics: request.topics.map(({ name, partitionIndexes }) => ({
-      name,
-      partitions: partitionIndexes.map((index) => describeOnce(name, index)),
-    })),
-  };
-}
 
 function describePartition(call: Call, topic: string, partitionIndex: number): PartitionAnswer {
   const { topics, cluster } = call.kafka.hub;

@@ -24,32 +24,27 @@ export const describeTopicPartitions = defineApi({
   max: 0,
   request: DescribeTopicPartitionsRequest,
   response: DescribeTopicPartitionsResponse,
-  handle: handleDescribeTopicPartitions,
+  handle(request, call): DescribeTopicPartitionsResponse {
+    const { cursor } = request;
+    const names = namesOf(request, call);
+    if (cursor !== null && !isLegalCursor(request)) {
+      return { topics: request.topics.map(({ name }) => refused(name, ERROR_CODES.INVALID_REQUEST)) };
+    }
+    let remaining = Math.max(1, Math.min(request.responsePartitionLimit, PAGE_PARTITIONS_MAX));
+    const topics: TopicAnswer[] = [];
+    for (const name of names) {
+      const from = name === cursor?.topicName ? cursor.partitionIndex : 0;
+      const topic = call.kafka.hub.topics.get(name);
+      if (remaining === 0) return { topics, nextCursor: { topicName: name, partitionIndex: from } };
+      topics.push(describeTopic(call, name, topic, from, from + remaining));
+      const partitions = Math.max(0, (topic?.partitions.length ?? 0) - from);
+      if (partitions > remaining)
+        return { topics, nextCursor: { topicName: name, partitionIndex: from + remaining } };
+      remaining -= partitions;
+    }
+    return { topics };
+  },
 });
-
-function handleDescribeTopicPartitions(
-  request: DescribeTopicPartitionsRequest,
-  call: Call,
-): DescribeTopicPartitionsResponse {
-  const { cursor } = request;
-  const names = namesOf(request, call);
-  if (cursor !== null && !isLegalCursor(request)) {
-    return { topics: request.topics.map(({ name }) => refused(name, ERROR_CODES.INVALID_REQUEST)) };
-  }
-  let remaining = Math.max(1, Math.min(request.responsePartitionLimit, PAGE_PARTITIONS_MAX));
-  const topics: TopicAnswer[] = [];
-  for (const name of names) {
-    const from = name === cursor?.topicName ? cursor.partitionIndex : 0;
-    const topic = call.kafka.hub.topics.get(name);
-    if (remaining === 0) return { topics, nextCursor: { topicName: name, partitionIndex: from } };
-    topics.push(describeTopic(call, name, topic, from, from + remaining));
-    const partitions = Math.max(0, (topic?.partitions.length ?? 0) - from);
-    if (partitions > remaining)
-      return { topics, nextCursor: { topicName: name, partitionIndex: from + remaining } };
-    remaining -= partitions;
-  }
-  return { topics };
-}
 
 /** Sorted topic names, starting at the cursor. */
 function namesOf({ topics, cursor }: DescribeTopicPartitionsRequest, call: Call): readonly string[] {

@@ -17,17 +17,12 @@ export const describeTransactions = defineApi({
   max: 0,
   request: DescribeTransactionsRequest,
   response: DescribeTransactionsResponse,
-  handle: handleDescribeTransactions,
+  /** Deduplicates ids, so that a small request cannot cause a huge response. */
+  handle(request, call): DescribeTransactionsResponse {
+    const ids = new Set(request.transactionalIds);
+    return { transactionStates: [...ids].map((transactionalId) => describe(call, transactionalId)) };
+  },
 });
-
-/** Deduplicates ids, so that a small request cannot cause a huge response. */
-function handleDescribeTransactions(
-  request: DescribeTransactionsRequest,
-  call: Call,
-): DescribeTransactionsResponse {
-  const ids = new Set(request.transactionalIds);
-  return { transactionStates: [...ids].map((transactionalId) => describe(call, transactionalId)) };
-}
 
 function describe(call: Call, transactionalId: string): Described {
   const { transactions, hub } = call.kafka;

@@ -23,29 +23,27 @@ export const electLeaders = defineApi({
   max: 2,
   request: ElectLeadersRequest,
   response: ElectLeadersResponse,
-  handle: handleElectLeaders,
+  handle(request, call): ElectLeadersResponse {
+    const { electionType, topicPartitions } = request;
+    if (topicPartitions !== null && asksTooMuch(topicPartitions.map(({ partitions }) => partitions.length)))
+      return {
+        ...(call.version >= 1 ? { errorCode: ERROR_CODES.INVALID_REQUEST } : {}),
+        replicaElectionResults: [],
+      };
+    const refusal = checkRequest(call, electionType);
+    if (refusal !== undefined) {
+      const replicaElectionResults = resultsOf(topicPartitions ?? [], () => refusal);
+      // Version 0 has no top-level error code.
+      return { ...(call.version >= 1 ? { errorCode: refusal.errorCode } : {}), replicaElectionResults };
+    }
+    if (topicPartitions !== null) {
+      const elect = (topic: string, partition: number) => outcomeOf(call, topic, partition, electionType);
+      return { replicaElectionResults: resultsOf(topicPartitions, elect) };
+    }
+    const all = call.kafka.hub.topics.list().map(({ name }) => ({ topic: name, partitionResult: [] }));
+    return { replicaElectionResults: all };
+  },
 });
-
-function handleElectLeaders(request: ElectLeadersRequest, call: Call): ElectLeadersResponse {
-  const { electionType, topicPartitions } = request;
-  if (topicPartitions !== null && asksTooMuch(topicPartitions.map(({ partitions }) => partitions.length)))
-    return {
-      ...(call.version >= 1 ? { errorCode: ERROR_CODES.INVALID_REQUEST } : {}),
-      replicaElectionResults: [],
-    };
-  const refusal = checkRequest(call, electionType);
-  if (refusal !== undefined) {
-    const replicaElectionResults = resultsOf(topicPartitions ?? [], () => refusal);
-    // Version 0 has no top-level error code.
-    return { ...(call.version >= 1 ? { errorCode: refusal.errorCode } : {}), replicaElectionResults };
-  }
-  if (topicPartitions !== null) {
-    const elect = (topic: string, partition: number) => outcomeOf(call, topic, partition, electionType);
-    return { replicaElectionResults: resultsOf(topicPartitions, elect) };
-  }
-  const all = call.kafka.hub.topics.list().map(({ name }) => ({ topic: name, partitionResult: [] }));
-  return { replicaElectionResults: all };
-}
 
 function checkRequest(call: Call, electionType: number): Outcome | undefined {
   if (electionType !== PREFERRED && electionType !== UNCLEAN) {

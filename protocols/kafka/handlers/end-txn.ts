@@ -1,7 +1,7 @@
 // EndTxn responds once the decision is durable. Markers are written afterwards, and the producer's next request waits
 // for them. Version 5 returns the bumped epoch, or a new producer id if the epoch is exhausted (KIP-890).
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { EndTxnRequest, EndTxnResponse } from '../messages/end-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
@@ -16,20 +16,18 @@ export const endTxn = defineApi({
   max: 5,
   request: EndTxnRequest,
   response: EndTxnResponse,
-  handle: handleEndTxn,
+  async handle(request, call): Promise<EndTxnResponse> {
+    const { transactionalId, producerId, producerEpoch, committed } = request;
+    if (!allows(call, 'write', 'transactional-id', transactionalId))
+      return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
+    const raisesEpoch = call.version >= RAISES_EPOCH_VERSION_MIN;
+    const answer = await call.kafka.transactions.end(transactionalId, {
+      producerId,
+      producerEpoch,
+      outcome: committed ? 'commit' : 'abort',
+      clientVersion: raisesEpoch ? 2 : 0,
+    });
+    const errorCode = clientFenceCode(answer.errorCode, call.version, FENCED_VERSION_MIN);
+    return raisesEpoch ? { ...answer, errorCode } : { errorCode };
+  },
 });
-
-async function handleEndTxn(request: EndTxnRequest, call: Call): Promise<EndTxnResponse> {
-  const { transactionalId, producerId, producerEpoch, committed } = request;
-  if (!allows(call, 'write', 'transactional-id', transactionalId))
-    return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
-  const raisesEpoch = call.version >= RAISES_EPOCH_VERSION_MIN;
-  const answer = await call.kafka.transactions.end(transactionalId, {
-    producerId,
-    producerEpoch,
-    outcome: committed ? 'commit' : 'abort',
-    clientVersion: raisesEpoch ? 2 : 0,
-  });
-  const errorCode = clientFenceCode(answer.errorCode, call.version, FENCED_VERSION_MIN);
-  return raisesEpoch ? { ...answer, errorCode } : { errorCode };
-}

@@ -18,16 +18,14 @@ export const findCoordinator = defineApi({
   max: 6,
   request: FindCoordinatorRequest,
   response: FindCoordinatorResponse,
-  handle: handleFindCoordinator,
+  handle(request, call): FindCoordinatorResponse {
+    const { keyType } = request;
+    if (call.version >= BATCHED_VERSION_MIN)
+      return { coordinators: request.coordinatorKeys.map((key) => coordinatorOf(call, keyType, key)) };
+    const { key: _key, ...coordinator } = coordinatorOf(call, keyType, request.key);
+    return coordinator;
+  },
 });
-
-function handleFindCoordinator(request: FindCoordinatorRequest, call: Call): FindCoordinatorResponse {
-  const { keyType } = request;
-  if (call.version >= BATCHED_VERSION_MIN)
-    return { coordinators: request.coordinatorKeys.map((key) => coordinatorOf(call, keyType, key)) };
-  const { key: _key, ...coordinator } = coordinatorOf(call, keyType, request.key);
-  return coordinator;
-}
 
 function coordinatorOf(call: Call, keyType: number, key: string): Coordinator {
   switch (keyType) {

@@ -1,6 +1,6 @@
 // Heartbeat for classic group members. REBALANCE_IN_PROGRESS makes the member rejoin.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { HeartbeatRequest, HeartbeatResponse } from '../messages/heartbeat.ts';
 
@@ -11,13 +11,11 @@ export const heartbeat = defineApi({
   max: 4,
   request: HeartbeatRequest,
   response: HeartbeatResponse,
-  handle: handleHeartbeat,
+  handle(request, call): HeartbeatResponse {
+    const { groupId, memberId, groupInstanceId, generationId } = request;
+    if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
+    if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
+    const claim = { memberId, groupInstanceId, generation: generationId };
+    return { errorCode: call.kafka.groups.heartbeat(groupId, claim) };
+  },
 });
-
-function handleHeartbeat(request: HeartbeatRequest, call: Call): HeartbeatResponse {
-  const { groupId, memberId, groupInstanceId, generationId } = request;
-  if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
-  if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
-  const claim = { memberId, groupInstanceId, generation: generationId };
-  return { errorCode: call.kafka.groups.heartbeat(groupId, claim) };
-}

@@ -1,7 +1,7 @@
 // IncrementalAlterConfigs (KIP-339), for topics only. Atomic per resource.
 
 import type { TopicConfigChange } from '../../port/index.ts';
-import { type Call, defineApi } from '../api.ts';
+import { defineApi } from '../api.ts';
 import { alterResources, invalid } from '../configs/changes.ts';
 import type { ResourceFault } from '../configs/resources.ts';
 import {
@@ -20,18 +20,13 @@ export const incrementalAlterConfigs = defineApi({
   max: 1,
   request: IncrementalAlterConfigsRequest,
   response: IncrementalAlterConfigsResponse,
-  handle: handleIncrementalAlterConfigs,
+  async handle(request, call): Promise<IncrementalAlterConfigsResponse> {
+    const { resources, validateOnly } = request;
+    return {
+      responses: await alterResources(call, resources, { changesOf, others: 'kept', validateOnly }),
+    };
+  },
 });
-
-async function handleIncrementalAlterConfigs(
-  request: IncrementalAlterConfigsRequest,
-  call: Call,
-): Promise<IncrementalAlterConfigsResponse> {
-  const { resources, validateOnly } = request;
-  return {
-    responses: await alterResources(call, resources, { changesOf, others: 'kept', validateOnly }),
-  };
-}
 
 function changesOf({ configs }: ResourceRequest): readonly TopicConfigChange[] | ResourceFault {
   const changes: TopicConfigChange[] = [];

@@ -18,29 +18,24 @@ export const initProducerId = defineApi({
   max: 5,
   request: InitProducerIdRequest,
   response: InitProducerIdResponse,
-  handle: handleInitProducerId,
+  async handle(request, call): Promise<InitProducerIdResponse> {
+    const { hub, transactions } = call.kafka;
+    const { transactionalId, transactionTimeoutMs, producerId, producerEpoch } = request;
+    if (transactionalId !== null && !allows(call, 'write', 'transactional-id', transactionalId))
+      return refused(ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    if (transactionalId === null && !allows(call, 'write', 'cluster', hub.cluster.clusterId))
+      return refused(ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
+    if (producerId === -1 ? producerEpoch !== -1 : producerEpoch === -1)
+      return refused(ERROR_CODES.INVALID_REQUEST);
+    if (transactionalId === null) return idempotentProducer(call);
+    const expected = producerId === -1 ? undefined : { producerId, producerEpoch };
+    const answer = await transactions.initProducerId(
+      { transactionalId, timeoutMs: transactionTimeoutMs, expected },
+      clientHostOf(call),
+    );
+    return { ...answer, errorCode: clientFenceCode(answer.errorCode, call.version, FENCED_VERSION_MIN) };
+  },
 });
-
-async function handleInitProducerId(
-  request: InitProducerIdRequest,
-  call: Call,
-): Promise<InitProducerIdResponse> {
-  const { hub, transactions } = call.kafka;
-  const { transactionalId, transactionTimeoutMs, producerId, producerEpoch } = request;
-  if (transactionalId !== null && !allows(call, 'write', 'transactional-id', transactionalId))
-    return refused(ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-  if (transactionalId === null && !allows(call, 'write', 'cluster', hub.cluster.clusterId))
-    return refused(ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
-  if (producerId === -1 ? producerEpoch !== -1 : producerEpoch === -1)
-    return refused(ERROR_CODES.INVALID_REQUEST);
-  if (transactionalId === null) return idempotentProducer(call);
-  const expected = producerId === -1 ? undefined : { producerId, producerEpoch };
-  const answer = await transactions.initProducerId(
-    { transactionalId, timeoutMs: transactionTimeoutMs, expected },
-    clientHostOf(call),
-  );
-  return { ...answer, errorCode: clientFenceCode(answer.errorCode, call.version, FENCED_VERSION_MIN) };
-}
 
 async function idempotentProducer({ kafka }: Call): Promise<InitProducerIdResponse> {
   try {

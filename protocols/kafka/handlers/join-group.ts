@@ -18,20 +18,15 @@ export const joinGroup = defineApi({
   max: 9,
   request: JoinGroupRequest,
   response: JoinGroupResponse,
-  handle: handleJoinGroup,
+  handle(request, call): JoinGroupResponse | Later<JoinGroupResponse> {
+    const { groupId, memberId } = request;
+    if (groupId === '') return refused(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
+    if (!allows(call, 'read', 'group', groupId))
+      return refused(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
+    const answer = call.kafka.groups.join(groupId, joinRequestOf(request, call));
+    return Later.of(answer, (joined) => responseOf(call, joined));
+  },
 });
-
-function handleJoinGroup(
-  request: JoinGroupRequest,
-  call: Call,
-): JoinGroupResponse | Later<JoinGroupResponse> {
-  const { groupId, memberId } = request;
-  if (groupId === '') return refused(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
-  if (!allows(call, 'read', 'group', groupId))
-    return refused(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
-  const answer = call.kafka.groups.join(groupId, joinRequestOf(request, call));
-  return Later.of(answer, (joined) => responseOf(call, joined));
-}
 
 function joinRequestOf(request: JoinGroupRequest, call: Call): JoinRequest {
   const { sessionTimeoutMs, groupInstanceId } = request;

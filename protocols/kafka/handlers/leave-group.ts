@@ -1,7 +1,7 @@
 // LeaveGroup. From version 3 it takes a list of members, which may be identified by instance id alone (KIP-345). Leave
 // reasons (KIP-800) are logged.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { Leaver } from '../groups/classic/membership.ts';
 import { LeaveGroupRequest, LeaveGroupResponse } from '../messages/leave-group.ts';
@@ -15,24 +15,22 @@ export const leaveGroup = defineApi({
   max: 5,
   request: LeaveGroupRequest,
   response: LeaveGroupResponse,
-  handle: handleLeaveGroup,
+  handle(request, call): LeaveGroupResponse {
+    const { groupId } = request;
+    if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
+    if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
+    const isList = call.version >= MEMBERS_VERSION_MIN;
+    const leavers: readonly Leaver[] = isList
+      ? request.members
+      : [{ memberId: request.memberId, groupInstanceId: null }];
+    const codes = call.kafka.groups.leave(groupId, leavers);
+    if (typeof codes === 'number') return { errorCode: codes };
+    for (const { memberId, reason } of request.members)
+      call.kafka.hub.log.debug('group-member-left', { group: groupId, member: memberId, reason });
+    if (!isList) return { errorCode: codes[0] ?? ERROR_CODES.NONE };
+    return { errorCode: ERROR_CODES.NONE, members: membersOf(leavers, codes) };
+  },
 });
-
-function handleLeaveGroup(request: LeaveGroupRequest, call: Call): LeaveGroupResponse {
-  const { groupId } = request;
-  if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
-  if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
-  const isList = call.version >= MEMBERS_VERSION_MIN;
-  const leavers: readonly Leaver[] = isList
-    ? request.members
-    : [{ memberId: request.memberId, groupInstanceId: null }];
-  const codes = call.kafka.groups.leave(groupId, leavers);
-  if (typeof codes === 'number') return { errorCode: codes };
-  for (const { memberId, reason } of request.members)
-    call.kafka.hub.log.debug('group-member-left', { group: groupId, member: memberId, reason });
-  if (!isList) return { errorCode: codes[0] ?? ERROR_CODES.NONE };
-  return { errorCode: ERROR_CODES.NONE, members: membersOf(leavers, codes) };
-}
 
 function membersOf(
   leavers: readonly Leaver[],

@@ -1,6 +1,6 @@
 // ListConfigResources (KIP-1142). Only brokers and topics are listed. Version 0 covers only client metrics.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { RESOURCE_TYPES } from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import {
@@ -18,27 +18,22 @@ export const listConfigResources = defineApi({
   max: 1,
   request: ListConfigResourcesRequest,
   response: ListConfigResourcesResponse,
-  handle: handleListConfigResources,
+  handle(request, call): ListConfigResourcesResponse {
+    const { cluster, topics } = call.kafka.hub;
+    if (!allows(call, 'describe', 'cluster', cluster.clusterId))
+      return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, configResources: [] };
+    if (call.version < KINDS_VERSION_MIN) return { errorCode: ERROR_CODES.NONE, configResources: [] };
+    const kinds = new Set(request.resourceTypes.length === 0 ? ALL_KINDS : request.resourceTypes);
+    if ([...kinds].some((kind) => !ALL_KINDS.includes(kind)))
+      return { errorCode: ERROR_CODES.UNSUPPORTED_VERSION, configResources: [] };
+    const nodes = kinds.has(RESOURCE_TYPES.broker) ? cluster.nodes() : [];
+    const named = kinds.has(RESOURCE_TYPES.topic) ? topics.list() : [];
+    return {
+      errorCode: ERROR_CODES.NONE,
+      configResources: [
+        ...nodes.map(({ nodeId }) => ({ resourceName: String(nodeId), resourceType: RESOURCE_TYPES.broker })),
+        ...named.map(({ name }) => ({ resourceName: name, resourceType: RESOURCE_TYPES.topic })),
+      ],
+    };
+  },
 });
-
-function handleListConfigResources(
-  request: ListConfigResourcesRequest,
-  call: Call,
-): ListConfigResourcesResponse {
-  const { cluster, topics } = call.kafka.hub;
-  if (!allows(call, 'describe', 'cluster', cluster.clusterId))
-    return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, configResources: [] };
-  if (call.version < KINDS_VERSION_MIN) return { errorCode: ERROR_CODES.NONE, configResources: [] };
-  const kinds = new Set(request.resourceTypes.length === 0 ? ALL_KINDS : request.resourceTypes);
-  if ([...kinds].some((kind) => !ALL_KINDS.includes(kind)))
-    return { errorCode: ERROR_CODES.UNSUPPORTED_VERSION, configResources: [] };
-  const nodes = kinds.has(RESOURCE_TYPES.broker) ? cluster.nodes() : [];
-  const named = kinds.has(RESOURCE_TYPES.topic) ? topics.list() : [];
-  return {
-    errorCode: ERROR_CODES.NONE,
-    configResources: [
-      ...nodes.map(({ nodeId }) => ({ resourceName: String(nodeId), resourceType: RESOURCE_TYPES.broker })),
-      ...named.map(({ name }) => ({ resourceName: name, resourceType: RESOURCE_TYPES.topic })),
-    ],
-  };
-}

@@ -1,6 +1,6 @@
 // ListGroups, including groups that have only offsets. Filters by state (KIP-518) and type (KIP-848).
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { listedGroup } from '../groups/administration.ts';
 import { filterOf } from '../groups/group-types.ts';
@@ -13,16 +13,14 @@ export const listGroups = defineApi({
   max: 5,
   request: ListGroupsRequest,
   response: ListGroupsResponse,
-  handle: handleListGroups,
+  handle(request, call): ListGroupsResponse {
+    const { store } = call.kafka.groups;
+    const isWantedState = filterOf(request.statesFilter);
+    const isWantedType = filterOf(request.typesFilter);
+    const groups = [...store.entries()]
+      .map(listedGroup)
+      .filter(({ groupState, groupType }) => isWantedState(groupState) && isWantedType(groupType))
+      .filter(({ groupId }) => allows(call, 'describe', 'group', groupId));
+    return { errorCode: ERROR_CODES.NONE, groups };
+  },
 });
-
-function handleListGroups(request: ListGroupsRequest, call: Call): ListGroupsResponse {
-  const { store } = call.kafka.groups;
-  const isWantedState = filterOf(request.statesFilter);
-  const isWantedType = filterOf(request.typesFilter);
-  const groups = [...store.entries()]
-    .map(listedGroup)
-    .filter(({ groupState, groupType }) => isWantedState(groupState) && isWantedType(groupType))
-    .filter(({ groupId }) => allows(call, 'describe', 'group', groupId));
-  return { errorCode: ERROR_CODES.NONE, groups };
-}

@@ -34,28 +34,26 @@ export const listOffsets = defineApi({
   max: 10,
   request: ListOffsetsRequest,
   response: ListOffsetsResponse,
-  handle: handleListOffsets,
-});
-
-async function handleListOffsets(request: ListOffsetsRequest, call: Call): Promise<ListOffsetsResponse> {
-  const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
-  const topics: ListOffsetsResponse['topics'][number][] = [];
-  for (const { name, partitions } of request.topics) {
-    const repeated = repeatedIndexes(partitions);
-    const answers: PartitionAnswer[] = [];
-    for (const partition of distinct(partitions)) {
-      const isInvalid =
-        repeated.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
-      answers.push(
-        isInvalid
-          ? refused(partition, ERROR_CODES.INVALID_REQUEST)
-          : await listPartition(call, name, partition, upTo),
-      );
+  async handle(request, call): Promise<ListOffsetsResponse> {
+    const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
+    const topics: ListOffsetsResponse['topics'][number][] = [];
+    for (const { name, partitions } of request.topics) {
+      const repeated = repeatedIndexes(partitions);
+      const answers: PartitionAnswer[] = [];
+      for (const partition of distinct(partitions)) {
+        const isInvalid =
+          repeated.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
+        answers.push(
+          isInvalid
+            ? refused(partition, ERROR_CODES.INVALID_REQUEST)
+            : await listPartition(call, name, partition, upTo),
+        );
+      }
+      topics.push({ name, partitions: answers });
     }
-    topics.push({ name, partitions: answers });
-  }
-  return { topics };
-}
+    return { topics };
+  },
+});
 
 function repeatedIndexes(partitions: readonly PartitionRequest[]): ReadonlySet<number> {
   const seen = new Set<number>();

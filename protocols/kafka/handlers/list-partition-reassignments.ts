@@ -1,6 +1,6 @@
 // ListPartitionReassignments (KIP-455). A single node never has a reassignment in progress.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import {
   ListPartitionReassignmentsRequest,
@@ -14,15 +14,10 @@ export const listPartitionReassignments = defineApi({
   max: 0,
   request: ListPartitionReassignmentsRequest,
   response: ListPartitionReassignmentsResponse,
-  handle: handleListPartitionReassignments,
+  handle(_request, call): ListPartitionReassignmentsResponse {
+    if (allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId))
+      return { errorCode: ERROR_CODES.NONE, topics: [] };
+    const errorMessage = 'Cluster authorization failed.';
+    return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, topics: [] };
+  },
 });
-
-function handleListPartitionReassignments(
-  _request: ListPartitionReassignmentsRequest,
-  call: Call,
-): ListPartitionReassignmentsResponse {
-  if (allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId))
-    return { errorCode: ERROR_CODES.NONE, topics: [] };
-  const errorMessage = 'Cluster authorization failed.';
-  return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, topics: [] };
-}

@@ -18,36 +18,34 @@ export const listTransactions = defineApi({
   max: 2,
   request: ListTransactionsRequest,
   response: ListTransactionsResponse,
-  handle: handleListTransactions,
-});
-
-function handleListTransactions(request: ListTransactionsRequest, call: Call): ListTransactionsResponse {
-  const { stateFilters, transactionalIdPattern } = request;
-  const pattern = transactionalIdPattern === null ? '' : transactionalIdPattern;
-  const matches = pattern === '' ? () => true : compileTopicRegex(pattern);
-  if (typeof matches !== 'function')
+  handle(request, call): ListTransactionsResponse {
+    const { stateFilters, transactionalIdPattern } = request;
+    const pattern = transactionalIdPattern === null ? '' : transactionalIdPattern;
+    const matches = pattern === '' ? () => true : compileTopicRegex(pattern);
+    if (typeof matches !== 'function')
+      return {
+        errorCode: ERROR_CODES.INVALID_REGULAR_EXPRESSION,
+        unknownStateFilters: [],
+        transactionStates: [],
+      };
+    const listed = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
+      transaction !== undefined &&
+      matchesFilters(request, transaction, call) &&
+      matches(transaction.transactionalId)
+        ? [transaction]
+        : [],
+    );
     return {
-      errorCode: ERROR_CODES.INVALID_REGULAR_EXPRESSION,
-      unknownStateFilters: [],
-      transactionStates: [],
+      errorCode: ERROR_CODES.NONE,
+      unknownStateFilters: stateFilters.filter((state) => !STATES.has(state)),
+      transactionStates: listed.map(({ transactionalId, producerId, state }) => ({
+        transactionalId,
+        producerId,
+        transactionState: STATE_NAMES[state],
+      })),
     };
-  const listed = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
-    transaction !== undefined &&
-    matchesFilters(request, transaction, call) &&
-    matches(transaction.transactionalId)
-      ? [transaction]
-      : [],
-  );
-  return {
-    errorCode: ERROR_CODES.NONE,
-    unknownStateFilters: stateFilters.filter((state) => !STATES.has(state)),
-    transactionStates: listed.map(({ transactionalId, producerId, state }) => ({
-      transactionalId,
-      producerId,
-      transactionState: STATE_NAMES[state],
-    })),
-  };
-}
+  },
+});
 
 function matchesFilters(
   { stateFilters, producerIdFilters, durationFilter }: ListTransactionsRequest,

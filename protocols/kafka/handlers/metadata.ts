@@ -23,25 +23,23 @@ export const metadata = defineApi({
   max: 13,
   request: MetadataRequest,
   response: MetadataResponse,
-  handle: handleMetadata,
+  async handle(request, call): Promise<MetadataResponse> {
+    const { cluster } = call.kafka.hub;
+    if (!isLegal(request, call)) {
+      const topics = (request.topics ?? []).map((topic) => refused(call, topic, ERROR_CODES.INVALID_REQUEST));
+      return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
+    }
+    return {
+      brokers: brokers(call),
+      clusterId: cluster.clusterId,
+      controllerId: cluster.controller(),
+      topics: await describeTopics(request, call),
+      clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
+        ? clusterOperations(call)
+        : OPERATIONS_UNKNOWN,
+    };
+  },
 });
-
-async function handleMetadata(request: MetadataRequest, call: Call): Promise<MetadataResponse> {
-  const { cluster } = call.kafka.hub;
-  if (!isLegal(request, call)) {
-    const topics = (request.topics ?? []).map((topic) => refused(call, topic, ERROR_CODES.INVALID_REQUEST));
-    return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
-  }
-  return {
-    brokers: brokers(call),
-    clusterId: cluster.clusterId,
-    controllerId: cluster.controller(),
-    topics: await describeTopics(request, call),
-    clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
-      ? clusterOperations(call)
-      : OPERATIONS_UNKNOWN,
-  };
-}
 
 /** Each topic needs a name or, from version 12, an id. */
 function isLegal({ topics }: MetadataRequest, call: Call): boolean {

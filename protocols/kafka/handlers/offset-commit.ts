@@ -2,11 +2,14 @@
 // and then see them. Version 6 adds the leader epoch (KIP-320) and 9 the member epoch (KIP-848). `retentionTimeMs` is
 // ignored in favour of the broker setting (KIP-211).
 
-import { allows, type Call, defineApi, Later, type Outcome } from '../api.ts';
+import { allows, defineApi, Later, type Outcome } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { PORTION_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
 import { commitOffsets, refuseCommit } from '../requests/offset-commits.ts';
+
+/** Estimated memory per partition while the commit is in flight, excluding metadata. */
+const ITEM_BYTES = 512;
 
 export const offsetCommit = defineApi({
   key: 8,
@@ -16,29 +19,21 @@ export const offsetCommit = defineApi({
   overlaps: 'itself',
   request: OffsetCommitRequest,
   response: OffsetCommitResponse,
-  handle: handleOffsetCommit,
+  handle(request, call): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
+    const { groupId } = request;
+    if (!allows(call, 'read', 'group', groupId))
+      return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    const committed = commitOffsets(request, call, (claim, items) =>
+      call.kafka.offsets.commit(groupId, claim, items),
+    );
+    const items = request.topics.flatMap(({ partitions }) => partitions);
+    // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
+    if (items.length > PORTION_ITEMS) return committed;
+    const metadataBytes = items.reduce(
+      (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
+      0,
+    );
+    const heldBytes = items.length * ITEM_BYTES + metadataBytes;
+    return Later.of(committed, (response) => response, { heldBytes });
+  },
 });
-
-/** Estimated memory per partition while the commit is in flight, excluding metadata. */
-const ITEM_BYTES = 512;
-
-function handleOffsetCommit(
-  request: OffsetCommitRequest,
-  call: Call,
-): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
-  const { groupId } = request;
-  if (!allows(call, 'read', 'group', groupId))
-    return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  const committed = commitOffsets(request, call, (claim, items) =>
-    call.kafka.offsets.commit(groupId, claim, items),
-  );
-  const items = request.topics.flatMap(({ partitions }) => partitions);
-  // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
-  if (items.length > PORTION_ITEMS) return committed;
-  const metadataBytes = items.reduce(
-    (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
-    0,
-  );
-  const heldBytes = items.length * ITEM_BYTES + metadataBytes;
-  return Later.of(committed, (response) => response, { heldBytes });
-}

@@ -13,26 +13,24 @@ export const offsetDelete = defineApi({
   max: 0,
   request: OffsetDeleteRequest,
   response: OffsetDeleteResponse,
-  handle: handleOffsetDelete,
+  async handle(request, call): Promise<OffsetDeleteResponse> {
+    const { groupId } = request;
+    if (!allows(call, 'delete', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
+    const targets = request.topics.flatMap(({ name, partitions }) =>
+      partitions.map(({ partitionIndex }) => ({ topic: name, partition: partitionIndex })),
+    );
+    const faults = targets.map(({ topic, partition }) => checkPartition(call, topic, partition));
+    const valid = targets.filter((_target, index) => faults[index] === ERROR_CODES.NONE);
+    const deleted = await call.kafka.groupAdministration.deleteOffsets(groupId, valid);
+    if (typeof deleted === 'number') return refused(deleted);
+    let next = 0;
+    const codes = faults.map((fault) =>
+      fault === ERROR_CODES.NONE ? (deleted[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR) : fault,
+    );
+    return { errorCode: ERROR_CODES.NONE, topics: topicsOf(request, codes) };
+  },
 });
-
-async function handleOffsetDelete(request: OffsetDeleteRequest, call: Call): Promise<OffsetDeleteResponse> {
-  const { groupId } = request;
-  if (!allows(call, 'delete', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
-  const targets = request.topics.flatMap(({ name, partitions }) =>
-    partitions.map(({ partitionIndex }) => ({ topic: name, partition: partitionIndex })),
-  );
-  const faults = targets.map(({ topic, partition }) => checkPartition(call, topic, partition));
-  const valid = targets.filter((_target, index) => faults[index] === ERROR_CODES.NONE);
-  const deleted = await call.kafka.groupAdministration.deleteOffsets(groupId, valid);
-  if (typeof deleted === 'number') return refused(deleted);
-  let next = 0;
-  const codes = faults.map((fault) =>
-    fault === ERROR_CODES.NONE ? (deleted[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR) : fault,
-  );
-  return { errorCode: ERROR_CODES.NONE, topics: topicsOf(request, codes) };
-}
 
 function checkPartition(call: Call, topic: string, partition: number): ErrorCode {
   if (!allows(call, 'read', 'topic', topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;

@@ -25,23 +25,24 @@ export const offsetFetch = defineApi({
   max: 9,
   request: OffsetFetchRequest,
   response: OffsetFetchResponse,
-  handle: handleOffsetFetch,
-});
-
-function handleOffsetFetch(request: OffsetFetchRequest, call: Call): OffsetFetchResponse {
-  const { requireStable } = request;
-  if (call.version >= GROUPS_VERSION_MIN)
+  handle(request, call): OffsetFetchResponse {
+    const { requireStable } = request;
+    if (call.version >= GROUPS_VERSION_MIN)
+      return {
+        groups: request.groups.map(({ groupId, topics, memberId, memberEpoch }) =>
+          fetchGroup(call, groupId, topics, { memberId, memberEpoch, requireStable }),
+        ),
+      };
+    const { topics, errorCode } = fetchGroup(call, request.groupId, request.topics, {
+      ...NO_MEMBER,
+      requireStable,
+    });
     return {
-      groups: request.groups.map(({ groupId, topics, memberId, memberEpoch }) =>
-        fetchGroup(call, groupId, topics, { memberId, memberEpoch, requireStable }),
-      ),
+      topics: topics.map((topic) => ({ ...topic, name: topic.name ?? '' })),
+      errorCode: errorCode ?? 0,
     };
-  const { topics, errorCode } = fetchGroup(call, request.groupId, request.topics, {
-    ...NO_MEMBER,
-    requireStable,
-  });
-  return { topics: topics.map((topic) => ({ ...topic, name: topic.name ?? '' })), errorCode: errorCode ?? 0 };
-}
+  },
+});
 
 interface Requester {
   readonly memberId: string | null;

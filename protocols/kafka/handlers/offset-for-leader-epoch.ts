@@ -20,19 +20,14 @@ export const offsetForLeaderEpoch = defineApi({
   max: 4,
   request: OffsetForLeaderEpochRequest,
   response: OffsetForLeaderEpochResponse,
-  handle: handleOffsetForLeaderEpoch,
+  handle(request, call): OffsetForLeaderEpochResponse {
+    const topics = request.topics.map(({ topic, partitions }) => ({
+      topic,
+      partitions: partitions.map((partition) => lookUpEpoch(call, topic, partition)),
+    }));
+    return { topics };
+  },
 });
-
-function handleOffsetForLeaderEpoch(
-  request: OffsetForLeaderEpochRequest,
-  call: Call,
-): OffsetForLeaderEpochResponse {
-  const topics = request.topics.map(({ topic, partitions }) => ({
-    topic,
-    partitions: partitions.map((partition) => lookUpEpoch(call, topic, partition)),
-  }));
-  return { topics };
-}
 
 function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): PartitionAnswer {
   if (!allows(call, 'describe', 'topic', topic))

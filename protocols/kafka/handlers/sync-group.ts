@@ -1,7 +1,7 @@
 // SyncGroup responds once the leader's assignment is durable, or when a new rebalance starts. Version 5 requires the
 // protocol type and name (KIP-559).
 
-import { allows, type Call, defineApi, Later } from '../api.ts';
+import { allows, defineApi, Later } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { SyncGroupRequest, SyncGroupResponse } from '../messages/sync-group.ts';
 
@@ -12,26 +12,21 @@ export const syncGroup = defineApi({
   max: 5,
   request: SyncGroupRequest,
   response: SyncGroupResponse,
-  handle: handleSyncGroup,
+  handle(request, call): SyncGroupResponse | Later<SyncGroupResponse> {
+    const { groupId, memberId, groupInstanceId, protocolType, protocolName } = request;
+    if (call.version >= 5 && (protocolType === null || protocolName === null))
+      return refused(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
+    if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
+    if (!allows(call, 'read', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    // Copied, because assignments outlive the request buffer.
+    const assignments = new Map(
+      request.assignments.map((item) => [item.memberId, Buffer.from(item.assignment)] as const),
+    );
+    const generation = request.generationId;
+    const member = { memberId, groupInstanceId, generation, protocolType, protocolName, assignments };
+    return Later.of(call.kafka.groups.sync(groupId, member), (answer) => answer);
+  },
 });
-
-function handleSyncGroup(
-  request: SyncGroupRequest,
-  call: Call,
-): SyncGroupResponse | Later<SyncGroupResponse> {
-  const { groupId, memberId, groupInstanceId, protocolType, protocolName } = request;
-  if (call.version >= 5 && (protocolType === null || protocolName === null))
-    return refused(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
-  if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
-  if (!allows(call, 'read', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  // Copied, because assignments outlive the request buffer.
-  const assignments = new Map(
-    request.assignments.map((item) => [item.memberId, Buffer.from(item.assignment)] as const),
-  );
-  const generation = request.generationId;
-  const member = { memberId, groupInstanceId, generation, protocolType, protocolName, assignments };
-  return Later.of(call.kafka.groups.sync(groupId, member), (answer) => answer);
-}
 
 function refused(errorCode: ErrorCode): SyncGroupResponse {
   return { errorCode, assignment: Buffer.alloc(0) };

@@ -1,7 +1,7 @@
 // TxnOffsetCommit stores offsets that take effect when the transaction commits (KIP-98). Version 3 validates group
 // membership (KIP-447), and version 5 adds the group to the transaction implicitly (KIP-890).
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { TxnOffsetCommitRequest, TxnOffsetCommitResponse } from '../messages/txn-offset-commit.ts';
 import { commitOffsets, refuseCommit } from '../requests/offset-commits.ts';
@@ -13,20 +13,15 @@ export const txnOffsetCommit = defineApi({
   max: 5,
   request: TxnOffsetCommitRequest,
   response: TxnOffsetCommitResponse,
-  handle: handleTxnOffsetCommit,
+  async handle(request, call): Promise<TxnOffsetCommitResponse> {
+    const { transactionalId, groupId } = request;
+    if (!allows(call, 'write', 'transactional-id', transactionalId))
+      return refuseCommit(request, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    if (!allows(call, 'read', 'group', groupId))
+      return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    const { transactionalOffsets, transactions } = call.kafka;
+    return commitOffsets(request, call, (claim, items) =>
+      transactionalOffsets.commit(request, groupId, claim, items, transactions),
+    );
+  },
 });
-
-async function handleTxnOffsetCommit(
-  request: TxnOffsetCommitRequest,
-  call: Call,
-): Promise<TxnOffsetCommitResponse> {
-  const { transactionalId, groupId } = request;
-  if (!allows(call, 'write', 'transactional-id', transactionalId))
-    return refuseCommit(request, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-  if (!allows(call, 'read', 'group', groupId))
-    return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  const { transactionalOffsets, transactions } = call.kafka;
-  return commitOffsets(request, call, (claim, items) =>
-    transactionalOffsets.commit(request, groupId, claim, items, transactions),
-  );
-}

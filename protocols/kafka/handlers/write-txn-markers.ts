@@ -1,8 +1,6 @@
-// WriteTxnMarkers (key 27), version 1: ends a producer's transaction in partitions. Coordinators of other brokers ask so, and
-// administrators with Apache's `transactions` tool, for a transaction that no coordinator knows (KIP-664). Whoever asks needs
-// the right to alter the cluster. Where no access rules are set everybody has it, as with Apache: what protects the log
-// then are the epochs: a marker of an earlier coordinator (52) or of a fenced producer (47) is not written.
-// Left out: version 2, whose markers say of which kind of client a transaction is.
+// WriteTxnMarkers, used by remote coordinators and by `kafka-transactions` to abort a hanging transaction (KIP-664). It
+// requires permission to alter the cluster, which every client has when there are no ACLs, as in Kafka. Markers with a
+// stale coordinator or producer epoch are always rejected.
 
 import type { TransactionEnd } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
@@ -19,19 +17,14 @@ export const writeTxnMarkers = defineApi({
   max: 1,
   request: WriteTxnMarkersRequest,
   response: WriteTxnMarkersResponse,
-  handle: handleWriteTxnMarkers,
+  async handle(request, call): Promise<WriteTxnMarkersResponse> {
+    const isAllowed = allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId);
+    const markers: MarkerResult[] = [];
+    // Sequential, because two markers may belong to the same producer.
+    for (const marker of request.markers) markers.push(await writeMarker(call, marker, isAllowed));
+    return { markers };
+  },
 });
-
-async function handleWriteTxnMarkers(
-  request: WriteTxnMarkersRequest,
-  call: Call,
-): Promise<WriteTxnMarkersResponse> {
-  const isAllowed = allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId);
-  const markers: MarkerResult[] = [];
-  // One after another: two of them may be of one producer.
-  for (const marker of request.markers) markers.push(await writeMarker(call, marker, isAllowed));
-  return { markers };
-}
 
 async function writeMarker(call: Call, marker: Marker, isAllowed: boolean): Promise<MarkerResult> {
   const topics = marker.topics.map(async ({ name, partitionIndexes }) => ({
@@ -40,7 +33,7 @@ async function writeMarker(call: Call, marker: Marker, isAllowed: boolean): Prom
       partitionIndexes.map(async (partitionIndex) => ({
         partitionIndex,
         errorCode: isAllowed
-          ? await writeOne(call, marker, name, partitionIndex)
+          ? await writeToPartition(call, marker, name, partitionIndex)
           : ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED,
       })),
     ),
@@ -48,7 +41,12 @@ async function writeMarker(call: Call, marker: Marker, isAllowed: boolean): Prom
   return { producerId: marker.producerId, topics: await Promise.all(topics) };
 }
 
-async function writeOne(call: Call, marker: Marker, topic: string, index: number): Promise<ErrorCode> {
+async function writeToPartition(
+  call: Call,
+  marker: Marker,
+  topic: string,
+  index: number,
+): Promise<ErrorCode> {
   const { hub, transactionalOffsets } = call.kafka;
   const { producerId, producerEpoch, coordinatorEpoch } = marker;
   if (producerId < 0 || producerEpoch < 0) return ERROR_CODES.INVALID_REQUEST;

@@ -1,4 +1,4 @@
-// AddPartitionsToTxn (key 24). Versions 0–3 are a producer's, of one transaction; from version 4 brokers ask for several.
+// AddPartitionsToTxn (key 24). Producers send versions 0–3; brokers send the batched versions 4+.
 
 import { array, boolean, int16, int32, int64, string } from '../wire/fields.ts';
 import { type MessageInput, type MessageValue, message } from '../wire/message.ts';
@@ -18,7 +18,7 @@ export const AddPartitionsToTxnRequest = message(
         transactionalId: string(),
         producerId: int64(),
         producerEpoch: int16(),
-        /** Asks whether the partitions are in the transaction, and adds none. */
+        /** Check that the partitions are in the transaction, without adding them. */
         verifyOnly: boolean({ default: false }),
         topics: array(topic),
       },

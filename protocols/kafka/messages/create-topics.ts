@@ -31,7 +31,7 @@ export const CreateTopicsResponse = message(
       topicId: uuid({ versions: '7+', ignorable: true }),
       errorCode: int16(),
       errorMessage: string({ nullable: '0+', default: null }),
-      /** Why the configuration is left out. */
+      /** Set if the configs could not be returned. */
       topicConfigErrorCode: int16({ versions: '5+', tag: 0, ignorable: true }),
       numPartitions: int32({ versions: '5+', default: -1, ignorable: true }),
       replicationFactor: int16({ versions: '5+', default: -1, ignorable: true }),

@@ -16,7 +16,7 @@ export const EndTxnResponse = message(
   {
     throttleTimeMs: int32({ default: 0 }),
     errorCode: int16(),
-    /** Who the producer is from now on (KIP-890). */
+    /** The identity for the producer's next transaction (KIP-890). */
     producerId: int64({ versions: '5+', default: -1, ignorable: true }),
     producerEpoch: int16({ versions: '5+', default: -1, ignorable: true }),
   },

@@ -18,7 +18,7 @@ export const FetchRequest = message(
     maxBytes: int32({ default: 0x7fffffff }),
     /** 0 = read uncommitted, 1 = read committed. */
     isolationLevel: int8({ default: 0 }),
-    /** Fetch sessions are KIP-227: id 0 with epoch 0 opens one, epoch −1 asks for none. */
+    /** KIP-227: epoch 0 opens a session, and epoch -1 fetches without one. */
     sessionId: int32({ versions: '7+', default: 0, ignorable: true }),
     sessionEpoch: int32({ versions: '7+', default: -1, ignorable: true }),
     topics: array({

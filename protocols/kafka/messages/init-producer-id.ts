@@ -9,7 +9,7 @@ export const InitProducerIdRequest = message(
   {
     transactionalId: string({ nullable: '0+' }),
     transactionTimeoutMs: int32(),
-    /** The identity that the client has, to raise its epoch (KIP-360). */
+    /** The producer's current identity, when it requests an epoch bump (KIP-360). */
     producerId: int64({ versions: '3+', default: -1 }),
     producerEpoch: int16({ versions: '3+', default: -1 }),
   },

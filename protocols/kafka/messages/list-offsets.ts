@@ -14,7 +14,7 @@ export const ListOffsetsRequest = message(
       partitions: array({
         partitionIndex: int32(),
         currentLeaderEpoch: int32({ versions: '4+', default: -1, ignorable: true }),
-        /** −1 latest, −2 earliest, −3 largest timestamp (KIP-734), −4 and −5 tiers of storage. */
+        /** -1 latest, -2 earliest, -3 max timestamp (KIP-734), -4 earliest local, -5 latest tiered. */
         timestamp: int64(),
       }),
     }),

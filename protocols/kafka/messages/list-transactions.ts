@@ -9,7 +9,7 @@ export const ListTransactionsRequest = message(
   {
     stateFilters: array(string()),
     producerIdFilters: array(int64()),
-    /** Milliseconds that a transaction has lasted at least; negative = any. */
+    /** Minimum transaction duration in milliseconds; negative disables the filter. */
     durationFilter: int64({ versions: '1+', default: -1 }),
     /** RE2 (KIP-1152); null or empty = any. */
     transactionalIdPattern: string({ versions: '2+', nullable: '2+', default: null }),

@@ -8,7 +8,7 @@ export const ProduceRequest = message(
   { versions: [3, 13], flexible: 9 },
   {
     transactionalId: string({ nullable: '0+', default: null }),
-    /** 0 = no response, 1 = the leader has written it, −1 = all in-sync copies have. */
+    /** 0 = no response, 1 = leader only, -1 = all in-sync replicas. */
     acks: int16(),
     timeoutMs: int32(),
     topicData: array({
@@ -33,13 +33,13 @@ export const ProduceResponse = message(
         baseOffset: int64(),
         logAppendTimeMs: int64({ default: -1 }),
         logStartOffset: int64({ versions: '5+', default: -1, ignorable: true }),
-        /** Records at fault, when the whole batch is refused for them (KIP-467). */
+        /** The records that caused the batch to be rejected (KIP-467). */
         recordErrors: array(
           { batchIndex: int32(), batchIndexErrorMessage: string({ nullable: '0+', default: null }) },
           { versions: '8+', ignorable: true },
         ),
         errorMessage: string({ versions: '8+', nullable: '0+', default: null, ignorable: true }),
-        /** Where to go instead, with NOT_LEADER_OR_FOLLOWER (KIP-951). */
+        /** Leader hint for NOT_LEADER_OR_FOLLOWER (KIP-951). */
         currentLeader: struct(
           { leaderId: int32({ default: -1 }), leaderEpoch: int32({ default: -1 }) },
           { versions: '10+', tag: 0 },

@@ -11,7 +11,7 @@ export const TxnOffsetCommitRequest = message(
     groupId: string(),
     producerId: int64(),
     producerEpoch: int16(),
-    /** Who consumed what is committed (KIP-447). */
+    /** The consumer's group membership, used for fencing (KIP-447). */
     generationIdOrMemberEpoch: int32({ versions: '3+', default: -1 }),
     memberId: string({ versions: '3+', default: '' }),
     groupInstanceId: string({ versions: '3+', nullable: '3+', default: null }),

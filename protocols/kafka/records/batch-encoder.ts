@@ -1,8 +1,8 @@
-// Encodes uncompressed v2 record batches (layout: record-batch.ts, record-reader.ts) from slices of a source.
+// Encodes uncompressed v2 record batches from slices of a source buffer. See record-batch.ts and record-reader.ts for
+// the layout.
 //
-// The source is staged: copied once behind the output, into the same buffer, so that each key and value is a
-// move inside one buffer, which costs a quarter of a copy between two. The arena is kept from response to
-// response: what `slice` returned is valid until `reset`.
+// The source is staged: copied once to the end of the output arena. Each key and value is then a move within one
+// buffer, at a quarter of the cost of a copy between buffers. The arena is reused for every response.
 
 import { crc32c } from '../../../storage/base/crc32c.ts';
 import { varintByteLength, varlongByteLength, writeVarint, writeVarlong } from '../wire/varint.ts';
@@ -28,12 +28,11 @@ import {
 } from './record-batch.ts';
 
 const ARENA_BYTES = 256 * 1024;
-/** A larger arena is given up at `reset`, so that one large response does not stay in memory. */
+/** A larger arena is freed on `reset`, so that one large response does not pin memory. */
 const ARENA_BYTES_KEPT = 8 * 1024 * 1024;
 /** Below this a loop over bytes is cheaper than the call of copyWithin. */
 const LOOP_COPY_BYTES = 32;
 const VARINT_BYTES_MAX = 5;
-/** Of the key and of the value of a control record. */
 const CONTROL_VERSION = 0;
 const CONTROL_TYPE_ABORT = 0;
 const CONTROL_TYPE_COMMIT = 1;
@@ -44,10 +43,9 @@ const CONTROL_VALUE_BYTES = 2 + 4;
 /** Attributes, timestamp and offset delta of a byte each, key and value with their lengths, number of headers. */
 const CONTROL_RECORD_BYTES = 3 + 1 + CONTROL_KEY_BYTES + 1 + CONTROL_VALUE_BYTES + 1;
 const TWO_TO_32 = 4_294_967_296;
-/** Timestamp of a batch none of whose records has one. */
 const NO_TIMESTAMP = -1;
 
-/** What stands in a batch's fixed part and does not follow from its records. */
+/** Batch header fields that cannot be derived from the records. */
 export interface BatchAttributes {
   readonly leaderEpoch: number;
   readonly isLogAppendTime: boolean;
@@ -60,8 +58,8 @@ export interface BatchAttributes {
 }
 
 /**
- * A record by positions in what is staged; a start of −1 means null. Read from the cursor that stands on it: a time given
- * as an argument would be an object of its own for each record.
+ * A record as positions in the source; a start of -1 means null. The cursor is passed directly, because V8 would box a
+ * timestamp argument for every record.
  */
 export interface RecordSlices {
   readonly offset: number;
@@ -74,7 +72,7 @@ export interface RecordSlices {
 
 export class BatchEncoder {
   #arena: Buffer = Buffer.allocUnsafeSlow(ARENA_BYTES);
-  /** Output fills [0, #at), the staged source [#stagedStart, end); between them is room. */
+  /** Output occupies [0, #at) and the staged source [#stagedStart, end). */
   #at = 0;
   #stagedStart = ARENA_BYTES;
   /** Position in the arena of position 0 of the source. */
@@ -88,7 +86,7 @@ export class BatchEncoder {
   #baseTimestampMs = NO_TIMESTAMP;
   #maxTimestampMs = NO_TIMESTAMP;
 
-  /** Forgets all output: what `slice` has returned may be overwritten from now on. */
+  /** Discards the output and invalidates all slices. */
   reset(): void {
     if (this.#arena.length > ARENA_BYTES_KEPT) this.#arena = Buffer.allocUnsafeSlow(ARENA_BYTES);
     this.#at = 0;
@@ -101,7 +99,7 @@ export class BatchEncoder {
     return this.#at;
   }
 
-  /** Output from `start` (a `length`) on. */
+  /** The output from `start` on, valid until `reset`. */
   slice(start: number): Buffer {
     return this.#arena.subarray(start, this.#at);
   }
@@ -137,8 +135,8 @@ export class BatchEncoder {
   }
 
   /**
-   * One record. `header` must follow `headerCount` times, and the headers must take `headersByteLength` bytes, see
-   * {@link headerByteLength}.
+   * Writes a record up to its headers. The caller must then write `headerCount` headers that total `headersByteLength`
+   * bytes; see {@link headerByteLength}.
    * @returns false, with nothing written, if the record would take {@link length} above `lengthMax`
    */
   record(
@@ -183,7 +181,7 @@ export class BatchEncoder {
     return true;
   }
 
-  /** The one record of a control batch, as Kafka's brokers write it (KIP-98). */
+  /** Writes a transaction marker (KIP-98). */
   controlRecord(offset: number, timestampMs: number, aborts: boolean, coordinatorEpoch: number): void {
     this.#recordCount++;
     this.#baseTimestampMs = timestampMs;
@@ -219,12 +217,12 @@ export class BatchEncoder {
     }
   }
 
-  /** Writes again what was written from `start` on: headers of a record before. */
+  /** Appends a copy of earlier output, to reuse a previous record's headers. */
   repeat(start: number, byteLength: number): void {
     this.#at = move(this.#arena, this.#at, start, byteLength);
   }
 
-  /** @param lastOffset last offset that the batch covers, whether or not a record stands there. */
+  /** @param lastOffset the last offset that the batch covers, even if that record was compacted away */
   endBatch(lastOffset: number, attributes: BatchAttributes): void {
     const arena = this.#arena;
     const start = this.#batchStart;
@@ -272,7 +270,7 @@ export class BatchEncoder {
   }
 }
 
-/** Bytes that one header takes; `valueBytes` −1 = null. */
+/** Encoded size of a header. `valueBytes` is -1 for a null value. */
 export function headerByteLength(nameBytes: number, valueBytes: number): number {
   return varintByteLength(nameBytes) + nameBytes + varintByteLength(valueBytes) + Math.max(valueBytes, 0);
 }

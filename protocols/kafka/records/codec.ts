@@ -1,4 +1,4 @@
-// A codec's native code: loaded when the first batch comes that needs it, since most hubs see one kind and a start none.
+// Loads a compression codec's native module on first use, which keeps startup fast.
 import { decompressed } from './decompression-limits.ts';
 import { RecordsError } from './errors.ts';
 
@@ -23,7 +23,9 @@ export class Codec<Native> {
       this.#native = await this.#load();
       return this.#native;
     } catch (cause) {
-      throw new RecordsError('unsupported-compression', `${this.#name} cannot be loaded here`, { cause });
+      throw new RecordsError('unsupported-compression', `The ${this.#name} codec could not be loaded`, {
+        cause,
+      });
     }
   }
 }

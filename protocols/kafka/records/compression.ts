@@ -1,7 +1,5 @@
-// Decompresses the record section of a batch. How much comes out is bounded before anything is allocated:
-// each codec's framing is walked first, so that a few bytes cannot ask for gigabytes. What comes out small is
-// decompressed at once; the rest goes to the thread pool, because a batch's fill cannot wait and a large
-// decompression must not hold up other connections.
+// Decompresses a batch's records. Each codec bounds its output before allocating, as a defence against decompression
+// bombs. Small batches are decompressed synchronously and large ones on the thread pool.
 
 import { RecordsError } from './errors.ts';
 import { decompressGzip } from './gzip.ts';
@@ -13,10 +11,9 @@ import { decompressZstd } from './zstd.ts';
 export const COMPRESSION = { none: 0, gzip: 1, snappy: 2, lz4: 3, zstd: 4 } as const;
 
 /**
- * @param outputBytesMax what may come out at most; for lz4 and zstd an upper bound drawn from their block headers
- *   must be below it.
- * @returns the section, a view of the input when it is not compressed. Throws, or rejects with, RecordsError:
- *   'too-large', 'invalid-record' (not what the codec's format says) or 'unsupported-compression'.
+ * Returns the decompressed section, or the input if it is not compressed.
+ * @param outputBytesMax for lz4 and zstd, this is compared with an upper bound derived from the block headers
+ * @throws RecordsError 'too-large', 'invalid-record' or 'unsupported-compression', possibly as a rejection
  */
 export function decompress(
   compression: number,
@@ -35,6 +32,6 @@ export function decompress(
     case COMPRESSION.zstd:
       return decompressZstd(section, outputBytesMax);
     default:
-      throw new RecordsError('unsupported-compression', `compression ${compression}`);
+      throw new RecordsError('unsupported-compression', `Unknown compression type ${compression}`);
   }
 }

@@ -1,6 +1,5 @@
-// What compaction leaves for a Fetch: offsets whose records are gone, and batches without any. A reader must get on over
-// them, however many they are, and an answer that has nothing but them is not worth waking it for: kafkajs does not move
-// on such an answer, and would ask again at once.
+// Offset ranges emptied by compaction. Fetch skips ahead to the next record where possible, because kafkajs does not
+// advance on a response with only empty batches and would refetch immediately.
 import type { RecordCursor, RecordRange } from '../../port/index.ts';
 import type { BatchEncoder } from './batch-encoder.ts';
 
@@ -18,7 +17,7 @@ const NO_IDENTITY = {
   baseSequence: -1,
 };
 
-/** Whether the range has a record at or above `fromOffset`. Nearly always the first batch says so. */
+/** Whether the range has a record at or above `fromOffset`. */
 export function hasRecordFrom(cursor: RecordCursor, range: RecordRange, fromOffset: number): boolean {
   cursor.reset(range);
   while (cursor.nextBatch()) {
@@ -31,7 +30,7 @@ export function hasRecordFrom(cursor: RecordCursor, range: RecordRange, fromOffs
   return false;
 }
 
-/** A batch without records over the offsets from `fromOffset` to below `toOffset`: whoever reads it goes on behind it. */
+/** Encodes an empty batch that advances the consumer over [fromOffset, toOffset). */
 export function encodeEmptyStretch(encoder: BatchEncoder, fromOffset: number, toOffset: number): void {
   encoder.startBatch(fromOffset);
   encoder.endBatch(Math.min(toOffset - 1, fromOffset + OFFSET_DELTA_MAX), NO_IDENTITY);

@@ -1,9 +1,9 @@
-// What can be wrong with record batches that a client sent. The wire codes are in error-codes.ts.
+// Validation errors for produced batches. error-codes.ts maps them to wire codes.
 
 export type RecordsErrorCode =
-  /** Size or checksum is wrong: damaged on the way. */
+  /** Wrong size or checksum: corrupted in transit. */
   | 'corrupt-batch'
-  /** The batch is whole, but what it says is not a legal batch. */
+  /** The batch is intact, but its contents are invalid. */
   | 'invalid-record'
   /** A message set of format 0 or 1, from before Kafka 0.11. */
   | 'legacy-format'
@@ -12,7 +12,7 @@ export type RecordsErrorCode =
   /** Larger than allowed, as sent or after decompression. */
   | 'too-large';
 
-/** One record at fault within a batch that is refused for it (KIP-467). */
+/** A record that caused its batch to be rejected (KIP-467). */
 export interface RecordFault {
   readonly recordIndex: number;
   readonly message: string;

@@ -1,4 +1,4 @@
-// gzip (RFC 1952). zlib itself stops at a given output length, so nothing has to be walked.
+// gzip (RFC 1952). zlib enforces the output limit, so no pre-scan is needed.
 
 import { promisify } from 'node:util';
 import { gunzip, gunzipSync } from 'node:zlib';
@@ -10,10 +10,10 @@ const GZIP_BYTES_MIN = 18;
 
 export function decompressGzip(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
   // The trailer's ISIZE is the output length modulo 2^32, of the last member: a hint, not to be trusted.
-  const saidBytes = section.length < GZIP_BYTES_MIN ? 0 : section.readUInt32LE(section.length - 4);
-  checkOutputBytes(saidBytes, outputBytesMax);
+  const declaredBytes = section.length < GZIP_BYTES_MIN ? 0 : section.readUInt32LE(section.length - 4);
+  checkOutputBytes(declaredBytes, outputBytesMax);
   return decompressed('gzip', () => {
-    if (saidBytes <= SYNC_OUTPUT_BYTES_MAX) {
+    if (declaredBytes <= SYNC_OUTPUT_BYTES_MAX) {
       try {
         return gunzipSync(section, { maxOutputLength: Math.min(SYNC_OUTPUT_BYTES_MAX, outputBytesMax) });
       } catch (error) {
@@ -22,7 +22,9 @@ export function decompressGzip(section: Buffer, outputBytesMax: number): Buffer 
     }
     return gunzipAsync(section, { maxOutputLength: outputBytesMax }).catch((error: unknown) => {
       throw isOverflow(error)
-        ? tooLarge(`records decompress to more than ${outputBytesMax} bytes (kafka.decompressed_size_max)`)
+        ? tooLarge(
+            `The batch decompresses to more than ${outputBytesMax} bytes (kafka.decompressed_size_max)`,
+          )
         : error;
     });
   });

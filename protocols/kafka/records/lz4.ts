@@ -3,8 +3,8 @@
 //   magic u32 | FLG u8 | BD u8 | [content size u64] | header checksum u8
 //   | blocks of ( size u32, top bit = stored as is | data | [checksum u32] ) | 0 u32 | [content checksum u32]
 //
-// The frame is walked before it is decoded, to bound what comes out and to insist on its end mark. Clients from
-// before KIP-57 hashed the magic into the header checksum: that is put right in a copy.
+// The frame is scanned before decoding, to bound the output and to check its end mark. Clients from
+// before KIP-57 hashed the magic into the header checksum, which is corrected in a copy.
 
 import { Codec } from './codec.ts';
 import { checkOutputBytes, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
@@ -26,7 +26,7 @@ const BLOCK_CHECKSUM_BIT = 0x10;
 const CONTENT_SIZE_BIT = 0x08;
 const CONTENT_CHECKSUM_BIT = 0x04;
 /** A reserved bit and the dictionary bit: Kafka has neither. */
-const REFUSED_BITS = 0x03;
+const UNSUPPORTED_BITS = 0x03;
 const STORED_BIT = 0x8000_0000;
 
 interface Frame {
@@ -40,7 +40,7 @@ export function decompressLz4(section: Buffer, outputBytesMax: number): Buffer |
   const frame = readFrameHeader(section);
   const outputBytes = boundOutput(section, frame, outputBytesMax);
   checkOutputBytes(outputBytes, outputBytesMax);
-  const input = withRightHeaderChecksum(section, frame);
+  const input = fixHeaderChecksum(section, frame);
   return LZ4.run((native) =>
     outputBytes > SYNC_OUTPUT_BYTES_MAX ? native.decompressFrame(input) : native.decompressFrameSync(input),
   );
@@ -48,14 +48,14 @@ export function decompressLz4(section: Buffer, outputBytesMax: number): Buffer |
 
 function readFrameHeader(section: Buffer): Frame {
   if (section.length < FLG_AT + DESCRIPTOR_BYTES + 1 || section.readUInt32LE(0) !== FRAME_MAGIC) {
-    throw invalidRecord('not an lz4 frame');
+    throw invalidRecord('Invalid lz4 frame header');
   }
   const flags = section[FLG_AT]!;
-  if ((flags & VERSION_MASK) !== VERSION_1 || (flags & REFUSED_BITS) !== 0) {
-    throw invalidRecord(`an lz4 frame with flags ${flags}`);
+  if ((flags & VERSION_MASK) !== VERSION_1 || (flags & UNSUPPORTED_BITS) !== 0) {
+    throw invalidRecord(`Unsupported lz4 frame flags ${flags}`);
   }
   const blockBytesCode = (section[BD_AT]! >> 4) & 0x07;
-  if (blockBytesCode < 4) throw invalidRecord(`an lz4 block size of ${blockBytesCode}`);
+  if (blockBytesCode < 4) throw invalidRecord(`Invalid lz4 block size code ${blockBytesCode}`);
   const headerChecksumAt =
     FLG_AT + DESCRIPTOR_BYTES + ((flags & CONTENT_SIZE_BIT) === 0 ? 0 : CONTENT_SIZE_BYTES);
   // Codes 4 to 7: 64 KiB, 256 KiB, 1 MiB, 4 MiB.
@@ -67,23 +67,23 @@ function readFrameHeader(section: Buffer): Frame {
   };
 }
 
-/** Walks the blocks to the end mark. A block is taken for as large as it can be unless that would be too large. */
+/** Returns an upper bound on the output. A block is measured exactly only if its worst case exceeds the limit. */
 function boundOutput(section: Buffer, frame: Frame, outputBytesMax: number): number {
   const checksumBytes = (frame.flags & BLOCK_CHECKSUM_BIT) === 0 ? 0 : CHECKSUM_BYTES;
   let outputBytes = 0;
   let at = frame.blocksStart;
   for (;;) {
-    if (section.length - at < 4) throw invalidRecord('an lz4 frame without its end mark');
+    if (section.length - at < 4) throw invalidRecord('Missing lz4 end mark');
     const word = section.readUInt32LE(at);
     at += 4;
     if (word === 0) break;
     const stored = word >= STORED_BIT;
     const byteLength = stored ? word - STORED_BIT : word;
     if (byteLength + checksumBytes > section.length - at)
-      throw invalidRecord(`an lz4 block of ${byteLength} bytes`);
+      throw invalidRecord(`Truncated lz4 block of ${byteLength} bytes`);
     if (stored) outputBytes += byteLength;
     else {
-      // One byte stands for 255 at most.
+      // LZ4 expands by a factor of at most 255.
       const bound = Math.min(frame.blockBytesMax, byteLength * 255);
       outputBytes +=
         outputBytes + bound <= outputBytesMax ? bound : blockOutputBytes(section, at, at + byteLength);
@@ -91,12 +91,12 @@ function boundOutput(section: Buffer, frame: Frame, outputBytesMax: number): num
     at += byteLength + checksumBytes;
   }
   if ((frame.flags & CONTENT_CHECKSUM_BIT) !== 0) at += CHECKSUM_BYTES;
-  if (at !== section.length) throw invalidRecord('an lz4 frame that does not end where it should');
+  if (at !== section.length) throw invalidRecord('The lz4 frame length does not match the batch');
   return outputBytes;
 }
 
 /**
- * What one block decodes to, exactly: sequences of
+ * Computes the exact output size of a block, which consists of sequences of
  * `token (4 bits literal length, 4 bits match length) | [length bytes] | literals | offset u16 | [length bytes]`.
  */
 function blockOutputBytes(section: Buffer, start: number, end: number): number {
@@ -121,14 +121,14 @@ function blockOutputBytes(section: Buffer, start: number, end: number): number {
   return outputBytes;
 }
 
-function withRightHeaderChecksum(section: Buffer, frame: Frame): Buffer {
+function fixHeaderChecksum(section: Buffer, frame: Frame): Buffer {
   const at = frame.headerChecksumAt;
-  const given = section[at]!;
-  const right = (xxh32(section, FLG_AT, at) >>> 8) & 0xff;
-  if (given === right) return section;
+  const actual = section[at]!;
+  const expected = (xxh32(section, FLG_AT, at) >>> 8) & 0xff;
+  if (actual === expected) return section;
   const legacy = (xxh32(section, 0, at) >>> 8) & 0xff;
-  if (given !== legacy) throw invalidRecord('an lz4 frame with a wrong header checksum');
+  if (actual !== legacy) throw invalidRecord('Invalid lz4 header checksum');
   const patched = Buffer.from(section);
-  patched[at] = right;
+  patched[at] = expected;
   return patched;
 }

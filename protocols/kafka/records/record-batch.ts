@@ -1,4 +1,4 @@
-// The fixed part of a record batch, format v2 (magic 2), big-endian. Positions from the start of the batch:
+// The header of a record batch, format v2 (magic 2), big-endian. Positions from the start of the batch:
 //
 //    0 base offset i64            27 base timestamp i64       53 base sequence i32
 //    8 batch length i32           35 max timestamp i64        57 record count i32
@@ -8,7 +8,7 @@
 //   21 attributes i16: 0–2 compression, 3 timestamp type, 4 transactional, 5 control
 //   23 last offset delta i32
 //
-// The batch length counts what follows it.
+// The batch length counts the bytes after that field.
 
 import { crc32c } from '../../../storage/base/crc32c.ts';
 import { corruptBatch, invalidRecord, RecordsError } from './errors.ts';
@@ -36,7 +36,7 @@ export const CONTROL_BIT = 0x20;
 
 const TWO_TO_32 = 4_294_967_296;
 
-/** What a batch says about itself. `start` and `end` are positions in `bytes`; the record section ends at `end`. */
+/** A parsed batch header. The batch occupies `bytes[start, end)`. */
 export interface RecordBatch {
   readonly bytes: Buffer;
   readonly start: number;
@@ -51,14 +51,14 @@ export interface RecordBatch {
   readonly lastOffsetDelta: number;
   readonly baseTimestampMs: number;
   readonly maxTimestampMs: number;
-  /** −1 = none; then epoch and sequence mean nothing. */
+  /** -1 if there is no producer id; the epoch and sequence are then ignored. */
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly baseSequence: number;
   readonly recordCount: number;
 }
 
-/** The least that a message of any format takes behind its length. */
+/** The smallest valid length in any message format. */
 const BATCH_LENGTH_MIN = 14;
 
 /**
@@ -66,16 +66,17 @@ const BATCH_LENGTH_MIN = 14;
  * ({@link checkBatchCrc}). Throws RecordsError.
  */
 export function readRecordBatch(bytes: Buffer, start: number, limit: number): RecordBatch {
-  if (limit - start < CRC_AT) throw invalidRecord(`a batch of ${limit - start} bytes`);
+  if (limit - start < CRC_AT) throw invalidRecord(`Record batch is too short: ${limit - start} bytes`);
   const batchLength = readInt32(bytes, start + BATCH_LENGTH_AT);
-  if (batchLength < BATCH_LENGTH_MIN) throw corruptBatch(`a batch length of ${batchLength}`);
+  if (batchLength < BATCH_LENGTH_MIN) throw corruptBatch(`Invalid batch length ${batchLength}`);
   const magic = bytes[start + MAGIC_AT]!;
-  // Formats 0 and 1 have their magic at the same place, and so are told from damage.
-  if (magic < MAGIC) throw new RecordsError('legacy-format', `message format ${magic}`);
-  if (magic !== MAGIC) throw corruptBatch(`message format ${magic}`);
+  // All formats have the magic byte at the same position.
+  if (magic < MAGIC)
+    throw new RecordsError('legacy-format', `Message format v${magic} is not supported; use v2`);
+  if (magic !== MAGIC) throw corruptBatch(`Invalid magic byte ${magic}`);
   const end = start + LEADER_EPOCH_AT + batchLength;
-  if (end - start < BATCH_HEADER_BYTES) throw corruptBatch(`a batch length of ${batchLength}`);
-  if (end > limit) throw invalidRecord(`a batch of ${end - start} bytes, ${limit - start} remain`);
+  if (end - start < BATCH_HEADER_BYTES) throw corruptBatch(`Invalid batch length ${batchLength}`);
+  if (end > limit) throw invalidRecord(`Truncated batch: ${limit - start} of ${end - start} bytes`);
   const attributes = readInt16(bytes, start + ATTRIBUTES_AT);
   return {
     bytes,
@@ -101,10 +102,11 @@ export function readRecordBatch(bytes: Buffer, start: number, limit: number): Re
 export function checkBatchCrc(batch: RecordBatch): void {
   const expected = readInt32(batch.bytes, batch.start + CRC_AT) >>> 0;
   const actual = crc32c(batch.bytes, undefined, batch.start + ATTRIBUTES_AT, batch.end);
-  if (actual !== expected) throw corruptBatch(`checksum ${actual}, the batch says ${expected}`);
+  if (actual !== expected)
+    throw corruptBatch(`Record is corrupt (stored crc = ${expected}, computed crc = ${actual})`);
 }
 
-// The fixed part lies within the buffer, which is checked once: the buffer's own readers would check each field.
+// Unchecked reads: the header's bounds are checked once, instead of per field as Buffer's methods do.
 
 function readInt16(bytes: Buffer, at: number): number {
   return ((bytes[at]! << 24) >> 16) | bytes[at + 1]!;

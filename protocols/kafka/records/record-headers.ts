@@ -1,23 +1,23 @@
-// Headers of a record as Fetch shows them: its own, and behind them the source attributes that are not private.
+// Encodes a record's headers for Fetch: its own, followed by its public source attributes.
 import type { RecordCursor } from '../../port/index.ts';
 import { type BatchEncoder, headerByteLength } from './batch-encoder.ts';
 
-/** Source attributes whose names begin so are their source's own affair. */
+/** Source attributes with this prefix are hidden from Kafka consumers. */
 const PRIVATE_NAME_PREFIX = 0x5f; // '_'
 
 /**
- * A record's length precedes it, so its headers are stepped through twice: for their size, and to write them.
+ * A record's length precedes it, so the headers take two passes: one to measure and one to write.
  * @returns false, with nothing written, if the record would take the encoder's length above `lengthMax`
  */
 export function encodeRecordWithHeaders(
   encoder: BatchEncoder,
   cursor: RecordCursor,
-  before: HeadersBefore,
+  previous: HeadersBefore,
   lengthMax: number,
 ): boolean {
-  if (before.areOf(cursor)) {
-    if (!encoder.record(cursor, before.count, before.byteLength, lengthMax)) return false;
-    encoder.repeat(before.at, before.byteLength);
+  if (previous.areOf(cursor)) {
+    if (!encoder.record(cursor, previous.count, previous.byteLength, lengthMax)) return false;
+    encoder.repeat(previous.at, previous.byteLength);
     return true;
   }
   let headerCount = cursor.headerCount;
@@ -29,7 +29,7 @@ export function encodeRecordWithHeaders(
     headersByteLength += itemByteLength(cursor);
   }
   if (!encoder.record(cursor, headerCount, headersByteLength, lengthMax)) return false;
-  if (cursor.headerCount === 0) before.note(cursor, encoder.length, headersByteLength, headerCount);
+  if (cursor.headerCount === 0) previous.note(cursor, encoder.length, headersByteLength, headerCount);
   cursor.rewindHeaders();
   while (cursor.nextHeader()) encodeItem(encoder, cursor);
   cursor.rewindAttributes();
@@ -40,15 +40,15 @@ export function encodeRecordWithHeaders(
 }
 
 /**
- * What the attributes of a record have become that has no headers of its own, and where. Records of one sender mostly have
- * those of the one before: comparing and moving them as a whole costs a fraction of stepping through them.
+ * Locates the encoded attributes of the last record without headers of its own. Consecutive records from one publisher
+ * usually have equal attributes, and copying them is much cheaper than encoding them again.
  */
 export class HeadersBefore {
   count = 0;
   byteLength = 0;
-  /** In the encoder's output. */
+  /** Position in the encoder's output. */
   at = 0;
-  /** In the range. */
+  /** Position in the stored range. */
   #start = 0;
   #end = -1;
 
@@ -64,7 +64,7 @@ export class HeadersBefore {
     const start = this.#start;
     const length = this.#end - start;
     if (headerCount > 0 || attributesEnd - attributesStart !== length) return false;
-    // What differs is mostly behind what does not.
+    // Compare backwards, because differences are usually near the end.
     for (let at = length - 1; at >= 0; at--) {
       if (bytes[attributesStart + at] !== bytes[start + at]) return false;
     }

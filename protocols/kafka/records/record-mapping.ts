@@ -1,4 +1,4 @@
-// Between Kafka's record batches and the hub's records: the two hot paths of this front end.
+// Converts between Kafka's record batches and the hub's records: the two hot paths of this front end.
 //
 // Produce: validateBatch → decompressBatch (may go to the thread pool) → writeRecords inside `Partition.append`.
 // Fetch: encodeBatches, from a range of stored batches to uncompressed v2 batches.
@@ -12,47 +12,49 @@ import { BATCH_HEADER_BYTES, checkBatchCrc, type RecordBatch, readRecordBatch } 
 import { encodeRecordWithHeaders, HeadersBefore } from './record-headers.ts';
 import { RecordReader } from './record-reader.ts';
 
-/** More than the store adds to a record, and to a batch: for the size hint. */
+/** Upper bounds on storage overhead, for the size hint. */
 const STORED_RECORD_BYTES = 48;
 const STORED_BATCH_BYTES = 256;
-/** Faulty records that are told one by one; a batch may have more. */
-const FAULTS_MAX = 100;
+/** Limit on record errors reported per batch. */
+const RECORD_ERRORS_MAX = 100;
 
 /**
- * The one batch of a partition in a Produce request, checked as Kafka checks what clients send: bounds, size,
- * checksum, and a header that makes sense. Its records are checked when they are written.
- * Throws RecordsError.
+ * Validates the bounds, size, checksum and header of a produced batch, as Kafka does. `writeRecords` validates its
+ * records. Throws RecordsError.
  */
 export function validateBatch(
   records: Buffer | null,
   limits: { readonly batchBytesMax: number },
 ): RecordBatch {
-  if (records === null || records.length === 0) throw invalidRecord('no record batch');
+  if (records === null || records.length === 0) throw invalidRecord('The partition has no record batch');
   const batch = readRecordBatch(records, 0, records.length);
   if (batch.end - batch.start > limits.batchBytesMax) {
-    throw tooLarge(`a batch of ${batch.end - batch.start} bytes, ${limits.batchBytesMax} are allowed`);
+    throw tooLarge(
+      `The batch is ${batch.end - batch.start} bytes, which is larger than max.message.bytes (${limits.batchBytesMax})`,
+    );
   }
   checkBatchCrc(batch);
-  if (batch.end !== records.length) throw invalidRecord('more than one batch for a partition');
-  if (batch.baseOffset !== 0) throw invalidRecord(`a batch that begins at offset ${batch.baseOffset}`);
-  if (batch.recordCount <= 0) throw invalidRecord(`a batch of ${batch.recordCount} records`);
+  if (batch.end !== records.length) throw invalidRecord('Only one record batch per partition is allowed');
+  if (batch.baseOffset !== 0) throw invalidRecord(`The base offset must be 0, but it is ${batch.baseOffset}`);
+  if (batch.recordCount <= 0) throw invalidRecord(`Invalid record count ${batch.recordCount}`);
   if (batch.lastOffsetDelta !== batch.recordCount - 1) {
-    throw invalidRecord(`a batch of ${batch.recordCount} records over ${batch.lastOffsetDelta + 1} offsets`);
+    throw invalidRecord(
+      `Inconsistent batch: ${batch.recordCount} records, ${batch.lastOffsetDelta + 1} offsets`,
+    );
   }
-  if (batch.isControl) throw invalidRecord('clients may not write control records');
+  if (batch.isControl) throw invalidRecord('Clients are not allowed to write control records');
   const hasIdentity = batch.producerId >= 0;
   if (hasIdentity && (batch.producerEpoch < 0 || batch.baseSequence < 0)) {
-    throw invalidRecord(`producer epoch ${batch.producerEpoch}, sequence ${batch.baseSequence}`);
+    throw invalidRecord(`Invalid producer epoch ${batch.producerEpoch} or sequence ${batch.baseSequence}`);
   }
   if (batch.isTransactional && !hasIdentity)
-    throw invalidRecord('a transactional batch without a producer id');
+    throw invalidRecord('A transactional batch requires a producer id');
   return batch;
 }
 
 /**
- * The batch's record section, ready for {@link writeRecords}: at once when it is not compressed or small, else
- * from the thread pool. What is not compressed is the batch's own bytes, the whole of them: a view less to make.
- * Throws, or rejects with, RecordsError.
+ * Returns the input for {@link writeRecords}: the decompressed records, or `batch.bytes` itself for an uncompressed
+ * batch, which saves allocating a view. Throws or rejects with RecordsError.
  */
 export function decompressBatch(batch: RecordBatch, outputBytesMax: number): Buffer | Promise<Buffer> {
   if (batch.compression === COMPRESSION.none) return batch.bytes;
@@ -60,14 +62,13 @@ export function decompressBatch(batch: RecordBatch, outputBytesMax: number): Buf
   return decompress(batch.compression, section, outputBytesMax);
 }
 
-/** The options of the batch's append. */
 export function batchOptionsOf(
   batch: RecordBatch,
   section: Buffer,
   acks: Acks,
   logAppendTime: boolean,
 ): BatchOptions {
-  // A record takes a byte at least: a count beyond that is a lie, found when the records are read.
+  // The count is not validated yet, so cap it at one record per byte.
   const recordCount = Math.min(batch.recordCount, section.length);
   const byteLengthHint = STORED_BATCH_BYTES + section.length + recordCount * STORED_RECORD_BYTES;
   if (batch.producerId < 0) return { acks, logAppendTime, byteLengthHint };
@@ -83,25 +84,22 @@ export function batchOptionsOf(
   };
 }
 
-/** One for all: a fill is not interrupted. */
+/** Safe to share, because `writeRecords` is synchronous. */
 const recordReader = new RecordReader();
 const NO_FAULTS: readonly RecordFault[] = [];
 
 export interface WriteOptions {
-  /** The hub's time for all records, when the topic's timestamp type is LogAppendTime; absent = the client's. */
+  /** Replaces the producer's timestamps when the topic uses LogAppendTime. */
   readonly logAppendTimeMs?: number;
-  /** Client's times before it are refused (KIP-937); absent = none are. Records without a time have none to refuse. */
+  /** Earlier timestamps are rejected (KIP-937). Records without a timestamp are exempt. */
   readonly earliestTimestampMs?: number;
-  /** Client's times beyond it are refused; absent = none are. */
+  /** Later timestamps are rejected. */
   readonly latestTimestampMs?: number;
-  /** The topic is compacted, so a record without a key is refused. */
+  /** Set for compacted topics. */
   readonly requireKeys?: boolean;
 }
 
-/**
- * Writes the batch's records: the fill of `Partition.append`. Throws RecordsError ('invalid-record' or
- * 'invalid-timestamp'), and then the append appends nothing.
- */
+/** Validates and writes a batch's records inside `Partition.append`. A RecordsError cancels the whole append. */
 export function writeRecords(
   writer: RecordWriter,
   batch: RecordBatch,
@@ -113,7 +111,7 @@ export function writeRecords(
   const earliestTimestampMs = options.earliestTimestampMs ?? Number.NEGATIVE_INFINITY;
   const latestTimestampMs = options.latestTimestampMs ?? Number.MAX_SAFE_INTEGER;
   const requireKeys = options.requireKeys ?? false;
-  // The timestamp type is the topic's to choose; where it says the same, Kafka takes it for a client's mistake.
+  // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const presumesAppendTime = batch.isLogAppendTime && logAppendTimeMs >= 0;
   const isWholeBatch = section === batch.bytes;
   const reader = recordReader;
@@ -121,28 +119,28 @@ export function writeRecords(
   else reader.reset(section, 0, section.length, batch.recordCount);
   const shift = writer.stage(section);
   const source = writer.staged;
-  let faults: readonly RecordFault[] = NO_FAULTS;
+  let keyErrors: readonly RecordFault[] = NO_FAULTS;
   let timestampFaults: readonly RecordFault[] = NO_FAULTS;
   for (let index = 0; reader.next(); index++) {
     if (reader.offsetDelta !== index)
-      throw invalidRecord(`record ${index} has offset delta ${reader.offsetDelta}`);
+      throw invalidRecord(`Record ${index} has invalid offset delta ${reader.offsetDelta}`);
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : baseTimestampMs + reader.timestampDelta;
     if (timestampMs < -1 || timestampMs > Number.MAX_SAFE_INTEGER) {
-      throw new RecordsError('invalid-timestamp', `record ${index} has timestamp ${timestampMs}`);
+      throw new RecordsError('invalid-timestamp', `Record ${index} has invalid timestamp ${timestampMs}`);
     }
     const isWrongTime =
       logAppendTimeMs >= 0
         ? presumesAppendTime
         : timestampMs > latestTimestampMs || (timestampMs < earliestTimestampMs && timestampMs >= 0);
-    if (isWrongTime && timestampFaults.length < FAULTS_MAX) {
+    if (isWrongTime && timestampFaults.length < RECORD_ERRORS_MAX) {
       const side = timestampMs > latestTimestampMs ? 'in the future' : 'in the past';
       const message = presumesAppendTime
-        ? 'a client cannot say when a record was appended'
-        : `timestamp ${timestampMs} is too far ${side}`;
+        ? 'Producer should not set timestamp type to LogAppendTime'
+        : `Timestamp ${timestampMs} is too far ${side}`;
       timestampFaults = [...timestampFaults, { recordIndex: index, message }];
     }
-    if (requireKeys && reader.keyStart < 0 && faults.length < FAULTS_MAX) {
-      faults = [...faults, { recordIndex: index, message: 'a compacted topic needs a key' }];
+    if (requireKeys && reader.keyStart < 0 && keyErrors.length < RECORD_ERRORS_MAX) {
+      keyErrors = [...keyErrors, { recordIndex: index, message: 'Compacted topic requires a key' }];
     }
     const { keyStart, valueStart, headerCount } = reader;
     if (keyStart < 0) writer.startRecord(timestampMs, source, -1, -1, headerCount);
@@ -164,11 +162,16 @@ export function writeRecords(
     else writer.endRecord(source, valueStart + shift, reader.valueEnd + shift, null);
   }
   if (timestampFaults.length > 0)
-    throw new RecordsError('invalid-timestamp', 'timestamps are wrong', { faults: timestampFaults });
-  if (faults.length > 0) throw new RecordsError('invalid-record', 'a compacted topic needs keys', { faults });
+    throw new RecordsError('invalid-timestamp', 'One or more records have an invalid timestamp', {
+      faults: timestampFaults,
+    });
+  if (keyErrors.length > 0)
+    throw new RecordsError('invalid-record', 'Compacted topic cannot accept message without key', {
+      faults: keyErrors,
+    });
 }
 
-/** Batches without a producer's identity are merged up to this size of the result. */
+/** Batches without a producer id are merged up to this encoded size. */
 const MERGED_BYTES_MAX = 256 * 1024;
 const OFFSET_DELTA_MAX = 0x7fff_ffff;
 /** Producer sequence numbers wrap to 0 after the largest int32. */
@@ -193,19 +196,17 @@ export interface EncodeOptions {
 export interface EncodedBatches {
   /** A view of the encoder's arena, valid until its `reset`. */
   readonly bytes: Buffer;
-  /** Where the next fetch goes on. */
   readonly nextOffset: number;
-  /** Of the batches that were encoded, but for control batches. */
+  /** Records encoded, excluding control records. */
   readonly records: number;
 }
 
 /**
- * Encodes a range of stored batches as uncompressed v2 batches, appended to the encoder's output. Offsets and
- * holes stay as they are. One batch comes out for each stored one with a producer's identity, so that sequences
- * stay right; others are merged. Source attributes are shown as headers behind the record's own.
+ * Appends a range of stored batches to the encoder as uncompressed v2 batches, preserving offsets and gaps. Batches
+ * with a producer id stay separate to keep their sequence numbers; others are merged.
  *
- * A batch that was produced compressed can be far larger than a consumer accepts, so it is split across fetches. Each part
- * keeps the producer id, epoch and transactional flag, and each record keeps its sequence number.
+ * A batch that was produced compressed can be far larger than a consumer accepts, so it is split across fetches. Each
+ * part keeps the producer id, epoch and transactional flag, and each record keeps its sequence number.
  */
 export function encodeBatches(
   encoder: BatchEncoder,
@@ -219,7 +220,7 @@ export function encodeBatches(
   let emptyFrom = -1;
   let records = 0;
   const open = new OpenBatch(encoder);
-  const before = new HeadersBefore();
+  const previous = new HeadersBefore();
   cursor.reset(range);
   const splitBytes = Math.max(bytesMax, SPLIT_BYTES_MIN);
   const maySplit = atLeastOne || bytesMax >= SPLIT_BYTES_MIN;
@@ -228,7 +229,7 @@ export function encodeBatches(
   while (cursor.nextBatch()) {
     if (cursor.batchLastOffset < fromOffset) continue;
     if (!seekRecord(cursor, fromOffset)) {
-      // Compaction keeps it for the store's sake. Readers see a hole.
+      // Compaction emptied this batch. Consumers see an offset gap.
       if (emptyFrom < 0) emptyFrom = Math.max(fromOffset, cursor.batchBaseOffset);
       open.extend(cursor.batchLastOffset);
       nextOffset = cursor.batchLastOffset + 1;
@@ -247,7 +248,7 @@ export function encodeBatches(
       );
     } else {
       const lengthMax = fits ? UNLIMITED : outputStart + splitBytes;
-      if (!encodeRecord(encoder, cursor, before, atLeastOne ? UNLIMITED : lengthMax)) {
+      if (!encodeRecord(encoder, cursor, previous, atLeastOne ? UNLIMITED : lengthMax)) {
         open.discard();
         break;
       }
@@ -256,7 +257,7 @@ export function encodeBatches(
         records++;
         nextOffset = cursor.offset + 1;
         hasMore = cursor.nextRecord();
-      } while (hasMore && encodeRecord(encoder, cursor, before, lengthMax));
+      } while (hasMore && encodeRecord(encoder, cursor, previous, lengthMax));
       if (hasMore) {
         open.close(nextOffset - 1);
         break;
@@ -291,16 +292,16 @@ class OpenBatch {
     this.#encoder = encoder;
   }
 
-  /** Makes room for the stored batch that the cursor stands on: in the open batch if it may join, else in a new one. */
+  /** Merges the cursor's stored batch into the open batch if possible; otherwise starts a new one. */
   take(cursor: RecordCursor, fromOffset: number): void {
-    const isAlone = cursor.batchProducerId >= 0 || cursor.batchIsTransactional || cursor.batchIsControl;
-    if (!this.#isOpen || isAlone || !this.#admits(cursor)) {
+    const isUnmergeable = cursor.batchProducerId >= 0 || cursor.batchIsTransactional || cursor.batchIsControl;
+    if (!this.#isOpen || isUnmergeable || !this.#canMerge(cursor)) {
       this.close();
       this.#isOpen = true;
       this.#start = this.#encoder.length;
       this.#baseOffset = Math.max(cursor.batchBaseOffset, fromOffset);
       this.#logAppendTimeMs = cursor.batchMaxTimestampMs;
-      this.isAlone = isAlone;
+      this.isAlone = isUnmergeable;
       this.leaderEpoch = cursor.batchLeaderEpoch;
       this.isLogAppendTime = cursor.batchIsLogAppendTime;
       this.isTransactional = cursor.batchIsTransactional;
@@ -315,7 +316,7 @@ class OpenBatch {
     this.#lastOffset = cursor.batchLastOffset;
   }
 
-  /** Takes offsets without records along, where that changes nothing else. */
+  /** Extends a mergeable batch over offsets that have no records. */
   extend(lastOffset: number): void {
     if (this.#isOpen && !this.isAlone && lastOffset - this.#baseOffset <= OFFSET_DELTA_MAX) {
       this.#lastOffset = lastOffset;
@@ -332,12 +333,12 @@ class OpenBatch {
     this.#isOpen = false;
   }
 
-  #admits(cursor: RecordCursor): boolean {
+  #canMerge(cursor: RecordCursor): boolean {
     return (
       !this.isAlone &&
       this.leaderEpoch === cursor.batchLeaderEpoch &&
       this.isLogAppendTime === cursor.batchIsLogAppendTime &&
-      // Readers take the maximum for the time of every record of a batch with log append time.
+      // Under LogAppendTime, consumers use the batch's maximum timestamp for every record.
       (!this.isLogAppendTime || this.#logAppendTimeMs === cursor.batchMaxTimestampMs) &&
       cursor.batchLastOffset - this.#baseOffset <= OFFSET_DELTA_MAX &&
       this.#encoder.length - this.#start < MERGED_BYTES_MAX
@@ -357,10 +358,10 @@ function seekRecord(cursor: RecordCursor, offset: number): boolean {
 function encodeRecord(
   encoder: BatchEncoder,
   cursor: RecordCursor,
-  before: HeadersBefore,
+  previous: HeadersBefore,
   lengthMax: number,
 ): boolean {
   return cursor.headerCount === 0 && cursor.attributeCount === 0
     ? encoder.record(cursor, 0, 0, lengthMax)
-    : encodeRecordWithHeaders(encoder, cursor, before, lengthMax);
+    : encodeRecordWithHeaders(encoder, cursor, previous, lengthMax);
 }

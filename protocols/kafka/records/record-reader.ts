@@ -1,10 +1,10 @@
-// Steps through the records of a batch's (decompressed) record section by positions; no object per record.
+// An allocation-free cursor over a batch's decompressed records.
 // One record, all numbers zigzag varints:
 //
 //   length | attributes i8 | timestamp delta | offset delta | key length, key | value length, value
 //   | header count | header count × ( name length, name | value length, value )
 //
-// A length of −1 is null (a name cannot be). What does not add up is a RecordsError 'invalid-record'.
+// A length of −1 is null (a name cannot be). Malformed input throws RecordsError 'invalid-record'.
 
 import { invalidRecord } from './errors.ts';
 
@@ -21,7 +21,7 @@ export class RecordReader {
   #recordsLeft = 0;
   #headersLeft = 0;
 
-  /** Of the current record, relative to the batch. */
+  /** Relative to the batch's base timestamp. */
   timestampDelta = 0;
   offsetDelta = 0;
   /** Positions in the section's buffer; −1 = null. */
@@ -30,7 +30,7 @@ export class RecordReader {
   valueStart = -1;
   valueEnd = -1;
   headerCount = 0;
-  /** Of the current header. */
+  /** Positions of the current header. */
   nameStart = 0;
   nameEnd = 0;
   headerValueStart = -1;
@@ -39,7 +39,7 @@ export class RecordReader {
   /** Starts on a section that must hold exactly `recordCount` records. */
   reset(bytes: Buffer, start: number, end: number, recordCount: number): void {
     if (recordCount < 0 || recordCount * RECORD_BYTES_MIN > end - start) {
-      throw invalidRecord(`${recordCount} records in ${end - start} bytes`);
+      throw invalidRecord(`Invalid record count ${recordCount} for ${end - start} bytes`);
     }
     this.#bytes = bytes;
     this.#at = start;
@@ -49,14 +49,14 @@ export class RecordReader {
     this.#headersLeft = 0;
   }
 
-  /** The next record, or false behind the last one, once nothing is left over. */
+  /** Advances to the next record. Returns false at the end, and throws if bytes remain. */
   next(): boolean {
     while (this.#headersLeft > 0) this.nextHeader();
     if (this.#at !== this.#recordEnd) {
-      throw invalidRecord(`${this.#recordEnd - this.#at} bytes left over in a record`);
+      throw invalidRecord(`Record has ${this.#recordEnd - this.#at} trailing bytes`);
     }
     if (this.#recordsLeft === 0) {
-      if (this.#at !== this.#end) throw invalidRecord(`${this.#end - this.#at} bytes behind the last record`);
+      if (this.#at !== this.#end) throw invalidRecord(`Batch has ${this.#end - this.#at} trailing bytes`);
       return false;
     }
     this.#recordsLeft--;
@@ -65,7 +65,7 @@ export class RecordReader {
     const length = this.#varint();
     const recordEnd = this.#at + length;
     if (length < RECORD_BYTES_MIN - 1 || recordEnd > this.#end)
-      throw invalidRecord(`a record of ${length} bytes`);
+      throw invalidRecord(`Invalid record size ${length}`);
     this.#recordEnd = recordEnd;
     this.#at++; // attributes: none are defined
     this.timestampDelta = this.#varlong();
@@ -89,19 +89,19 @@ export class RecordReader {
     }
     const headerCount = this.#varint();
     if (headerCount < 0 || headerCount * HEADER_BYTES_MIN > recordEnd - this.#at) {
-      throw invalidRecord(`${headerCount} headers in ${recordEnd - this.#at} bytes`);
+      throw invalidRecord(`Invalid header count ${headerCount} for ${recordEnd - this.#at} bytes`);
     }
     this.headerCount = headerCount;
     this.#headersLeft = headerCount;
     return true;
   }
 
-  /** The next header of the current record; `next` skips those that were not asked for. */
+  /** Advances to the record's next header. `next` skips unread headers. */
   nextHeader(): boolean {
     if (this.#headersLeft === 0) return false;
     this.#headersLeft--;
     const nameLength = this.#varint();
-    if (nameLength < 0) throw invalidRecord('a header without a name');
+    if (nameLength < 0) throw invalidRecord('Header key cannot be null');
     this.nameStart = this.#at;
     this.nameEnd = this.#skip(nameLength);
     const valueLength = this.#varint();
@@ -116,14 +116,14 @@ export class RecordReader {
   }
 
   #null(length: number): -1 {
-    if (length !== -1) throw invalidRecord(`a length of ${length}`);
+    if (length !== -1) throw invalidRecord(`Invalid length ${length}`);
     return -1;
   }
 
   #skip(length: number): number {
     const end = this.#at + length;
     if (end > this.#recordEnd)
-      throw invalidRecord(`${length} bytes, ${this.#recordEnd - this.#at} remain in the record`);
+      throw invalidRecord(`Truncated record: expected ${length} bytes, ${this.#recordEnd - this.#at} remain`);
     this.#at = end;
     return end;
   }
@@ -131,7 +131,7 @@ export class RecordReader {
   #varint(): number {
     const at = this.#at;
     const bytes = this.#bytes;
-    if (at >= this.#recordEnd) throw invalidRecord('a number passes the end of its record');
+    if (at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
     const first = bytes[at]!;
     if (first < 0x80) {
       this.#at = at + 1;
@@ -152,18 +152,18 @@ export class RecordReader {
     const bytes = this.#bytes;
     let zigzag = 0;
     for (let shift = 0; shift < 35; shift += 7) {
-      if (this.#at >= this.#recordEnd) throw invalidRecord('a number passes the end of its record');
+      if (this.#at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
       const byte = bytes[this.#at++]!;
-      if (shift === 28 && byte > 0x0f) throw invalidRecord('a varint has more than 32 bits');
+      if (shift === 28 && byte > 0x0f) throw invalidRecord('Varint exceeds 32 bits');
       zigzag |= (byte & 0x7f) << shift;
       if (byte < 0x80) return (zigzag >>> 1) ^ -(zigzag & 1);
     }
-    throw invalidRecord('a varint has more than 5 bytes');
+    throw invalidRecord('Varint exceeds 5 bytes');
   }
 
   #varlong(): number {
     const at = this.#at;
-    if (at >= this.#recordEnd) throw invalidRecord('a number passes the end of its record');
+    if (at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
     const first = this.#bytes[at]!;
     if (first < 0x80) {
       this.#at = at + 1;
@@ -183,14 +183,14 @@ export class RecordReader {
   #longVarlong(): number {
     let zigzag = 0n;
     for (let shift = 0n; shift < 70n; shift += 7n) {
-      if (this.#at >= this.#recordEnd) throw invalidRecord('a number passes the end of its record');
+      if (this.#at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
       const byte = this.#bytes[this.#at++]!;
       zigzag |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) {
-        if (zigzag >> 64n !== 0n) throw invalidRecord('a varlong has more than 64 bits');
+        if (zigzag >> 64n !== 0n) throw invalidRecord('Varlong exceeds 64 bits');
         return Number(BigInt.asIntN(64, (zigzag >> 1n) ^ -(zigzag & 1n)));
       }
     }
-    throw invalidRecord('a varlong has more than 10 bytes');
+    throw invalidRecord('Varlong exceeds 10 bytes');
   }
 }

@@ -1,9 +1,9 @@
-// What a client may do, as the bit field of KIP-430: bit n stands for the ACL operation with code n.
+// The authorized operations bit field (KIP-430). Bit n is the ACL operation with code n.
 
 import type { Operation, ResourceKind } from '../../port/index.ts';
 import { allows, type Call } from '../api.ts';
 
-/** Not asked for, or not known. */
+/** Returned when the client did not request the field. */
 export const OPERATIONS_UNKNOWN = -0x8000_0000;
 
 interface AclOperation {
@@ -18,7 +18,7 @@ const TOPIC_OPERATIONS: readonly AclOperation[] = [
   { code: 6, operation: 'delete' },
   { code: 7, operation: 'alter' },
   { code: 8, operation: 'describe' },
-  // DescribeConfigs and AlterConfigs go with describing and altering.
+  // DescribeConfigs, AlterConfigs.
   { code: 10, operation: 'describe' },
   { code: 11, operation: 'alter' },
 ];
@@ -38,7 +38,7 @@ const GROUP_OPERATIONS: readonly AclOperation[] = [
   { code: 3, operation: 'read' },
   { code: 6, operation: 'delete' },
   { code: 8, operation: 'describe' },
-  // DescribeConfigs and AlterConfigs, as of topics.
+  // DescribeConfigs, AlterConfigs.
   { code: 10, operation: 'describe' },
   { code: 11, operation: 'alter' },
 ];

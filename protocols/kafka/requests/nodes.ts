@@ -1,5 +1,4 @@
-// Where the nodes of the cluster are, as one client is told: what the listener advertises, else the address by
-// which the client reached this node.
+// Broker addresses for a client: the listener's advertised address, or else the one that the client connected to.
 
 import type { Endpoint } from '../../port/index.ts';
 import type { Call } from '../api.ts';

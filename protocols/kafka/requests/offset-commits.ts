@@ -1,5 +1,4 @@
-// What OffsetCommit and TxnOffsetCommit share: from the topics of a request to what is committed, and back to an answer
-// with a code for each partition.
+// Request and response handling shared by OffsetCommit and TxnOffsetCommit.
 import { allows, type Call, clientHostOf } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { CommitClaim, CommitItem } from '../groups/offsets.ts';
@@ -22,14 +21,14 @@ interface CommitResponse {
   readonly topics: { name: string; partitions: { partitionIndex: number; errorCode: ErrorCode }[] }[];
 }
 
-/** Commits what lies in topics that the client may read. @param commit gives a code for each item, in their order */
+/** Commits the offsets of authorized topics. `commit` must return one code per item, in order. */
 export async function commitOffsets(
   request: CommitRequest,
   call: Call,
   commit: (claim: CommitClaim, items: readonly CommitItem[]) => Promise<readonly ErrorCode[]>,
 ): Promise<CommitResponse> {
   const { memberId, groupInstanceId, generationIdOrMemberEpoch: generation } = request;
-  const refusedTopics = new Set(
+  const deniedTopics = new Set(
     request.topics.map(({ name }) => name).filter((name) => !allows(call, 'read', 'topic', name)),
   );
   const claim = {
@@ -40,12 +39,12 @@ export async function commitOffsets(
     clientHost: clientHostOf(call),
   };
   const items = request.topics
-    .filter(({ name }) => !refusedTopics.has(name))
+    .filter(({ name }) => !deniedTopics.has(name))
     .flatMap(({ name, partitions }) => partitions.map((partition) => itemOf(name, partition)));
   const codes = await commit(claim, items);
   let next = 0;
   return respond(request, (topic) =>
-    refusedTopics.has(topic)
+    deniedTopics.has(topic)
       ? ERROR_CODES.TOPIC_AUTHORIZATION_FAILED
       : (codes[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR),
   );

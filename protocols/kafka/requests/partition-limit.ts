@@ -1,13 +1,12 @@
-// How many partitions one request may ask about where each is answered on its own, whether it exists or not: an index is
-// four bytes, an answer a hundred.
+// Bounds response amplification: a partition takes 4 bytes in a request and about 100 in the response.
 
 const ASKED_PARTITIONS_MAX = 200_000;
 
-/** @param counts of partitions, topic by topic. */
+/** @param counts the partition count of each requested topic */
 export function asksTooMuch(counts: Iterable<number>): boolean {
   let asked = 0;
   for (const count of counts) asked += count;
   return asked > ASKED_PARTITIONS_MAX;
 }
 
-export const TOO_MUCH_ASKED = `more than ${ASKED_PARTITIONS_MAX} partitions in one request`;
+export const TOO_MUCH_ASKED = `A request can name at most ${ASKED_PARTITIONS_MAX} partitions.`;

@@ -1,4 +1,4 @@
-// Who leads a partition and who has copies of it, as Metadata and DescribeTopicPartitions both tell it.
+// A partition's leader and replicas, for Metadata and DescribeTopicPartitions.
 
 import type { Cluster, Partition } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';

@@ -1,5 +1,5 @@
-// Owns the transactional ids of this node: decides about one at a time, writes the decision, and completes what is decided.
-// Between a look at a transaction and the write of what follows there is no await.
+// The transaction coordinator. Transitions of one transactional id are serialized, with no await between reading its
+// state and starting the write of the next state.
 
 import type { Hub, Timer } from '../../port/index.ts';
 import { ClientShares } from '../address-quota.ts';
@@ -23,19 +23,19 @@ import { isAtRest, nothingCode, rest, type TransactionEntry, TransactionStore } 
 import type { TransactionVerification } from './verification.ts';
 
 export interface TransactionSettings {
-  /** Longest that a producer may ask its transactions to last. */
+  /** transaction.max.timeout.ms */
   readonly timeoutMaxMs: number;
-  /** An id that has done nothing for so long is forgotten. */
+  /** transactional.id.expiration.ms */
   readonly idExpirationMs: number;
   readonly abortCheckMs: number;
   readonly expirationCheckMs: number;
   readonly idsMax: number;
-  /** Ids that clients of one address may have made since the start. */
+  /** Limit on the ids created by one client address since startup. */
   readonly idsPerClientMax: number;
   readonly partitionsMax: number;
-  /** What all ids may take together. */
+  /** Memory limit for all transactional ids. */
   readonly heldBytesMax: number;
-  /** How long a request waits for the end of the transaction before, until its client is told to come again. */
+  /** How long a request waits for the previous transaction before failing with CONCURRENT_TRANSACTIONS. */
   readonly concurrentWaitMs: number;
 }
 
@@ -58,11 +58,11 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #settings: TransactionSettings;
   readonly #store: TransactionStore;
   readonly #markers: MarkerWriter;
-  readonly #shares: ClientShares;
+  readonly #quota: ClientShares;
   readonly #timers = new Set<Timer>();
-  /** A run whose schedule is another one by now goes on and comes no more. */
+  /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
   #schedule: object | undefined;
-  /** Whose markers are being written. */
+  /** Transactions whose markers are being written. */
   readonly #completing = new Set<TransactionEntry>();
   #isDraining = false;
 
@@ -70,17 +70,17 @@ export class TransactionCoordinator implements TransactionVerification {
     this.#hub = hub;
     this.#settings = settings;
     this.#markers = new MarkerWriter(hub, offsets);
-    this.#shares = new ClientShares(() => settings.idsPerClientMax);
+    this.#quota = new ClientShares(() => settings.idsPerClientMax);
     this.#store = new TransactionStore(hub, {
       serving: (entry) => this.#resume(entry),
       dropped: (entry) => {
-        this.#shares.remove(entry);
+        this.#quota.remove(entry);
         rest(entry);
       },
     });
   }
 
-  /** Resolves when the state is read; what was decided before the start is completed from then on. */
+  /** Loads the state. Prepared transactions are then completed in the background. */
   static async open(
     hub: Hub,
     settings: TransactionSettings,
@@ -92,7 +92,7 @@ export class TransactionCoordinator implements TransactionVerification {
     return coordinator;
   }
 
-  /** The settings are others now: what is waited for is waited for anew. */
+  /** Restarts the periodic checks with the new intervals. */
   settingsChanged(): void {
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
@@ -111,17 +111,17 @@ export class TransactionCoordinator implements TransactionVerification {
     return this.#isDraining ? ERROR_CODES.NOT_COORDINATOR : this.#store.availability(transactionalId);
   }
 
-  /** @param client its address: an id that is made for it counts as its own. */
+  /** @param client the address whose quota a new id counts towards */
   async initProducerId(request: InitRequest, client: string, freshId?: number): Promise<ProducerAnswer> {
     const { transactionalId, timeoutMs } = request;
-    if (transactionalId === '') return refusedProducer(ERROR_CODES.INVALID_REQUEST);
+    if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     if (timeoutMs <= 0 || timeoutMs > this.#settings.timeoutMaxMs)
-      return refusedProducer(ERROR_CODES.INVALID_TRANSACTION_TIMEOUT);
-    const answer = await this.#whenAtRest(transactionalId, async (entry) => {
+      return errorResult(ERROR_CODES.INVALID_TRANSACTION_TIMEOUT);
+    const answer = await this.#whenIdle(transactionalId, async (entry) => {
       const decision = initialize(entry?.transaction, request, freshId, this.#hub.clock.now());
       switch (decision.kind) {
         case 'refuse':
-          return refusedProducer(decision.errorCode);
+          return errorResult(decision.errorCode);
         case 'allocate':
           return this.#withFreshId((allocated) => this.initProducerId(request, client, allocated));
         case 'abort':
@@ -130,63 +130,66 @@ export class TransactionCoordinator implements TransactionVerification {
           return this.#begin(entry ?? this.#create(transactionalId, client), decision.next);
         default:
           decision satisfies never;
-          throw new Error('no decision');
+          throw new Error('unreachable');
       }
     });
-    return typeof answer === 'number' ? refusedProducer(answer) : answer;
+    return typeof answer === 'number' ? errorResult(answer) : answer;
   }
 
   async #abortFirst(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerAnswer> {
-    if (entry === undefined) throw new Error(`${next.transactionalId} is open and not known`);
+    if (entry === undefined) throw new Error(`open transaction ${next.transactionalId} has no entry`);
     const code = await this.#prepare(entry, next);
-    return refusedProducer(code === ERROR_CODES.NONE ? ERROR_CODES.CONCURRENT_TRANSACTIONS : code);
+    return errorResult(code === ERROR_CODES.NONE ? ERROR_CODES.CONCURRENT_TRANSACTIONS : code);
   }
 
   async #begin(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerAnswer> {
-    if (entry === undefined) return refusedProducer(ERROR_CODES.POLICY_VIOLATION);
+    if (entry === undefined) return errorResult(ERROR_CODES.POLICY_VIOLATION);
     const errorCode = await this.#store.write(entry, next);
     if (errorCode === ERROR_CODES.NONE)
       return { errorCode, producerId: next.producerId, producerEpoch: next.producerEpoch };
     if (entry.transaction === undefined) this.#store.forget(entry);
-    return refusedProducer(errorCode);
+    return errorResult(errorCode);
   }
 
   #create(transactionalId: string, client: string): TransactionEntry | undefined {
     const { idsMax, heldBytesMax } = this.#settings;
-    if (this.#store.size >= idsMax || this.#store.heldBytes > heldBytesMax || !this.#shares.hasRoom(client)) {
+    if (this.#store.size >= idsMax || this.#store.heldBytes > heldBytesMax || !this.#quota.hasRoom(client)) {
       this.#hub.log.warn('transactional-id-not-created', { transactionalId, client, max: idsMax });
       return undefined;
     }
     const entry = this.#store.create(transactionalId);
-    this.#shares.add(entry, client);
+    this.#quota.add(entry, client);
     return entry;
   }
 
   add(
-    claim: ProducerClaim,
+    producer: ProducerClaim,
     partitions: readonly TopicPartition[],
     clientVersion: ClientVersion,
     groups: readonly string[] = [],
   ): Promise<ErrorCode> {
-    return this.#whenClaimed(claim, (entry, transaction) => {
-      const isHeld =
-        partitions.every((place) => holds(transaction, place)) &&
+    return this.#withValidProducer(producer, (entry, transaction) => {
+      const isAdded =
+        partitions.every((partition) => holds(transaction, partition)) &&
         groups.every((group) => transaction.groups.has(group));
-      if (transaction.state === 'ongoing' && isHeld) return ERROR_CODES.NONE;
+      if (transaction.state === 'ongoing' && isAdded) return ERROR_CODES.NONE;
       const next = added(transaction, partitions, groups, clientVersion, this.#hub.clock.now());
       const isTooLarge = partitionCount(next) + next.groups.size > this.#settings.partitionsMax;
       if (isTooLarge || this.#store.heldBytes > this.#settings.heldBytesMax) {
-        this.#hub.log.warn('transaction-too-large', { transactionalId: claim.transactionalId });
+        this.#hub.log.warn('transaction-too-large', { transactionalId: producer.transactionalId });
         return ERROR_CODES.POLICY_VIOLATION;
       }
       return this.#store.write(entry, next);
     });
   }
 
-  async verify(claim: ProducerClaim, partitions: readonly TopicPartition[]): Promise<readonly ErrorCode[]> {
-    const codes = await this.#whenClaimed(claim, (_entry, transaction) =>
-      partitions.map((place) =>
-        transaction.state === 'ongoing' && holds(transaction, place)
+  async verify(
+    producer: ProducerClaim,
+    partitions: readonly TopicPartition[],
+  ): Promise<readonly ErrorCode[]> {
+    const codes = await this.#withValidProducer(producer, (_entry, transaction) =>
+      partitions.map((partition) =>
+        transaction.state === 'ongoing' && holds(transaction, partition)
           ? ERROR_CODES.NONE
           : ERROR_CODES.TRANSACTION_ABORTABLE,
       ),
@@ -199,47 +202,47 @@ export class TransactionCoordinator implements TransactionVerification {
     return entry === undefined ? -1 : this.#store.coordinatorEpochOf(entry);
   }
 
-  /** Answered when the decision is on disk: from then on it is carried out, whatever comes. */
+  /** Resolves once the decision is durable. It is then completed even after a crash. */
   async end(transactionalId: string, request: EndRequest, freshId?: number): Promise<ProducerAnswer> {
-    if (transactionalId === '') return refusedProducer(ERROR_CODES.INVALID_REQUEST);
-    const answer = await this.#whenAtRest(transactionalId, async (entry) => {
-      if (entry?.transaction === undefined) return refusedProducer(ERROR_CODES.INVALID_PRODUCER_ID_MAPPING);
+    if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
+    const answer = await this.#whenIdle(transactionalId, async (entry) => {
+      if (entry?.transaction === undefined) return errorResult(ERROR_CODES.INVALID_PRODUCER_ID_MAPPING);
       const decision = end(entry.transaction, request, freshId, this.#hub.clock.now());
       switch (decision.kind) {
         case 'refuse':
-          return refusedProducer(decision.errorCode);
+          return errorResult(decision.errorCode);
         case 'nothing':
-          return refusedProducer(nothingCode(entry));
+          return errorResult(nothingCode(entry));
         case 'done':
           return { errorCode: ERROR_CODES.NONE, ...toldIdentity(entry.transaction) };
         case 'allocate':
           return this.#withFreshId((allocated) => this.end(transactionalId, request, allocated));
         case 'next': {
           const errorCode = await this.#prepare(entry, decision.next);
-          if (errorCode !== ERROR_CODES.NONE) return refusedProducer(errorCode);
+          if (errorCode !== ERROR_CODES.NONE) return errorResult(errorCode);
           return { errorCode, ...toldIdentity(decision.next) };
         }
         default:
           decision satisfies never;
-          throw new Error('no decision');
+          throw new Error('unreachable');
       }
     });
-    return typeof answer === 'number' ? refusedProducer(answer) : answer;
+    return typeof answer === 'number' ? errorResult(answer) : answer;
   }
 
-  /** Aborts what is open and fences its producer; undefined when nothing is open. Resolves when it is complete. */
+  /** Aborts the open transaction, fences its producer and awaits completion. Returns undefined if none is open. */
   async abort(transactionalId: string): Promise<ErrorCode | undefined> {
-    const code = await this.#whenAtRest(transactionalId, (entry) =>
+    const code = await this.#whenIdle(transactionalId, (entry) =>
       entry?.transaction?.state === 'ongoing'
         ? this.#prepare(entry, fenced(entry.transaction, this.#hub.clock.now()))
         : undefined,
     );
     return code === ERROR_CODES.NONE
-      ? this.#whenAtRest<ErrorCode>(transactionalId, () => ERROR_CODES.NONE)
+      ? this.#whenIdle<ErrorCode>(transactionalId, () => ERROR_CODES.NONE)
       : code;
   }
 
-  /** From now on nobody is served; what is decided is completed until `close`. */
+  /** Rejects further requests. Prepared transactions continue to complete until `close`. */
   drain(): void {
     this.#isDraining = true;
     for (const entry of this.#store.entries()) {
@@ -256,27 +259,27 @@ export class TransactionCoordinator implements TransactionVerification {
     this.#markers.close();
   }
 
-  /** Acts when the producer may go on with its transaction, else says why not: in Kafka's order. */
-  async #whenClaimed<Result>(
-    claim: ProducerClaim,
+  /** Validates the producer, in the same order as Kafka, and then calls `act`. */
+  async #withValidProducer<Result>(
+    producer: ProducerClaim,
     act: (entry: TransactionEntry, transaction: Transaction) => Result | Promise<Result>,
   ): Promise<Result | ErrorCode> {
-    const { transactionalId } = claim;
+    const { transactionalId } = producer;
     if (transactionalId === '') return ERROR_CODES.INVALID_REQUEST;
-    return this.#whenAtRest<Result | ErrorCode>(transactionalId, (entry) => {
+    return this.#whenIdle<Result | ErrorCode>(transactionalId, (entry) => {
       const transaction = entry?.transaction;
       if (entry === undefined || transaction === undefined) return ERROR_CODES.INVALID_PRODUCER_ID_MAPPING;
-      const fault = claimFault(transaction, claim);
+      const fault = claimFault(transaction, producer);
       return fault === ERROR_CODES.NONE ? act(entry, transaction) : fault;
     });
   }
 
   /**
-   * Acts, in the same turn, when a decision about the id can be made: at once if there is none under way. What asks while
-   * the markers of the transaction before are written waits a little, which is quicker than to be told to ask again.
-   * @param act gets undefined when there is no such id
+   * Calls `act` synchronously once the id has no transition in progress. Waiting briefly for the previous transaction's
+   * markers is faster than a client retry.
+   * @param act receives undefined for an unknown id
    */
-  async #whenAtRest<Result>(
+  async #whenIdle<Result>(
     transactionalId: string,
     act: (entry: TransactionEntry | undefined) => Result | Promise<Result>,
   ): Promise<Result | ErrorCode> {
@@ -288,11 +291,11 @@ export class TransactionCoordinator implements TransactionVerification {
       if (entry === undefined || isAtRest(entry)) return act(entry);
       const leftMs = deadlineMs - this.#hub.clock.monotonic();
       if (leftMs <= 0) return ERROR_CODES.CONCURRENT_TRANSACTIONS;
-      await this.#rested(entry, leftMs);
+      await this.#waitForIdle(entry, leftMs);
     }
   }
 
-  #rested(entry: TransactionEntry, waitMs: number): Promise<void> {
+  #waitForIdle(entry: TransactionEntry, waitMs: number): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
         timer.cancel();
@@ -311,8 +314,8 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /**
-   * In the turn in which the decision is known: what the producer sends behind the answer finds the markers in its way, and
-   * does not become part of what has ended.
+   * Starts writing the markers of a prepared transaction. This must precede the EndTxn response, so that the producer's
+   * next records are appended after the markers and cannot join the ended transaction.
    */
   #resume(entry: TransactionEntry): void {
     const { transaction } = entry;
@@ -323,12 +326,12 @@ export class TransactionCoordinator implements TransactionVerification {
       .finally(() => this.#completing.delete(entry));
   }
 
-  /** Markers, then the record that says that they are there; both until they are written. */
+  /** Writes the markers and then the completion record, retrying both. */
   async #complete(entry: TransactionEntry, prepared: Transaction): Promise<void> {
     const { transactionalId } = entry;
     if (!(await this.#markers.write(prepared, this.#store.coordinatorEpochOf(entry)))) return;
     await this.#markers.again({ transactionalId }, async () => {
-      // Meanwhile the id may have become another node's, which writes the markers again.
+      // If the id has moved to another node, that node writes the markers again.
       if (this.#store.get(transactionalId) !== entry || entry.transaction !== prepared) return undefined;
       const code = await this.#store.write(entry, completed(prepared, this.#hub.clock.now()));
       if (code !== ERROR_CODES.NONE) return code;
@@ -337,30 +340,30 @@ export class TransactionCoordinator implements TransactionVerification {
     });
   }
 
-  /** An id is allocated, and what is asked decided anew: much may have happened meanwhile. */
+  /** Allocates a producer id and retries the request, since the state may change during allocation. */
   async #withFreshId(decideAgain: (freshId: number) => Promise<ProducerAnswer>): Promise<ProducerAnswer> {
     try {
       return await decideAgain(await this.#hub.cluster.allocateProducerId());
     } catch (error) {
       unexpected(this.#hub, 'InitProducerId', error);
-      return refusedProducer(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
+      return errorResult(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
     }
   }
 
   #scheduleChecks(): void {
     const schedule = {};
     this.#schedule = schedule;
-    this.#each(schedule, this.#settings.abortCheckMs, () => this.#abortTimedOut());
-    this.#each(schedule, this.#settings.expirationCheckMs, () => this.#forgetExpired());
+    this.#repeat(schedule, this.#settings.abortCheckMs, () => this.#abortTimedOut());
+    this.#repeat(schedule, this.#settings.expirationCheckMs, () => this.#removeExpired());
   }
 
-  #each(schedule: object, intervalMs: number, run: () => Promise<void>): void {
+  #repeat(schedule: object, intervalMs: number, run: () => Promise<void>): void {
     const timer = this.#hub.clock.setTimer(intervalMs, () => {
       this.#timers.delete(timer);
       run()
-        .catch((error: unknown) => unexpected(this.#hub, 'timeouts of transactions', error))
+        .catch((error: unknown) => unexpected(this.#hub, 'periodic transaction check', error))
         .finally(() => {
-          if (!this.#isDraining && this.#schedule === schedule) this.#each(schedule, intervalMs, run);
+          if (!this.#isDraining && this.#schedule === schedule) this.#repeat(schedule, intervalMs, run);
         });
     });
     this.#timers.add(timer);
@@ -380,20 +383,20 @@ export class TransactionCoordinator implements TransactionVerification {
     await Promise.all(aborted);
   }
 
-  async #forgetExpired(): Promise<void> {
+  async #removeExpired(): Promise<void> {
     const oldestMs = this.#hub.clock.now() - this.#settings.idExpirationMs;
-    const forgotten: Promise<unknown>[] = [];
+    const removals: Promise<unknown>[] = [];
     for (const entry of [...this.#store.entries()]) {
       const { transaction } = entry;
       if (transaction === undefined || !isAtRest(entry) || transaction.state === 'ongoing') continue;
       if (transaction.updatedAtMs > oldestMs) continue;
       this.counters.idsExpired++;
-      forgotten.push(this.#store.write(entry, null));
+      removals.push(this.#store.write(entry, null));
     }
-    await Promise.all(forgotten);
+    await Promise.all(removals);
   }
 }
 
-function refusedProducer(errorCode: ErrorCode): ProducerAnswer {
+function errorResult(errorCode: ErrorCode): ProducerAnswer {
   return { errorCode, producerId: -1, producerEpoch: -1 };
 }

@@ -1,6 +1,5 @@
-// EndTxn: the decision to commit or abort, and what comes when every marker is written. A client of KIP-890 gets another
-// epoch with each end, so that nothing of the transaction can come after it; that its epoch is the one before tells that
-// it asks again.
+// EndTxn state transitions. With transactions v2 (KIP-890), each end bumps the producer epoch, which fences late
+// writes. A request with the previous epoch is a retry.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
@@ -25,86 +24,78 @@ export interface EndRequest {
 export type EndDecision =
   | { readonly kind: 'refuse'; readonly errorCode: ErrorCode }
   | { readonly kind: 'allocate' }
-  /** There is nothing to commit, yet: to be told to come again, once. */
+  /** A commit with no open transaction; see `emptyCommitCode`. */
   | { readonly kind: 'nothing' }
-  /** It has ended so. */
+  /** The transaction has already ended with this outcome. */
   | { readonly kind: 'done' }
   | { readonly kind: 'next'; readonly next: Transaction };
 
-const RAISES_EPOCH = 2;
+const TRANSACTIONS_V2 = 2;
 
-/** @param freshId as of {@link initialize}. */
+const reject = (errorCode: ErrorCode): EndDecision => ({ kind: 'refuse', errorCode });
+
+/** @param freshId an unused producer id, supplied after an 'allocate' decision */
 export function end(
   current: Transaction,
   request: EndRequest,
   freshId: number | undefined,
   nowMs: number,
 ): EndDecision {
-  const isRetry = request.clientVersion >= RAISES_EPOCH && asksAgain(current, request);
+  const isRetry = request.clientVersion >= TRANSACTIONS_V2 && hasPreviousEpoch(current, request);
   const fault = claimFault(current, request);
-  if (fault !== ERROR_CODES.NONE && !isRetry) return { kind: 'refuse', errorCode: fault };
+  if (fault !== ERROR_CODES.NONE && !isRetry) return reject(fault);
   const isSame = outcomeOf(current) === request.outcome;
   switch (current.state) {
     case 'ongoing':
-      return isRetry
-        ? { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED }
-        : prepared(current, request, freshId, nowMs);
+      return isRetry ? reject(ERROR_CODES.PRODUCER_FENCED) : prepared(current, request, freshId, nowMs);
     case 'empty':
-      if (isRetry) return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
-      return nothingEnded(current, request, freshId, nowMs);
+      if (isRetry) return reject(ERROR_CODES.PRODUCER_FENCED);
+      return endEmpty(current, request, freshId, nowMs);
     case 'prepare-commit':
     case 'prepare-abort':
-      if (isOfTimeout(current, request, isRetry))
-        return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
-      return {
-        kind: 'refuse',
-        errorCode: isSame ? ERROR_CODES.CONCURRENT_TRANSACTIONS : ERROR_CODES.INVALID_TXN_STATE,
-      };
+      if (isCommitAfterAbort(current, request, isRetry)) return reject(ERROR_CODES.PRODUCER_FENCED);
+      return reject(isSame ? ERROR_CODES.CONCURRENT_TRANSACTIONS : ERROR_CODES.INVALID_TXN_STATE);
     case 'complete-commit':
     case 'complete-abort':
-      // A fence has taken the epoch beyond the last: the producer needs another id, and InitProducerId gives one.
-      if (isRetry && current.producerEpoch > LAST_CLIENT_EPOCH)
-        return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
-      if (isOfTimeout(current, request, isRetry))
-        return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
-      if (isRetry || request.clientVersion < RAISES_EPOCH)
-        return isSame ? { kind: 'done' } : { kind: 'refuse', errorCode: ERROR_CODES.INVALID_TXN_STATE };
-      return nothingEnded(current, request, freshId, nowMs);
+      // Fencing exhausted the epoch. The producer must get a new id from InitProducerId.
+      if (isRetry && current.producerEpoch > LAST_CLIENT_EPOCH) return reject(ERROR_CODES.PRODUCER_FENCED);
+      if (isCommitAfterAbort(current, request, isRetry)) return reject(ERROR_CODES.PRODUCER_FENCED);
+      if (isRetry || request.clientVersion < TRANSACTIONS_V2)
+        return isSame ? { kind: 'done' } : reject(ERROR_CODES.INVALID_TXN_STATE);
+      return endEmpty(current, request, freshId, nowMs);
     default:
       current.state satisfies never;
-      throw new Error(`transaction ${current.transactionalId} in no state`);
+      throw new Error(`transaction ${current.transactionalId} has an unknown state`);
   }
 }
 
-/** Its epoch was raised, by the end that it asks for or by a timeout, and it has not heard of it. */
-function asksAgain(current: Transaction, { producerId, producerEpoch }: EndRequest): boolean {
+/** Whether the request has the identity from before the last epoch bump, by EndTxn or by a timeout. */
+function hasPreviousEpoch(current: Transaction, { producerId, producerEpoch }: EndRequest): boolean {
   if (current.producerId === producerId) return producerEpoch + 1 === current.producerEpoch;
   const hasNewId = current.previousProducerId === producerId && current.producerEpoch === 0;
   return hasNewId && producerEpoch === LAST_CLIENT_EPOCH;
 }
 
 /**
- * A commit of what a timeout or an administrator has aborted meanwhile: its own end would have been a commit. A client that
- * is fenced can begin again; 48 would be the end of it (KAFKA-20785).
+ * Whether a timeout or an administrator aborted the transaction before this commit. The client gets PRODUCER_FENCED and
+ * can start over, whereas INVALID_TXN_STATE would be fatal (KAFKA-20785).
  */
-function isOfTimeout(current: Transaction, { outcome }: EndRequest, isRetry: boolean): boolean {
+function isCommitAfterAbort(current: Transaction, { outcome }: EndRequest, isRetry: boolean): boolean {
   return isRetry && outcome === 'commit' && outcomeOf(current) === 'abort';
 }
 
 /**
- * A client of KIP-890 may abort without knowing whether anything has come. What it commits and is not there may be on its
- * way: Apache's producer looks for batches that wait before it takes its next request, and where the application has
- * written and asked for the end between the two, the end overtakes its transaction. Told to come again, it sends
- * the batches first.
+ * Handles EndTxn with no open transaction. A KIP-890 client may abort without knowing whether any write arrived. A
+ * commit may have overtaken its batches, through a race in the Java producer's sender; after a retriable error, the
+ * producer sends the batches first.
  */
-function nothingEnded(
+function endEmpty(
   current: Transaction,
   request: EndRequest,
   freshId: number | undefined,
   nowMs: number,
 ): EndDecision {
-  if (request.clientVersion < RAISES_EPOCH)
-    return { kind: 'refuse', errorCode: ERROR_CODES.INVALID_TXN_STATE };
+  if (request.clientVersion < TRANSACTIONS_V2) return reject(ERROR_CODES.INVALID_TXN_STATE);
   if (request.outcome === 'commit') return { kind: 'nothing' };
   const empty = { ...current, partitions: NO_PARTITIONS, groups: NO_GROUPS, startedAtMs: nowMs };
   return prepared(empty, request, freshId, nowMs);
@@ -118,7 +109,7 @@ function prepared(
 ): EndDecision {
   const state = outcome === 'commit' ? 'prepare-commit' : 'prepare-abort';
   const next: Transaction = { ...current, state, clientVersion, updatedAtMs: nowMs };
-  if (clientVersion < RAISES_EPOCH) return { kind: 'next', next };
+  if (clientVersion < TRANSACTIONS_V2) return { kind: 'next', next };
   const { producerEpoch } = current;
   const isLast = producerEpoch >= LAST_CLIENT_EPOCH;
   if (isLast && freshId === undefined) return { kind: 'allocate' };
@@ -133,7 +124,7 @@ function prepared(
   };
 }
 
-/** After every marker. */
+/** The state once all markers are written. */
 export function completed(prepared: Transaction, nowMs: number): Transaction {
   const state = prepared.state === 'prepare-commit' ? 'complete-commit' : 'complete-abort';
   const { producerId, producerEpoch } = toldIdentity(prepared);
@@ -152,7 +143,7 @@ export function completed(prepared: Transaction, nowMs: number): Transaction {
   };
 }
 
-/** Who the producer is from the end on. */
+/** The producer id and epoch for the next transaction. */
 export function toldIdentity({ producerId, producerEpoch, nextProducerId }: Transaction): {
   readonly producerId: number;
   readonly producerEpoch: number;

@@ -1,5 +1,5 @@
-// InitProducerId of a transactional id: a new producer takes the id and fences the one before (KIP-98), or one that goes
-// on after an error says who it is, and gets another epoch if nobody came between (KIP-360).
+// InitProducerId state transitions. A new producer takes over the transactional id and fences its predecessor (KIP-98).
+// A recovering producer presents its identity and gets a new epoch, unless it was fenced (KIP-360).
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
@@ -14,20 +14,20 @@ import {
 export interface InitRequest {
   readonly transactionalId: string;
   readonly timeoutMs: number;
-  /** Who the producer says it is; undefined = it has just begun. */
+  /** The producer's current identity; undefined for a new producer. */
   readonly expected: { readonly producerId: number; readonly producerEpoch: number } | undefined;
 }
 
 export type InitDecision =
   | { readonly kind: 'refuse'; readonly errorCode: ErrorCode }
-  /** Another id is wanted, and the decision to be made again with it. */
+  /** Allocate a producer id and decide again. */
   | { readonly kind: 'allocate' }
-  /** To be written; then the producer is told who it is. */
+  /** Write this state, then respond. */
   | { readonly kind: 'next'; readonly next: Transaction }
-  /** What is open is to be aborted first; the producer asks again. */
+  /** Abort the open transaction first. The producer retries. */
   | { readonly kind: 'abort'; readonly next: Transaction };
 
-/** @param freshId a producer id that nobody has; undefined = none was allocated. */
+/** @param freshId an unused producer id, supplied after an 'allocate' decision */
 export function initialize(
   current: Transaction | undefined,
   request: InitRequest,
@@ -37,33 +37,33 @@ export function initialize(
   if (current === undefined)
     return freshId === undefined
       ? { kind: 'allocate' }
-      : { kind: 'next', next: firstOf(request, freshId, nowMs) };
-  if (!mayGoOn(current, request)) return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
+      : { kind: 'next', next: initialState(request, freshId, nowMs) };
+  if (!isValidProducerId(current, request)) return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
   switch (current.state) {
     case 'prepare-commit':
     case 'prepare-abort':
       return { kind: 'refuse', errorCode: ERROR_CODES.CONCURRENT_TRANSACTIONS };
     case 'ongoing':
-      // The epoch that this takes is told to nobody: the producer asks again and gets the one after.
+      // The fencing epoch is never given to a client. The retry gets the one after it.
       return { kind: 'abort', next: fenced(current, nowMs) };
     case 'empty':
     case 'complete-commit':
     case 'complete-abort':
-      return raised(current, request, freshId, nowMs);
+      return bumpEpoch(current, request, freshId, nowMs);
     default:
       current.state satisfies never;
-      throw new Error(`transaction ${current.transactionalId} in no state`);
+      throw new Error(`transaction ${current.transactionalId} has an unknown state`);
   }
 }
 
-/** The epoch itself is looked at when it is raised, and not at all while something is open, as Kafka has it. */
-function mayGoOn(current: Transaction, { expected }: InitRequest): boolean {
+/** As in Kafka, the epoch is checked only when it is bumped, and not while a transaction is open. */
+function isValidProducerId(current: Transaction, { expected }: InitRequest): boolean {
   if (expected === undefined || expected.producerId === current.producerId) return true;
-  // It was given another id when its epochs ran out, and did not hear of it.
+  // The producer missed the response that replaced its id when its epoch was exhausted.
   return expected.producerId === current.previousProducerId && expected.producerEpoch >= LAST_CLIENT_EPOCH;
 }
 
-function raised(
+function bumpEpoch(
   current: Transaction,
   request: InitRequest,
   freshId: number | undefined,
@@ -84,21 +84,27 @@ function raised(
     startedAtMs: -1,
     updatedAtMs: nowMs,
   };
-  const told = expected === undefined ? NO_EPOCH : expected.producerEpoch;
+  const previous = expected === undefined ? NO_EPOCH : expected.producerEpoch;
   if (producerEpoch > LAST_CLIENT_EPOCH || (producerEpoch === LAST_CLIENT_EPOCH && isCurrent)) {
     if (freshId === undefined) return { kind: 'allocate' };
     const previousProducerId = current.producerId;
     return {
       kind: 'next',
-      next: { ...next, producerId: freshId, producerEpoch: 0, lastProducerEpoch: told, previousProducerId },
+      next: {
+        ...next,
+        producerId: freshId,
+        producerEpoch: 0,
+        lastProducerEpoch: previous,
+        previousProducerId,
+      },
     };
   }
-  // It had asked before: the answer was lost.
+  // A retry after a lost response.
   if (!isCurrent) return { kind: 'next', next };
-  return { kind: 'next', next: { ...next, producerEpoch: producerEpoch + 1, lastProducerEpoch: told } };
+  return { kind: 'next', next: { ...next, producerEpoch: producerEpoch + 1, lastProducerEpoch: previous } };
 }
 
-/** Aborted, and whoever has the present epoch writes no more: for a new producer, a timeout and administrators. */
+/** Prepares an abort that fences the current epoch. Used for a takeover, a timeout or an administrator's abort. */
 export function fenced(current: Transaction, nowMs: number): Transaction {
   const { producerEpoch } = current;
   return {
@@ -110,7 +116,7 @@ export function fenced(current: Transaction, nowMs: number): Transaction {
   };
 }
 
-function firstOf(
+function initialState(
   { transactionalId, timeoutMs }: InitRequest,
   producerId: number,
   nowMs: number,

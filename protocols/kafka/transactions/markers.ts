@@ -1,59 +1,54 @@
-// Writes the markers of a decided transaction to all its partitions side by side, each again and again until it is written
-// or there is nothing to write it to: a marker that is missing keeps readers of committed records from going on.
+// Writes a prepared transaction's markers to its partitions concurrently. Transient failures are retried indefinitely,
+// because a missing marker blocks read_committed consumers.
 
 import type { Hub, Refused, Timer, TransactionEnd } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { outcomeOf, type Transaction } from './transaction.ts';
 
-/** Where offsets of a transaction are: ended there as in a partition with records. */
+/** Applies transaction markers to the offsets topic. */
 export interface OffsetsOfTransactions {
   readonly topic: string;
-  /** Done when it resolves with 0. Never rejects. */
+  /** Resolves to NONE on success. Never rejects. */
   endTransaction(partition: number, end: TransactionEnd): Promise<ErrorCode>;
 }
 
 export interface MarkerCounters {
-  /** On disk. */
   markersWritten: number;
-  /** Refusals after which a marker is tried again. */
+  /** Failed attempts that are retried. */
   markersRefused: number;
-  /** Not written, and not tried again: the topic is gone. */
+  /** Markers skipped because the topic was deleted. */
   markersOfGoneTopics: number;
-  /** Not written, and not tried again: it is refused for good. */
+  /** Markers abandoned after a permanent error. */
   markersGivenUp: number;
 }
 
-/**
- * What becomes of a marker that is refused: `again` where that may change, `gone` where there is nothing to end, and
- * `give up` where it never will be taken.
- */
-type Fate = 'again' | 'gone' | 'give up';
+type Action = 'retry' | 'skip' | 'abandon';
 
-const FATE_BY_REFUSAL: Readonly<Record<Refused['refused'], Fate>> = {
-  // The log is closed, or its leader is being found; full, or sticky until it is opened again; or busy for a moment.
-  'not-leader': 'again',
-  'fenced-epoch': 'again',
-  'unknown-epoch': 'again',
-  'not-enough-replicas': 'again',
-  'not-enough-replicas-after-append': 'again',
-  timeout: 'again',
-  storage: 'again',
-  'disk-full': 'again',
-  'unknown-topic': 'gone',
-  // Somebody has ended it with a higher epoch, as an administrator may: what the log knows is newer than this decision.
-  'fenced-producer': 'give up',
-  'fenced-coordinator': 'give up',
-  // Nothing that is said of a marker: whatever it means, it would be said again.
-  duplicate: 'give up',
-  gap: 'give up',
-  'invalid-transaction': 'give up',
-  'too-large': 'give up',
+const ACTION_BY_REJECTION: Readonly<Record<Refused['refused'], Action>> = {
+  // Transient: a leader change, a timeout, a full disk, or a failed log that may be reopened.
+  'not-leader': 'retry',
+  'fenced-epoch': 'retry',
+  'unknown-epoch': 'retry',
+  'not-enough-replicas': 'retry',
+  'not-enough-replicas-after-append': 'retry',
+  timeout: 'retry',
+  storage: 'retry',
+  'disk-full': 'retry',
+  'unknown-topic': 'skip',
+  // The transaction was already ended with a higher epoch, for example by an administrator.
+  'fenced-producer': 'abandon',
+  'fenced-coordinator': 'abandon',
+  // Not expected for a marker, and a retry would fail in the same way.
+  duplicate: 'abandon',
+  gap: 'abandon',
+  'invalid-transaction': 'abandon',
+  'too-large': 'abandon',
 };
 
-/** Codes of the groups' offsets: their coordinator is somewhere else, or cannot write. */
-const FATE_BY_CODE = new Map<ErrorCode, Fate>([
-  [ERROR_CODES.INVALID_PRODUCER_EPOCH, 'give up'],
-  [ERROR_CODES.TRANSACTION_COORDINATOR_FENCED, 'give up'],
+/** Permanent errors from the offsets topic. All others are retried. */
+const ACTION_BY_CODE = new Map<ErrorCode, Action>([
+  [ERROR_CODES.INVALID_PRODUCER_EPOCH, 'abandon'],
+  [ERROR_CODES.TRANSACTION_COORDINATOR_FENCED, 'abandon'],
 ]);
 
 const BACKOFF_MIN_MS = 20;
@@ -79,7 +74,7 @@ export class MarkerWriter {
     this.#offsets = offsets;
   }
 
-  /** Markers of decided transactions that are not written. */
+  /** Markers not yet written. */
   get pending(): number {
     return this.#pending;
   }
@@ -89,7 +84,7 @@ export class MarkerWriter {
     for (const end of [...this.#backoffs]) end();
   }
 
-  /** True when of every marker it is decided what becomes of it; false when the writer was closed before. */
+  /** Resolves to true once every marker is written or dropped, or to false if the writer closes first. */
   async write(transaction: Transaction, coordinatorEpoch: number): Promise<boolean> {
     const { transactionalId, producerId, producerEpoch, partitions } = transaction;
     const end = { producerId, producerEpoch, outcome: outcomeOf(transaction), coordinatorEpoch };
@@ -97,38 +92,30 @@ export class MarkerWriter {
     for (const [topic, ofTopic] of partitions)
       for (const partition of ofTopic)
         written.push(
-          this.#writeUntil({ transactionalId, topic, partition }, () =>
-            this.#writeOne(topic, partition, end),
+          this.#writeWithRetry({ transactionalId, topic, partition }, () =>
+            this.#writeOnce(topic, partition, end),
           ),
         );
     return (await Promise.all(written)).every(Boolean);
   }
 
-  async #writeUntil(about: object, attempt: Attempt): Promise<boolean> {
+  async #writeWithRetry(logFields: object, attempt: Attempt): Promise<boolean> {
     this.#pending++;
     try {
-      return await this.again(about, attempt);
+      return await this.again(logFields, attempt);
     } finally {
       this.#pending--;
     }
   }
 
-  /** Once: undefined when it is on disk. Never rejects. */
-  async #writeOne(
-    topic: string,
-    partition: number,
-    end: TransactionEnd,
-  ): Promise<ErrorCode | Refused['refused'] | undefined> {
-    const refused = await this.#refusalOf(topic, partition, end);
+  /** Makes one attempt. Resolves to undefined once the marker is durable. Never rejects. */
+  async #writeOnce(topic: string, partition: number, end: TransactionEnd): ReturnType<Attempt> {
+    const refused = await this.#append(topic, partition, end);
     if (refused === undefined) this.counters.markersWritten++;
     return refused;
   }
 
-  async #refusalOf(
-    topic: string,
-    partition: number,
-    end: TransactionEnd,
-  ): Promise<ErrorCode | Refused['refused'] | undefined> {
+  async #append(topic: string, partition: number, end: TransactionEnd): ReturnType<Attempt> {
     if (topic === this.#offsets.topic) {
       const code = await this.#offsets.endTransaction(partition, end);
       return code === ERROR_CODES.NONE ? undefined : code;
@@ -138,37 +125,37 @@ export class MarkerWriter {
     return (await found.endTransaction(end)).refused;
   }
 
-  /** Until `attempt` succeeds, or can never; false when the writer was closed before. */
-  async again(about: object, attempt: Attempt): Promise<boolean> {
+  /** Retries with backoff until success or a permanent error. Returns false if the writer closes first. */
+  async again(logFields: object, attempt: Attempt): Promise<boolean> {
     let isReported = false;
     for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS)) {
       const refused = await attempt();
       if (refused === undefined) return true;
-      const fate = typeof refused === 'string' ? FATE_BY_REFUSAL[refused] : FATE_BY_CODE.get(refused);
-      if (fate === 'gone' || fate === 'give up') {
-        this.#forget(about, refused, fate);
+      const action = typeof refused === 'string' ? ACTION_BY_REJECTION[refused] : ACTION_BY_CODE.get(refused);
+      if (action === 'skip' || action === 'abandon') {
+        this.#drop(logFields, refused, action);
         return true;
       }
       if (this.#isClosed) return false;
       this.counters.markersRefused++;
-      // Once: it may go on for as long as a disk is full, or until somebody opens a damaged log again.
+      // Log only once: a full disk or a corrupt log can last a long time.
       if (backoffMs === BACKOFF_MAX_MS && !isReported) {
         isReported = true;
-        this.#hub.log.error('transaction-not-ended', { ...about, refused });
+        this.#hub.log.error('transaction-not-ended', { ...logFields, refused });
       }
       await this.#backoff(backoffMs);
       if (this.#isClosed) return false;
     }
   }
 
-  #forget(about: object, refused: ErrorCode | Refused['refused'], fate: 'gone' | 'give up'): void {
-    if (fate === 'gone') {
+  #drop(logFields: object, refused: ErrorCode | Refused['refused'], action: 'skip' | 'abandon'): void {
+    if (action === 'skip') {
       this.counters.markersOfGoneTopics++;
-      this.#hub.log.info('transaction-marker-without-topic', about);
+      this.#hub.log.info('transaction-marker-without-topic', logFields);
       return;
     }
     this.counters.markersGivenUp++;
-    this.#hub.log.warn('transaction-marker-given-up', { ...about, refused });
+    this.#hub.log.warn('transaction-marker-given-up', { ...logFields, refused });
   }
 
   #backoff(delayMs: number): Promise<void> {

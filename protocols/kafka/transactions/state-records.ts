@@ -1,8 +1,7 @@
-// What is written to `__transaction_state`, in Kafka's own formats, so that its tools read our topic: a key is an int16
-// version 0 and the transactional id, a value an int16 version 1 and its fields; null = the id is forgotten.
+// Records of `__transaction_state`, in Kafka's formats so that its tools can read them. A null value is a tombstone.
 //
-// Two tags are ours, which Kafka's readers pass over: 10000, the producer's epoch before (so that a producer that did not
-// hear of its new epoch can ask again after a restart), and 10001, the groups whose offsets are in the transaction.
+// Two tags are Polylog extensions, which Kafka's readers skip: 10000 is the previous producer epoch, which identifies a
+// retry after a restart, and 10001 lists the groups with offsets in the transaction.
 
 import type { StateRecord } from '../../port/index.ts';
 import { WireError } from '../wire/errors.ts';
@@ -44,10 +43,9 @@ const STATUS: Readonly<Record<TransactionState, number>> = {
   'complete-abort': 5,
 };
 
-// Its keys are the states themselves.
 const STATES = new Map(Object.entries(STATUS).map(([state, status]) => [status, state as TransactionState]));
 
-/** Undefined when a name in it is longer than a record's may be: what clients send may be that long. */
+/** Returns undefined if a client-supplied name is too long to encode. */
 export function encodeTransaction(
   transactionalId: string,
   transaction: Transaction | null,
@@ -62,9 +60,9 @@ export function encodeTransaction(
 }
 
 function encodeValue(transaction: Transaction): Buffer {
-  const { state, partitions, groups, updatedAtMs, startedAtMs, clientVersion, ...same } = transaction;
+  const { state, partitions, groups, updatedAtMs, startedAtMs, clientVersion, ...fields } = transaction;
   return encodeStored(VALUE_VERSION, TransactionValue, {
-    ...same,
+    ...fields,
     status: STATUS[state],
     partitions: [...partitions].map(([topic, ids]) => ({ topic, partitionIds: [...ids] })),
     lastUpdateTimestampMs: updatedAtMs,
@@ -74,14 +72,14 @@ function encodeValue(transaction: Transaction): Buffer {
   });
 }
 
-/** Undefined when it is no key of ours. */
+/** Returns undefined for an unknown or malformed key. */
 export function decodeKey(key: Buffer): string | undefined {
   return decodeStored(key, (reader, version) =>
     version === KEY_VERSION ? TransactionKey.read(reader, version).transactionalId : undefined,
   );
 }
 
-/** Undefined when it does not decode. */
+/** Returns undefined for a malformed value. */
 export function decodeValue(transactionalId: string, bytes: Buffer): Transaction | undefined {
   return decodeStored(bytes, (reader, version) => {
     const value = TransactionValue.read(reader, version);

@@ -1,35 +1,31 @@
-// Transactions as numbers, for whoever watches the hub: plain values of now, and counts since the start.
+// Transaction gauges, and counters since startup.
 
 import type { TransactionCoordinator } from './coordinator.ts';
 import { isPrepared } from './transaction.ts';
 
 export interface TransactionStatistics {
-  /** Transactional ids that are known now. */
   readonly ids: number;
-  /** Transactions that are open now: readers of committed records, and MQTT subscribers, wait for them. */
+  /** Open transactions, which hold back read_committed consumers and MQTT subscribers. */
   readonly open: number;
-  /** How long the oldest of those has been open; 0 = none is. */
+  /** Age of the oldest open transaction, or 0. */
   readonly oldestOpenMs: number;
-  /** Decided now, and not all of their markers written. */
+  /** Prepared transactions whose markers are being written. */
   readonly ending: number;
-  /** Markers of those that are not written. */
   readonly markersPending: number;
-  /** Offsets of transactions that have not ended. */
   readonly offsetsPending: number;
-  /** From here on counts since the start. Complete with their last marker. */
+  /** Counted when the last marker is written. */
   readonly committed: number;
-  /** For whatever reason; those that lasted too long are among them. */
+  /** Includes `timedOut`. */
   readonly aborted: number;
   readonly timedOut: number;
-  /** Ids that did nothing for so long that they were forgotten. */
   readonly idsExpired: number;
   readonly markersWritten: number;
-  /** Refusals after which a marker is tried again. */
+  /** Failed marker writes that are retried. */
   readonly markersRefused: number;
   readonly markersOfGoneTopics: number;
-  /** Refused for good. */
+  /** Markers abandoned after a permanent error. */
   readonly markersGivenUp: number;
-  /** Offsets that a transaction was not given, because it, or its group, had as many as it may. */
+  /** Offsets rejected by the per-transaction or per-group limit. */
   readonly offsetsRefused: number;
 }
 

@@ -1,4 +1,4 @@
-// Transactions as they are listed and described: for the admin API, DescribeTransactions and ListTransactions.
+// Transaction views and operations for the admin API, DescribeTransactions and ListTransactions.
 
 import type { TransactionDirectory, TransactionView } from '../../port/index.ts';
 import { OFFSETS_TOPIC } from '../coordinator-state.ts';
@@ -29,12 +29,15 @@ export function transactionDirectory(coordinator: TransactionCoordinator): Trans
     },
     abort: async (transactionalId) => {
       if (store.get(transactionalId)?.transaction === undefined)
-        return { error: 'unknown-transaction', message: `there is no transactional id ${transactionalId}` };
+        return { error: 'unknown-transaction', message: `transactional id ${transactionalId} not found` };
       const code = await coordinator.abort(transactionalId);
       if (code === ERROR_CODES.NONE) return undefined;
       return code === undefined
         ? { error: 'not-open', message: `transactional id ${transactionalId} has no open transaction` }
-        : { error: 'unavailable', message: `${transactionalId} is not complete now: ${errorName(code)}` };
+        : {
+            error: 'unavailable',
+            message: `abort of ${transactionalId} did not complete: ${errorName(code)}`,
+          };
     },
   };
 }
@@ -50,7 +53,7 @@ function viewOf(transaction: Transaction): TransactionView {
     timeoutMs,
     updatedAtMs,
     startedAtMs: isOpen ? transaction.startedAtMs : -1,
-    // Where the offsets of its groups are is nobody's concern: the groups are listed.
+    // List the groups instead of their offsets partitions.
     partitions: [...transaction.partitions]
       .filter(([topic]) => topic !== OFFSETS_TOPIC)
       .flatMap(([topic, partitions]) => [...partitions].map((partition) => ({ topic, partition }))),

@@ -1,5 +1,4 @@
-// The transactional ids of this node in memory, as the log tells them: every change comes in through `apply`, at start-up
-// and live alike. The coordinator decides and writes; it changes no transaction itself.
+// The in-memory state of this node's transactional ids. It changes only through `#apply`, both live and on replay.
 
 import type { Hub, StatePartitionState, StateTable } from '../../port/index.ts';
 import { availabilityOf, coordinatorCode } from '../coordinator-state.ts';
@@ -12,21 +11,21 @@ export const TRANSACTIONS_TOPIC = '__transaction_state';
 export interface TransactionEntry {
   readonly transactionalId: string;
   readonly statePartition: number;
-  /** Undefined = its first record is being written. */
+  /** Undefined until the first record is written. */
   transaction: Transaction | undefined;
-  /** A decision is being written: the next one waits for it. */
+  /** A state change is being written. */
   isChanging: boolean;
-  /** Called when the entry may have come to rest. */
+  /** Called when the entry may have become idle. */
   readonly waiters: Set<() => void>;
   madeBy: string | undefined;
-  /** The transaction as it was when its commit came before anything of it. */
+  /** The state in which a commit last arrived without an open transaction. */
   committedNothing: Transaction | undefined;
 }
 
 export interface TransactionStoreListener {
-  /** The entry is served from now on; what was decided and not completed is to be completed. */
+  /** The entry has been loaded. A prepared transaction must now be completed. */
   serving(entry: TransactionEntry): void;
-  /** It is no longer this node's, or forgotten. */
+  /** The id was removed or moved to another node. */
   dropped(entry: TransactionEntry): void;
 }
 
@@ -34,7 +33,7 @@ export class TransactionStore {
   readonly #hub: Hub;
   readonly #listener: TransactionStoreListener;
   readonly #entries = new Map<string, TransactionEntry>();
-  /** Those whose transaction is open: what timeouts are about. */
+  /** Open transactions, which are checked for timeouts. */
   readonly #ongoing = new Set<TransactionEntry>();
   #table: StateTable | undefined;
   #heldBytes = 0;
@@ -44,17 +43,17 @@ export class TransactionStore {
     this.#listener = listener;
   }
 
-  /** Resolves once the state topic is replayed; to be called once, before all else. */
+  /** Replays the state topic. Call it once, before any other method. */
   async load(): Promise<void> {
     this.#table = await this.#hub.stateTable({
       topic: TRANSACTIONS_TOPIC,
       apply: (partition, key, value) => this.#apply(partition, key, value),
-      onState: (partition, state) => this.#partitionIs(partition, state),
+      onState: (partition, state) => this.#onPartitionState(partition, state),
     });
     for (const entry of [...this.#entries.values()]) this.#listener.serving(entry);
   }
 
-  /** About the memory that all of them take. */
+  /** Estimated memory of all entries. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
@@ -75,7 +74,6 @@ export class TransactionStore {
     return this.#entries.get(transactionalId);
   }
 
-  /** 14 while the id's state is read, 16 when it is another node's, else 0. */
   availability(transactionalId: string): ErrorCode {
     return availabilityOf(this.#opened(), transactionalId);
   }
@@ -92,32 +90,31 @@ export class TransactionStore {
     this.#listener.dropped(entry);
   }
 
-  /** Raised by each start, so that a coordinator of the past cannot end what one of now has begun. */
+  /** Increases on every start, which fences markers from an earlier coordinator. */
   coordinatorEpochOf({ statePartition }: TransactionEntry): number {
     return this.#hub.topics.partition(TRANSACTIONS_TOPIC, statePartition)?.leaderEpoch ?? 0;
   }
 
-  /** On disk and applied when it resolves with 0; null = the id is forgotten. Never rejects. */
+  /** Resolves to NONE once the state is durable and applied. Null deletes the id. Never rejects. */
   async write(entry: TransactionEntry, next: Transaction | null): Promise<ErrorCode> {
     if (next !== null) assertLegal(entry.transaction, next);
     const { transactionalId, statePartition } = entry;
     const record = encodeTransaction(transactionalId, next);
     if (record === undefined) return ERROR_CODES.INVALID_REQUEST;
     entry.isChanging = true;
-    const refused = await this.#opened().write(statePartition, [record]);
+    const rejection = await this.#opened().write(statePartition, [record]);
     entry.isChanging = false;
     rest(entry);
-    if (refused === undefined) return ERROR_CODES.NONE;
+    if (rejection === undefined) return ERROR_CODES.NONE;
     this.#hub.log.warn('transaction-state-not-written', {
       transactionalId,
-      refused: refused.refused,
-      reason: refused.message,
+      refused: rejection.refused,
+      reason: rejection.message,
     });
-    return coordinatorCode(refused.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
+    return coordinatorCode(rejection.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
   }
 
   #opened(): StateTable {
-    // `load` comes first, and nothing is asked of a store before.
     if (this.#table === undefined) throw new Error('the transaction store is not open');
     return this.#table;
   }
@@ -158,12 +155,12 @@ export class TransactionStore {
     entry.transaction = transaction;
     if (transaction.state === 'ongoing') this.#ongoing.add(entry);
     else this.#ongoing.delete(entry);
-    // Nobody waits for it: whoever wrote it was told that it may not be there.
+    // A write reported as failed has been applied after all, so no caller will complete the transaction.
     const isServing = this.#table?.stateOf(partition) === 'serving';
     if (isServing && !entry.isChanging) this.#listener.serving(entry);
   }
 
-  #partitionIs(partition: number, state: StatePartitionState): void {
+  #onPartitionState(partition: number, state: StatePartitionState): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
       if (state === 'gone') this.forget(entry);
@@ -172,12 +169,11 @@ export class TransactionStore {
   }
 }
 
-/** Whether the next decision can be made now. */
+/** Whether the next transition can start. */
 export function isAtRest({ isChanging, transaction }: TransactionEntry): boolean {
   return !isChanging && (transaction === undefined || !isPrepared(transaction));
 }
 
-/** Tells whoever waits that the entry is at rest, or gone. */
 export function rest(entry: TransactionEntry): void {
   if (!isAtRest(entry)) return;
   const waiters = [...entry.waiters];
@@ -185,7 +181,7 @@ export function rest(entry: TransactionEntry): void {
   for (const wake of waiters) wake();
 }
 
-/** What a commit of nothing is told: to come again, once; as long as nothing happens to the transaction, no more. */
+/** The error for a commit with no open transaction: retriable the first time, fatal if the state is still the same. */
 export function nothingCode(entry: TransactionEntry): ErrorCode {
   if (entry.committedNothing === entry.transaction) return ERROR_CODES.INVALID_TXN_STATE;
   entry.committedNothing = entry.transaction;

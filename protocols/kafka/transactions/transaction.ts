@@ -1,6 +1,5 @@
-// One transactional id as a value: who its producer is, what its transaction holds, and where it stands. What happens to
-// it are functions of values (initialize.ts, end.ts, and `added` here): they take the time and ids as arguments and return
-// the value that comes next, which counts once it is on disk.
+// The immutable state of a transactional id. Transitions (here, in initialize.ts and in end.ts) are pure functions that
+// return the next state, which takes effect once it is durable.
 
 import assert from 'node:assert/strict';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -13,10 +12,7 @@ export type TransactionState =
   | 'complete-commit'
   | 'complete-abort';
 
-/**
- * The states that each state may be entered from; `undefined` = the id was not known. That a transaction aborts which
- * holds nothing is of KIP-890: a client of its kind does not know whether anything of it has come.
- */
+/** Valid previous states; undefined is a new id. KIP-890 clients may abort without an open transaction. */
 export const PREDECESSORS: Readonly<Record<TransactionState, readonly (TransactionState | undefined)[]>> = {
   empty: [undefined, 'empty', 'complete-commit', 'complete-abort'],
   ongoing: ['empty', 'ongoing', 'complete-commit', 'complete-abort'],
@@ -28,10 +24,10 @@ export const PREDECESSORS: Readonly<Record<TransactionState, readonly (Transacti
 
 export const NO_PRODUCER_ID = -1;
 export const NO_EPOCH = -1;
-/** The last epoch that a client is told: the one above ends its last transaction. */
+/** The highest epoch given to a client. The next one is reserved for ending its last transaction. */
 export const LAST_CLIENT_EPOCH = 32_766;
 
-/** 2 = its client is one of KIP-890: partitions are added by Produce, and the epoch is raised at each end. */
+/** 2 means transactions v2 (KIP-890): Produce adds partitions, and every EndTxn bumps the epoch. */
 export type ClientVersion = 0 | 1 | 2;
 
 export interface Transaction {
@@ -39,17 +35,17 @@ export interface Transaction {
   readonly state: TransactionState;
   readonly producerId: number;
   readonly producerEpoch: number;
-  /** The epoch before, if the producer that was told the present one had it (KIP-360): it may ask again. */
+  /** The same producer's previous epoch, used to recognize retries (KIP-360). */
   readonly lastProducerEpoch: number;
-  /** The producer's id before its epochs ran out. */
+  /** The producer id before the epoch was exhausted. */
   readonly previousProducerId: number;
-  /** What it will be once this transaction is complete: its epochs have run out. */
+  /** The producer id to use after this transaction, if the epoch is exhausted. */
   readonly nextProducerId: number;
   readonly timeoutMs: number;
-  /** topic → partitions; those of the groups' offsets among them. */
+  /** Partitions by topic, including the offsets topic. */
   readonly partitions: ReadonlyMap<string, ReadonlySet<number>>;
   readonly groups: ReadonlySet<string>;
-  /** When the present or the last transaction began; −1 = there was none since the producer began. */
+  /** Start of the current or last transaction; -1 if there was none since InitProducerId. */
   readonly startedAtMs: number;
   readonly updatedAtMs: number;
   readonly clientVersion: ClientVersion;
@@ -76,17 +72,18 @@ export function assertLegal(before: Transaction | undefined, after: Transaction)
   assert(isLegal, `transaction ${after.transactionalId}: ${before?.state ?? 'unknown'} → ${after.state}`);
 }
 
-/** Whether a producer is the one of now: in Kafka's order. An epoch beyond the last is told to nobody. */
+/** Checks the producer id and then the epoch, as Kafka does. */
 export function claimFault(
   current: Transaction,
   { producerId, producerEpoch }: { readonly producerId: number; readonly producerEpoch: number },
 ): ErrorCode {
   if (current.producerId !== producerId) return ERROR_CODES.INVALID_PRODUCER_ID_MAPPING;
-  const isTold = producerEpoch <= LAST_CLIENT_EPOCH;
-  return isTold && current.producerEpoch === producerEpoch ? ERROR_CODES.NONE : ERROR_CODES.PRODUCER_FENCED;
+  const isClientEpoch = producerEpoch <= LAST_CLIENT_EPOCH;
+  return isClientEpoch && current.producerEpoch === producerEpoch
+    ? ERROR_CODES.NONE
+    : ERROR_CODES.PRODUCER_FENCED;
 }
 
-/** Decided, and its markers are not all written. */
 export function isPrepared({ state }: Transaction): boolean {
   return state === 'prepare-commit' || state === 'prepare-abort';
 }
@@ -101,14 +98,14 @@ export function holds({ partitions }: Transaction, { topic, partition }: TopicPa
 
 export function partitionCount({ partitions }: Transaction): number {
   let count = 0;
-  for (const ofTopic of partitions.values()) count += ofTopic.size;
+  for (const indexes of partitions.values()) count += indexes.size;
   return count;
 }
 
-/** With these partitions, and offsets of these groups, in it; the first make it begin. */
+/** Adds partitions and groups, starting a transaction if none is open. */
 export function added(
   before: Transaction,
-  places: readonly TopicPartition[],
+  additions: readonly TopicPartition[],
   groups: readonly string[],
   clientVersion: ClientVersion,
   nowMs: number,
@@ -117,12 +114,12 @@ export function added(
   const partitions = new Map<string, ReadonlySet<number>>(isOpen ? before.partitions : NO_PARTITIONS);
   // Each set is copied once: a request may name all partitions of a topic.
   const copies = new Map<string, Set<number>>();
-  for (const { topic, partition } of places) {
-    const ofTopic = copies.get(topic) ?? new Set(partitions.get(topic));
-    ofTopic.add(partition);
-    copies.set(topic, ofTopic);
+  for (const { topic, partition } of additions) {
+    const indexes = copies.get(topic) ?? new Set(partitions.get(topic));
+    indexes.add(partition);
+    copies.set(topic, indexes);
   }
-  for (const [topic, ofTopic] of copies) partitions.set(topic, ofTopic);
+  for (const [topic, indexes] of copies) partitions.set(topic, indexes);
   return {
     ...before,
     state: 'ongoing',
@@ -134,15 +131,15 @@ export function added(
   };
 }
 
-/** What an id takes in memory, roughly. */
+/** Estimated fixed memory per transactional id. */
 const TRANSACTION_BYTES = 1_024;
 const TOPIC_BYTES = 200;
 const PARTITION_BYTES = 50;
 
 export function bytesOf({ transactionalId, partitions, groups }: Transaction): number {
   let bytes = TRANSACTION_BYTES + 4 * transactionalId.length;
-  for (const [topic, ofTopic] of partitions)
-    bytes += TOPIC_BYTES + 2 * topic.length + PARTITION_BYTES * ofTopic.size;
+  for (const [topic, indexes] of partitions)
+    bytes += TOPIC_BYTES + 2 * topic.length + PARTITION_BYTES * indexes.size;
   for (const group of groups) bytes += PARTITION_BYTES + 2 * group.length;
   return bytes;
 }

@@ -1,30 +1,29 @@
-// What those who write ask the coordinator of a transaction, so that nothing is written that no marker will end: records
-// and offsets of a transaction go only where the coordinator knows of them (KIP-890). The coordinator may be on another
-// node: answers come later. Whoever asked acts on the answer at once, in the turn of the event loop in which it came: a
-// marker takes the coordinator a write to disk first, so none comes between.
+// Transaction verification (KIP-890). Records and offsets are written only to partitions that the coordinator has in
+// the transaction, which prevents hanging transactions. The interface is asynchronous to allow a remote coordinator.
+// Callers must act on a result in the same event-loop iteration: a marker requires a disk write first, so none can come
+// in between.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { ClientVersion, ProducerClaim, TopicPartition } from './transaction.ts';
 
 export interface TransactionVerification {
-  /** The partitions, and offsets of the groups, are in the transaction when it resolves with 0: all or none. */
+  /** Adds the partitions and groups atomically. */
   add(
-    claim: ProducerClaim,
+    producer: ProducerClaim,
     partitions: readonly TopicPartition[],
     clientVersion: ClientVersion,
     groups?: readonly string[],
   ): Promise<ErrorCode>;
-  /** Whether they are in the transaction already; one code for each. */
-  verify(claim: ProducerClaim, partitions: readonly TopicPartition[]): Promise<readonly ErrorCode[]>;
-  /** Of the coordinator that has just answered: those of the past end nothing of what is written now. −1 = it has gone. */
+  /** Checks that each partition is in the transaction. */
+  verify(producer: ProducerClaim, partitions: readonly TopicPartition[]): Promise<readonly ErrorCode[]>;
+  /** The epoch that fences markers from earlier coordinators, or -1 if the id is unknown. */
   coordinatorEpochOf(transactionalId: string): number;
 }
 
-/** What the versions of an API that writes into transactions can do. */
 export interface WriterVersions {
-  /** From here on writing adds what is written to, and the client knows every code. */
+  /** First version that adds its partitions to the transaction implicitly. */
   readonly adds: number;
-  /** From here on the client knows TRANSACTION_ABORTABLE. */
+  /** First version that supports TRANSACTION_ABORTABLE. */
   readonly knowsAbortable: number;
 }
 
@@ -32,22 +31,22 @@ export const PRODUCE_VERSIONS: WriterVersions = { adds: 12, knowsAbortable: 11 }
 export const OFFSET_COMMIT_VERSIONS: WriterVersions = { adds: 5, knowsAbortable: 4 };
 
 /**
- * The coordinator's code as one who writes is told it: a producer that is fenced has an epoch that is not valid (47), and
- * what can be tried again is `retriable`, which does not send a client that does not know better after its coordinator.
+ * Translates a coordinator error for a Produce or TxnOffsetCommit response. Transient errors become `retriable`, a code
+ * that the client retries without looking up its transaction coordinator.
  */
 export function writerCode(
   code: ErrorCode,
   version: number,
-  { adds, knowsAbortable }: WriterVersions,
+  { adds: implicitAddSince, knowsAbortable: abortableSince }: WriterVersions,
   retriable: ErrorCode,
 ): ErrorCode {
   switch (code) {
     case ERROR_CODES.PRODUCER_FENCED:
       return ERROR_CODES.INVALID_PRODUCER_EPOCH;
     case ERROR_CODES.TRANSACTION_ABORTABLE:
-      return version >= knowsAbortable ? code : ERROR_CODES.INVALID_TXN_STATE;
+      return version >= abortableSince ? code : ERROR_CODES.INVALID_TXN_STATE;
     case ERROR_CODES.CONCURRENT_TRANSACTIONS:
-      return version >= adds ? code : retriable;
+      return version >= implicitAddSince ? code : retriable;
     case ERROR_CODES.NOT_COORDINATOR:
     case ERROR_CODES.COORDINATOR_NOT_AVAILABLE:
     case ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS:

@@ -1,11 +1,10 @@
-// What the codec can find wrong. One class, so that a connection has one thing to catch.
+// Errors from encoding and decoding the wire protocol.
 
 export type WireErrorCode =
-  /** The bytes are not what the schema says: a length beyond the end, a null that may not be, a bad varint. */
+  /** The bytes violate the schema, for example with an invalid length, null or varint. */
   | 'malformed'
-  /** Well formed so far, but decoding it would take more memory than a request of its size may. */
+  /** Decoding would exceed the request's memory budget. */
   | 'too-large'
-  /** The message has no such version. */
   | 'unsupported-version'
   /** The value cannot be written: out of the type's range, or set in a field that the version lacks. */
   | 'unrepresentable';

@@ -3,7 +3,7 @@
 //
 // Options: `versions` that carry the field (default: all), versions in which it is `nullable`, its `default`
 // (else false, 0, '', [], as in Kafka), the `tag` of a tagged field (KIP-482), and `ignorable`: a value other
-// than the default is dropped, not refused, in a version that lacks the field.
+// than the default is dropped, not rejected, in a version that lacks the field.
 
 import { malformed, unrepresentable } from './errors.ts';
 import { lazyArray } from './lazy-array.ts';
@@ -23,7 +23,7 @@ import { structCodec } from './struct.ts';
 import type { WireWriter } from './writer.ts';
 
 type Nullable<Options, Value> = Options extends { readonly nullable: Versions } ? Value | null : Value;
-/** A field may be left out when it has a default of its own or is not in every version. */
+/** A field is optional if it has an explicit default or is absent from some versions. */
 type IsOptional<Options> = Options extends { readonly default: unknown }
   ? true
   : Options extends { readonly versions: Versions }
@@ -106,7 +106,7 @@ export function uuid<const O extends FieldOptions<string>>(options?: O): Scalar<
   return scalar(options, ZERO_UUID, UUID);
 }
 
-/** The compact form could hold more; Kafka's brokers take no more in either. */
+/** Kafka applies the int16 limit to compact strings too. */
 const STRING_BYTES_MAX = 0x7fff;
 
 export function string<const O extends FieldOptions<string>>(options?: O): Scalar<O, string> {
@@ -115,7 +115,7 @@ export function string<const O extends FieldOptions<string>>(options?: O): Scala
     return {
       read(reader) {
         const length = flexible ? reader.unsignedVarint() - 1 : reader.int16();
-        if (length > STRING_BYTES_MAX) throw malformed(`a string of ${length} bytes`);
+        if (length > STRING_BYTES_MAX) throw malformed(`string of ${length} bytes is too long`);
         if (length >= 0) return reader.text(length);
         return readNull(nullable, length);
       },
@@ -161,11 +161,11 @@ function bytesField<V, I, O extends boolean>(
       },
       write(writer, value) {
         if (value === null) return writeNull(writer, nullable, flexible, 4);
-        const isInPieces = value instanceof RecordPieces;
-        if (!(isInPieces || value instanceof Uint8Array)) throw unrepresentable(`${value} is not bytes`);
+        const isChunked = value instanceof RecordPieces;
+        if (!(isChunked || value instanceof Uint8Array)) throw unrepresentable(`${value} is not bytes`);
         if (flexible) writer.unsignedVarint(value.length + 1);
         else writer.int32(value.length);
-        if (isInPieces) writePieces(writer, value);
+        if (isChunked) writePieces(writer, value);
         else writer.raw(value);
       },
       byteLengthMin: flexible ? 1 : 4,
@@ -174,9 +174,9 @@ function bytesField<V, I, O extends boolean>(
   });
 }
 
-function writePieces(writer: WireWriter, { lasting, passing }: RecordPieces): void {
-  for (const piece of lasting) writer.lend(piece);
-  writer.raw(passing);
+function writePieces(writer: WireWriter, { lasting: shared, passing: tail }: RecordPieces): void {
+  for (const piece of shared) writer.lend(piece);
+  writer.raw(tail);
 }
 
 type Element = Field<unknown, unknown> | Fields;
@@ -202,7 +202,7 @@ export function array<const E extends Element, const O extends FieldOptions<read
         const count = flexible ? reader.unsignedVarint() - 1 : reader.int32();
         if (count < 0) return readNull(nullable, count);
         if (count * byteLengthMin > reader.remaining) {
-          throw malformed(`an array of ${count} elements, ${reader.remaining} bytes remain`);
+          throw malformed(`array of ${count} elements exceeds the remaining ${reader.remaining} bytes`);
         }
         reader.charge(count * memory);
         return reader.elements(count, memory, element.read) ?? lazyArray(reader, count, element.read);
@@ -230,7 +230,7 @@ export function struct<const F extends Fields, const O extends FieldOptions<neve
     options?.default === null
       ? null
       : Object.freeze(Object.fromEntries(names.map((name) => [name, fields[name]!.defaultValue])));
-  const made: Field<Nullable<O, StructValue<F>>, Nullable<O, StructInput<F>>, IsOptional<O>> = field(
+  const base: Field<Nullable<O, StructValue<F>>, Nullable<O, StructInput<F>>, IsOptional<O>> = field(
     options,
     defaultValue,
     (version, flexible) => {
@@ -243,7 +243,7 @@ export function struct<const F extends Fields, const O extends FieldOptions<neve
           return present >= 0 ? inner.read(reader) : readNull(nullable, present);
         },
         write(writer, value) {
-          if (value === null && !nullable) throw unrepresentable('null where the version has none');
+          if (value === null && !nullable) throw unrepresentable('field is not nullable in this version');
           writer.int8(value === null ? -1 : 1);
           if (value !== null) inner.write(writer, value);
         },
@@ -253,13 +253,13 @@ export function struct<const F extends Fields, const O extends FieldOptions<neve
     },
   );
   return {
-    ...made,
+    ...base,
     isDefault(value) {
       if (defaultValue === null || value === null) return defaultValue === value;
       if (typeof value !== 'object') return false;
-      // An object that the schema describes; absent fields count as default.
-      const given = value as Readonly<Record<string, unknown>>;
-      return names.every((name) => given[name] === undefined || fields[name]!.isDefault(given[name]));
+      // Absent fields count as default.
+      const values = value as Readonly<Record<string, unknown>>;
+      return names.every((name) => values[name] === undefined || fields[name]!.isDefault(values[name]));
     },
   };
 }
@@ -273,13 +273,13 @@ function isNullable(options: FieldOptions<unknown> | undefined, version: number)
 }
 
 function readNull(nullable: boolean, length: number): null {
-  if (length !== -1) throw malformed(`a length of ${length}`);
-  if (!nullable) throw malformed('null where it may not be');
+  if (length !== -1) throw malformed(`invalid length ${length}`);
+  if (!nullable) throw malformed('non-nullable field is null');
   return null;
 }
 
 function writeNull(writer: WireWriter, nullable: boolean, flexible: boolean, lengthBytes: 2 | 4): void {
-  if (!nullable) throw unrepresentable('null where the version has none');
+  if (!nullable) throw unrepresentable('field is not nullable in this version');
   if (flexible) writer.unsignedVarint(0);
   else if (lengthBytes === 2) writer.int16(-1);
   else writer.int32(-1);
@@ -290,7 +290,7 @@ function scalar<V, O extends boolean, Value>(
   implicitDefault: Value,
   codec: ScalarCodec<Value>,
 ): Field<V, V, O> {
-  // The writer checks the type of what it gets (a number out of range is refused, so is `undefined`).
+  // The writer validates values at runtime.
   return field(options, implicitDefault, () => codec as Codec);
 }
 

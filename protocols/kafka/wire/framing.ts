@@ -1,60 +1,59 @@
-// Kafka's framing: every request is an int32 length, big-endian, and that many bytes. Pure: bytes go in as they
-// come from the socket, whole frames are taken out one at a time, so that whoever takes them sets the pace.
+// Splits a byte stream into frames with a big-endian int32 length prefix. The caller pulls frames one at a time, which
+// provides backpressure.
 //
-// A frame that lies whole in one chunk is a view of that chunk. One that spans chunks is gathered in a buffer that
-// grows with the bytes received, never ahead of them by more than a factor: a length alone costs its sender's
-// peer nothing.
+// A frame within one chunk is returned as a view. Other frames are reassembled in a buffer that grows with the bytes
+// received, so a large length prefix alone cannot cause a large allocation.
 
 export type FramingFault = 'negative-length' | 'too-large';
 
 const LENGTH_BYTES = 4;
 
-/** First capacity of a gathering buffer, if the frame is not smaller. */
+/** Initial capacity of the reassembly buffer. */
 const GATHER_BYTES_INITIAL = 64 * 1024;
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 
 export class FrameReader {
   readonly #frameBytesMax: number;
-  /** What came last and is not taken yet starts at #position. */
-  #chunk: Buffer = NOTHING;
+  /** Unread input starts at #position. */
+  #chunk: Buffer = EMPTY;
   #position = 0;
-  /** The length field, when it is cut in pieces. */
+  /** Holds a length prefix that spans chunks. */
   readonly #lengthBytes = Buffer.alloc(LENGTH_BYTES);
   #lengthFilled = 0;
-  /** The frame being gathered; #frameLength −1 = none. */
-  #gathered: Buffer = NOTHING;
+  /** The frame being reassembled. */
+  #gathered: Buffer = EMPTY;
   #gatheredBytes = 0;
   #frameLength = -1;
   #fault: FramingFault | undefined;
 
-  /** @param frameBytesMax longest frame accepted, its length field not counted. */
+  /** @param frameBytesMax maximum frame size, excluding the length prefix */
   constructor(frameBytesMax: number) {
     this.#frameBytesMax = frameBytesMax;
   }
 
-  /** Set once a length was refused; no further frame comes out. */
+  /** Set after an invalid length. No more frames are returned. */
   get fault(): FramingFault | undefined {
     return this.#fault;
   }
 
-  /** Length of the frame that is incomplete, −1 when none is begun. For the log. */
+  /** Declared length of the incomplete frame, or -1. */
   get pendingLength(): number {
     return this.#frameLength;
   }
 
-  /** Bytes held that belong to no frame taken yet. */
+  /** Bytes received but not yet returned in a frame. */
   get heldBytes(): number {
     return this.#chunk.length - this.#position + this.#gatheredBytes + this.#lengthFilled;
   }
 
-  /** Memory that these take. */
+  /** Memory allocated for `heldBytes`. */
   get capacityBytes(): number {
     return this.#chunk.length - this.#position + this.#gathered.length;
   }
 
   push(chunk: Buffer): void {
-    // Whoever takes frames pauses the socket before it stops taking, so that two chunks meet here only rarely.
+    // Concatenation is rare, because a blocked connection pauses its socket.
     this.#chunk =
       this.#position < this.#chunk.length
         ? Buffer.concat([this.#chunk.subarray(this.#position), chunk])
@@ -62,7 +61,7 @@ export class FrameReader {
     this.#position = 0;
   }
 
-  /** The next whole frame without its length field; undefined = more bytes are needed, or {@link fault} is set. */
+  /** The next frame without its length prefix, or undefined if it is incomplete or {@link error} is set. */
   next(): Buffer | undefined {
     if (this.#fault !== undefined) return undefined;
     if (this.#frameLength < 0 && !this.#readLength()) return undefined;
@@ -108,12 +107,12 @@ export class FrameReader {
     this.#position += bytes;
     this.#gatheredBytes = needed;
     if (needed < this.#frameLength) {
-      this.#chunk = NOTHING;
+      this.#chunk = EMPTY;
       this.#position = 0;
       return undefined;
     }
     const frame = this.#gathered.subarray(0, needed);
-    this.#gathered = NOTHING;
+    this.#gathered = EMPTY;
     this.#gatheredBytes = 0;
     this.#frameLength = -1;
     return frame;

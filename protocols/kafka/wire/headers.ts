@@ -23,7 +23,7 @@ export function readRequestHeader(reader: WireReader): RequestHeader {
   const apiVersion = reader.int16();
   const correlationId = reader.int32();
   const clientIdLength = reader.int16();
-  if (clientIdLength < -1) throw malformed(`a client id of ${clientIdLength} bytes`);
+  if (clientIdLength < -1) throw malformed(`invalid client id length ${clientIdLength}`);
   return {
     apiKey,
     apiVersion,
@@ -41,7 +41,7 @@ export function finishRequestHeader<F extends Fields>(
   if (request.hasFlexibleHeader(version)) reader.skipTaggedFields();
 }
 
-/** Writes one whole response frame. If it throws (WireError), the writer is as it was before. */
+/** Writes a response frame. A WireError leaves the writer unchanged. */
 export function writeResponseFrame<F extends Fields>(
   writer: WireWriter,
   correlationId: number,
@@ -61,7 +61,7 @@ export function writeResponseFrame<F extends Fields>(
   }
 }
 
-/** Writes one whole request frame: what a client sends. If it throws (WireError), the writer is as it was before. */
+/** Writes a request frame. A WireError leaves the writer unchanged. */
 export function writeRequestFrame<F extends Fields>(
   writer: WireWriter,
   header: RequestHeader,

@@ -1,13 +1,12 @@
-// An array of a request that would take much memory decoded: it has been read once, so that whatever is wrong with it has
-// been said, and its elements are made anew each time that they are looked at. For whoever goes through it from
-// the front, as handlers do, that costs one more decoding.
+// A request array that is too large to keep decoded. It is validated once, and elements are decoded again on each
+// access. Sequential iteration costs one extra decoding pass.
 
 import type { WireReader } from './reader.ts';
 
-/** One position is kept for so many elements. */
+/** The byte position of every STRIDE-th element is indexed. */
 const STRIDE = 64;
 
-/** Reads `count` elements and returns what looks like an array of them. @param read of one element; throws WireError. */
+/** Validates `count` elements with `read`, and returns an array proxy over them. */
 export function lazyArray(
   reader: WireReader,
   count: number,
@@ -29,7 +28,7 @@ export function lazyArray(
   });
 }
 
-/** −1 when it names no element. */
+/** Returns -1 if `key` is not a valid index. */
 function indexOf(key: string | symbol, count: number): number {
   if (typeof key === 'symbol') return -1;
   const index = Number(key);
@@ -41,12 +40,12 @@ class LazyElements {
   readonly #positions: Int32Array;
   readonly #end: number;
   readonly #read: (reader: WireReader) => unknown;
-  /** Where the element after the last one that was read begins. */
+  /** Cursor for sequential access. */
   #nextIndex = 0;
   #nextPosition: number;
 
   constructor(reader: WireReader, positions: Int32Array, end: number, read: (reader: WireReader) => unknown) {
-    // Its own, for the other goes on to the next frame.
+    // The original reader may be reset to another frame.
     this.#reader = reader.again(positions[0] ?? end, end);
     this.#positions = positions;
     this.#end = end;

@@ -8,7 +8,7 @@ import { structCodec } from './struct.ts';
 import type { WireWriter } from './writer.ts';
 
 export interface MessageOptions {
-  /** First and last version that the schema describes (what is advertised is the handlers' business). */
+  /** The versions that the schema describes. A handler may advertise fewer. */
   readonly versions: readonly [number, number];
   /** First flexible version (KIP-482): compact lengths, tagged fields, and a flexible header; absent = none. */
   readonly flexible?: number;
@@ -25,7 +25,7 @@ export interface Message<F extends Fields> {
   hasFlexibleHeader(version: number): boolean;
   /** Fields that the version lacks hold their default. Bytes are views of the reader's buffer. Throws WireError. */
   read(reader: WireReader, version: number): StructValue<F>;
-  /** Fields that have a default may be left out. Throws WireError, and may leave part of the message written. */
+  /** Fields with a default are optional. A WireError may leave the message partly written. */
   write(writer: WireWriter, version: number, value: StructInput<F>): void;
 }
 
@@ -45,7 +45,7 @@ export function message<const F extends Fields>(
     const known = compiled[version];
     if (known !== undefined) return known;
     if (!Number.isInteger(version) || version < versionMin || version > versionMax) {
-      throw new WireError('unsupported-version', `${name} has no version ${version}`);
+      throw new WireError('unsupported-version', `${name} does not support version ${version}`);
     }
     const made = structCodec(fields, version, version >= flexibleFrom);
     compiled[version] = made;
@@ -58,7 +58,6 @@ export function message<const F extends Fields>(
     versionMax,
     isFlexible: (version) => version >= flexibleFrom,
     hasFlexibleHeader: (version) => version >= flexibleFrom && options.plainHeader !== true,
-    // The compiled codec builds exactly what the schema's types say; only the schema knows both.
     read: (reader, version) => codec(version).read(reader) as StructValue<F>,
     write: (writer, version, value) => codec(version).write(writer, value),
   };

@@ -1,43 +1,41 @@
-// Reads Kafka's primitive types from one frame. Every length is checked against what remains before anything
-// is sliced or allocated, and everything allocated is counted against two budgets: beyond one, arrays are decoded
-// element by element as they are looked at (lazy-array.ts); beyond the other, the request is refused. So what a
-// request decodes to takes four times its own size at most, or 64 KiB. All faults are WireError.
+// Reads Kafka's primitive types from a frame, and throws WireError on invalid input. Lengths are checked before any
+// allocation. Two budgets bound memory: above the eager budget arrays are decoded lazily, and above the total budget
+// the request is rejected. A decoded request takes at most four times its size, or 64 KiB.
 //
-// int64 becomes a JS number: exact to ±2^53, and Long.MAX_VALUE (read as 2^63) and Long.MIN_VALUE survive a
-// round trip; what lies between loses its low bits, which no offset, time or producer id ever uses.
+// An int64 becomes a number, exact to ±2^53. Long.MAX_VALUE (read as 2^63) and Long.MIN_VALUE survive a round trip.
+// Other values lose precision, but offsets, timestamps and producer ids never get that large.
 
 import { malformed, WireError } from './errors.ts';
 
 const MEBIBYTE = 1024 * 1024;
-/** Objects that are made at once may take this many times the bytes that they came in (texts take up to twice theirs) … */
+/** Eager budget per frame byte. Strings can take another two bytes per byte. */
 const EAGER_PER_BYTE = 2;
-/** … but so much always. */
 const EAGER_MIN = 64 * 1024;
-/** All that there is to decode may take this many times the bytes … */
+/** Total budget per frame byte. */
 const BUDGET_PER_BYTE = 8;
-/** … but this much is always granted (a request of 10 KB may well decode to 200 KB) … */
+/** A valid 10 KB request can decode to 200 KB. */
 const BUDGET_MIN = MEBIBYTE;
-/** … and no request needs more than this: record data is sliced, not decoded, and is not counted. */
+/** Record data is sliced instead of decoded, and is not counted. */
 const BUDGET_MAX = 64 * MEBIBYTE;
 
 const TWO_TO_32 = 4_294_967_296;
 
 /**
- * Texts that came before, each in the place of its length and last bytes: topics and client ids come again with every
- * request, and comparing one costs a third of decoding it. ASCII alone, so that a character is a byte.
+ * A direct-mapped cache of short ASCII strings. Topic names and client ids repeat in every request, and comparing one
+ * costs a third of decoding it.
  */
-const KNOWN_TEXTS: string[] = new Array<string>(256).fill('');
-const KNOWN_BYTES_MAX = 40;
+const STRING_CACHE: string[] = new Array<string>(256).fill('');
+const CACHED_BYTES_MAX = 40;
 
 export const ZERO_UUID = '00000000-0000-0000-0000-000000000000';
 
-/** Where the digits of a uuid are in its text, two by two. */
-const UUID_PLACES = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34] as const;
+/** Position of each byte's hex digits in a UUID string. */
+const UUID_POSITIONS = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34] as const;
 const HEX_DIGITS = Buffer.from('0123456789abcdef');
 const uuidText = Buffer.from(ZERO_UUID);
 
-/** Thrown to the outermost array that is being read at once; nobody else sees it. */
-const TOO_MUCH_AT_ONCE = new Error('too much at once');
+/** Unwinds to the outermost `elements` call, and never escapes it. */
+const EAGER_BUDGET_EXCEEDED = new Error('eager budget exceeded');
 
 export class WireReader {
   #bytes: Buffer;
@@ -45,7 +43,7 @@ export class WireReader {
   #end: number;
   #budget = 0;
   #eager = 0;
-  #isAtOnce = false;
+  #inEagerArray = false;
 
   constructor(bytes: Buffer, start = 0, end = bytes.length) {
     this.#bytes = bytes;
@@ -54,17 +52,16 @@ export class WireReader {
     this.reset(bytes, start, end);
   }
 
-  /** Starts over on another frame. */
   reset(bytes: Buffer, start = 0, end = bytes.length): void {
     this.#bytes = bytes;
     this.#position = start;
     this.#end = end;
     this.#budget = Math.min(BUDGET_MAX, Math.max(BUDGET_MIN, (end - start) * BUDGET_PER_BYTE));
-    this.#isAtOnce = false;
+    this.#inEagerArray = false;
     this.#eager = Math.max(EAGER_MIN, (end - start) * EAGER_PER_BYTE);
   }
 
-  /** Another reader of the same frame, of what this one has found sound: nothing of it is refused. */
+  /** Creates a reader over an already validated part of the frame, without a total budget. */
   again(start: number, end: number): WireReader {
     const reader = new WireReader(this.#bytes, start, end);
     reader.#budget = Number.POSITIVE_INFINITY;
@@ -79,15 +76,15 @@ export class WireReader {
     return this.#end - this.#position;
   }
 
-  /** Takes `bytes` of memory from what this frame may use. */
+  /** Charges `bytes` to the total budget. */
   charge(bytes: number): void {
     this.#budget -= bytes;
-    if (this.#budget < 0) throw new WireError('too-large', 'the request decodes to too much memory');
+    if (this.#budget < 0) throw new WireError('too-large', 'the decoded request exceeds the memory limit');
   }
 
   /**
-   * An array of `count` elements of about `elementBytes` of memory each, made at once. Undefined when that would be too
-   * much: then nothing was read. An array within another is a part of that one.
+   * Decodes an array eagerly. Returns undefined, with nothing consumed, if it and its nested arrays exceed the eager
+   * budget.
    */
   elements<Value>(
     count: number,
@@ -95,37 +92,37 @@ export class WireReader {
     read: (reader: WireReader) => Value,
   ): Value[] | undefined {
     const bytes = count * elementBytes;
-    if (this.#isAtOnce) {
-      if (bytes > this.#eager) throw TOO_MUCH_AT_ONCE;
+    if (this.#inEagerArray) {
+      if (bytes > this.#eager) throw EAGER_BUDGET_EXCEEDED;
       this.#eager -= bytes;
       return this.#elements(count, read);
     }
     if (bytes > this.#eager) return undefined;
     const [position, budget, eager, end] = [this.#position, this.#budget, this.#eager, this.#end];
     this.#eager -= bytes;
-    this.#isAtOnce = true;
+    this.#inEagerArray = true;
     try {
       return this.#elements(count, read);
     } catch (error) {
-      if (error !== TOO_MUCH_AT_ONCE) throw error;
+      if (error !== EAGER_BUDGET_EXCEEDED) throw error;
       this.#position = position;
       this.#budget = budget;
       this.#eager = eager;
       this.#end = end;
       return undefined;
     } finally {
-      this.#isAtOnce = false;
+      this.#inEagerArray = false;
     }
   }
 
   #elements<Value>(count: number, read: (reader: WireReader) => Value): Value[] {
-    // As long as it will be: one that grows takes room for what never comes.
+    // Preallocate, because a growing array over-allocates.
     const values = new Array<Value>(count);
     for (let index = 0; index < count; index++) values[index] = read(this);
     return values;
   }
 
-  /** Runs `read` and forgets what it made. */
+  /** Runs `read`, discards the result and refunds the eager budget. */
   once(read: (reader: WireReader) => unknown): void {
     const eager = this.#eager;
     read(this);
@@ -164,7 +161,7 @@ export class WireReader {
     let at = this.#position;
     let value = 0;
     for (let shift = 0; shift < 35; shift += 7) {
-      if (at >= this.#end) throw malformed('a varint passes the end');
+      if (at >= this.#end) throw malformed('truncated varint');
       const byte = bytes[at++]!;
       if (shift === 28 && byte > 0x0f) throw malformed('a varint has more than 32 bits');
       value |= (byte & 0x7f) << shift;
@@ -181,29 +178,29 @@ export class WireReader {
     const at = this.#take(16);
     const bytes = this.#bytes;
     let any = 0;
-    // In one piece: put together from slices it would take several times the memory.
+    // Build a flat string. Concatenation would use several times the memory.
     for (let index = 0; index < 16; index++) {
       const byte = bytes[at + index]!;
-      const place = UUID_PLACES[index]!;
+      const slot = UUID_POSITIONS[index]!;
       any |= byte;
-      uuidText[place] = HEX_DIGITS[byte >> 4]!;
-      uuidText[place + 1] = HEX_DIGITS[byte & 15]!;
+      uuidText[slot] = HEX_DIGITS[byte >> 4]!;
+      uuidText[slot + 1] = HEX_DIGITS[byte & 15]!;
     }
     return any === 0 ? ZERO_UUID : uuidText.toString('latin1');
   }
 
-  /** `length` bytes as text; what is not UTF-8 becomes U+FFFD, as in Kafka. */
+  /** Decodes UTF-8. Invalid sequences become U+FFFD, as in Kafka. */
   text(length: number): string {
     const at = this.#take(length);
     const bytes = this.#bytes;
     if (length === 0) return '';
-    if (length > KNOWN_BYTES_MAX) return bytes.toString('utf8', at, at + length);
+    if (length > CACHED_BYTES_MAX) return bytes.toString('utf8', at, at + length);
     const end = at + length;
-    const place = (length * 7 + bytes[at]! * 3 + bytes[end - 1]! * 31) & 255;
-    const known = KNOWN_TEXTS[place]!;
-    if (known.length === length && holds(bytes, at, known)) return known;
+    const slot = (length * 7 + bytes[at]! * 3 + bytes[end - 1]! * 31) & 255;
+    const cached = STRING_CACHE[slot]!;
+    if (cached.length === length && equalsAscii(bytes, at, cached)) return cached;
     const text = bytes.toString('utf8', at, end);
-    if (holds(bytes, at, text)) KNOWN_TEXTS[place] = text;
+    if (equalsAscii(bytes, at, text)) STRING_CACHE[slot] = text;
     return text;
   }
 
@@ -217,20 +214,19 @@ export class WireReader {
     this.#take(length);
   }
 
-  /** A section of `length` bytes: reading cannot pass its end until `leave` gets back what this returned. */
+  /** Limits reading to the next `length` bytes. Pass the result to `leave` to lift the limit. */
   enter(length: number): number {
-    if (length > this.remaining) throw malformed(`a section of ${length} bytes, ${this.remaining} remain`);
+    if (length > this.remaining) throw malformed(`section of ${length} bytes exceeds the frame`);
     const outerEnd = this.#end;
     this.#end = this.#position + length;
     return outerEnd;
   }
 
   leave(outerEnd: number): void {
-    if (this.#position !== this.#end) throw malformed(`${this.remaining} bytes left over in a section`);
+    if (this.#position !== this.#end) throw malformed(`section has ${this.remaining} trailing bytes`);
     this.#end = outerEnd;
   }
 
-  /** A section of tagged fields (KIP-482) none of which is known. */
   skipTaggedFields(): void {
     for (let count = this.unsignedVarint(); count > 0; count--) {
       this.unsignedVarint();
@@ -248,8 +244,7 @@ export class WireReader {
   }
 }
 
-/** Whether the bytes are this text in ASCII. */
-function holds(bytes: Buffer, start: number, text: string): boolean {
+function equalsAscii(bytes: Buffer, start: number, text: string): boolean {
   for (let index = 0; index < text.length; index++) {
     const code = text.charCodeAt(index);
     if (code !== bytes[start + index] || code > 0x7f) return false;

@@ -1,16 +1,16 @@
-// Record batches in several pieces, one behind the other: what a Fetch answers with.
+// The record batches of one partition in a Fetch response, as consecutive chunks.
 import type { LastingBytes } from './ref-counted-bytes.ts';
 
 export class RecordPieces {
-  /** Written from where they lie, without a copy, and shared by all answers that have them. Whoever writes them lets go of them. */
+  /** Cached chunks, written without copying. The writer releases them. */
   readonly lasting: readonly LastingBytes[];
-  /** Behind them; copied when it is written. */
+  /** The final chunk, which is copied when written. */
   readonly passing: Buffer;
   readonly length: number;
 
-  constructor(lasting: readonly LastingBytes[], passing: Buffer) {
-    this.lasting = lasting;
-    this.passing = passing;
-    this.length = lasting.reduce((sum, { bytes }) => sum + bytes.length, passing.length);
+  constructor(shared: readonly LastingBytes[], tail: Buffer) {
+    this.lasting = shared;
+    this.passing = tail;
+    this.length = shared.reduce((sum, { bytes }) => sum + bytes.length, tail.length);
   }
 }

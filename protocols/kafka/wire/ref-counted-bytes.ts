@@ -1,12 +1,11 @@
-// Bytes that stay as they are while anybody holds them, in memory that is used again once nobody does: a fresh megabyte costs
-// the system as much as encoding a third of one, and the garbage collector is to find it. Who forgets to let go, or cannot
-// tell whether the bytes are still on their way, costs a buffer that is not used again, and harms nobody.
+// Reference-counted, pooled buffers. Allocating a megabyte costs a third as much as encoding one, plus garbage
+// collection. A missed release is safe: the buffer is garbage-collected instead of reused.
 
 import assert from 'node:assert/strict';
 
-/** What is smaller is soon made anew. */
+/** Smaller buffers are cheap to allocate. */
 const POOLED_BYTES_MIN = 16 * 1024;
-/** A buffer may be so many times as large as what is put in it. */
+/** Maximum ratio of a reused buffer's size to its contents. */
 const SLACK = 2;
 const ROUNDING_BYTES = 64 * 1024;
 
@@ -14,9 +13,9 @@ export class LastingBytes {
   readonly bytes: Buffer;
   readonly #memory: Buffer;
   readonly #pool: LastingPool;
-  #holders = 1;
+  #refCount = 1;
 
-  /** By {@link LastingPool.copy}. */
+  /** Use {@link RefCountedPool.copy}. */
   constructor(pool: LastingPool, memory: Buffer, byteLength: number) {
     this.#pool = pool;
     this.#memory = memory;
@@ -24,15 +23,15 @@ export class LastingBytes {
   }
 
   hold(): this {
-    assert(this.#holders > 0, 'bytes are held that nobody has any more');
-    this.#holders++;
+    assert(this.#refCount > 0, 'buffer retained after its last release');
+    this.#refCount++;
     return this;
   }
 
-  /** To be called once for each that holds them, who must not look at them any more. */
+  /** Drops one reference. The caller must not use `bytes` afterwards. */
   letGo(): void {
-    assert(this.#holders > 0, 'bytes are let go of that nobody holds');
-    if (--this.#holders === 0) this.#pool.giveBack(this.#memory);
+    assert(this.#refCount > 0, 'buffer released too often');
+    if (--this.#refCount === 0) this.#pool.giveBack(this.#memory);
   }
 }
 
@@ -41,12 +40,12 @@ export class LastingPool {
   readonly #spares: Buffer[] = [];
   #bytes = 0;
 
-  /** @param bytesMax of buffers that wait to be used again */
+  /** @param bytesMax limit on the total size of free buffers */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  /** Held by the caller. */
+  /** Returns a copy with one reference, owned by the caller. */
   copy(bytes: Uint8Array): LastingBytes {
     const memory = this.#take(bytes.length);
     memory.set(bytes);
@@ -64,7 +63,7 @@ export class LastingPool {
       ({ length }) => length >= byteLength && length <= SLACK * byteLength,
     );
     if (index >= 0) {
-      const [spare] = this.#spares.splice(index, 1) as [Buffer]; // it is there
+      const [spare] = this.#spares.splice(index, 1) as [Buffer];
       this.#bytes -= spare.length;
       return spare;
     }

@@ -1,5 +1,4 @@
-// What a schema is made of: fields with version ranges and types, and the codecs that they make. The TypeScript
-// types of a message's value (read) and input (written) are inferred from its fields here.
+// Schema types. The TypeScript types of a decoded message and of the input to encoding are inferred from its fields.
 
 import type { WireReader } from './reader.ts';
 import type { WireWriter } from './writer.ts';
@@ -8,9 +7,9 @@ import type { WireWriter } from './writer.ts';
 export interface Codec {
   read(reader: WireReader): unknown;
   write(writer: WireWriter, value: unknown): void;
-  /** Least bytes that a value takes on the wire: bounds how many can follow. */
+  /** Minimum encoded size, used to validate array lengths. */
   readonly byteLengthMin: number;
-  /** Rough bytes of memory that a decoded value takes besides what it slices: counted against the budget. */
+  /** Estimated bytes of a decoded value, excluding slices. Charged to the reader's budget. */
   readonly memory: number;
 }
 
@@ -25,7 +24,7 @@ export interface FieldOptions<Value> {
   readonly ignorable?: boolean;
 }
 
-/** `Optional`: may be left out when writing. `Value` is what reading gives, `Input` what writing takes. */
+/** `Value` is the decoded type and `Input` the type to encode. An `Optional` field can be omitted when encoding. */
 export interface Field<Value, Input = Value, Optional extends boolean = boolean> {
   readonly versions: Versions | undefined;
   readonly tag: number | undefined;
@@ -33,7 +32,7 @@ export interface Field<Value, Input = Value, Optional extends boolean = boolean>
   readonly defaultValue: unknown;
   isDefault(value: unknown): boolean;
   codec(version: number, flexible: boolean): Codec;
-  /** Carry the types only; never set. */
+  /** Phantom properties for type inference; never set. */
   readonly valueType?: Value;
   readonly inputType?: Input;
   readonly optionalType?: Optional;

@@ -1,4 +1,4 @@
-// Messages as Kafka keeps them in its internal topics: an int16 that says which, or in which version, and then its fields.
+// The message format of Kafka's internal topics: an int16 type or version, followed by the fields.
 import { WireError } from './errors.ts';
 import type { Message } from './message.ts';
 import { WireReader } from './reader.ts';
@@ -19,7 +19,7 @@ export function encodeStored<F extends Fields>(
   return writer.take();
 }
 
-/** What `read` makes of the bytes behind the int16; undefined when they are not what it takes them for. */
+/** Reads the version and calls `read`. Returns undefined for malformed input. */
 export function decodeStored<T>(
   source: Buffer,
   read: (reader: WireReader, version: number) => T | undefined,

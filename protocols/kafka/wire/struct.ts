@@ -18,10 +18,10 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
   const plain: Member[] = [];
   const tagged: Member[] = [];
   /** Fields that the version lacks and that may not be dropped silently. */
-  const refused: { readonly name: string; readonly field: Field<unknown, unknown> }[] = [];
+  const unsupported: { readonly name: string; readonly field: Field<unknown, unknown> }[] = [];
   for (const [name, field] of Object.entries(fields)) {
     if (!inVersions(field.versions, version)) {
-      if (!field.ignorable) refused.push({ name, field });
+      if (!field.ignorable) unsupported.push({ name, field });
       continue;
     }
     (field.tag === undefined ? plain : tagged).push({ name, field, codec: field.codec(version, flexible) });
@@ -38,9 +38,9 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
     },
     write(writer, value) {
       if (typeof value !== 'object' || value === null) throw unrepresentable(`${value} is not a struct`);
-      const values = value as Readonly<Values>; // an object by the test above; its fields are looked up by name
-      for (let index = 0; index < refused.length; index++)
-        refuseUnlessDefault(refused[index]!, values, version);
+      const values = value as Readonly<Values>;
+      for (let index = 0; index < unsupported.length; index++)
+        requireDefault(unsupported[index]!, values, version);
       writePlain(writer, values);
       if (flexible) writeTagged(writer, tagged, values);
     },
@@ -50,9 +50,9 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
 }
 
 /**
- * Reads the plain members in order; all other fields get their default. It is made from text, so that each struct has
- * an object literal of its own: one place that builds objects of every shape costs ten times as much (300 ns a
- * struct). Nothing but the names of our own schemas gets into the text.
+ * Generates a function that reads the untagged fields and defaults the rest. One object literal per struct keeps it
+ * monomorphic; a generic builder is ten times slower (300 ns per struct). The source contains only schema field names,
+ * never client input.
  */
 function compileRead(fields: Fields, plain: readonly Member[]): (reader: WireReader) => Values {
   const reads = new Map(plain.map(({ name, codec }) => [name, codec.read]));
@@ -63,19 +63,17 @@ function compileRead(fields: Fields, plain: readonly Member[]): (reader: WireRea
   );
   const parameters = entries.map((_entry, index) => `v${index}`);
   const make = new Function(...parameters, `return (reader) => ({ ${properties.join(', ')} });`);
-  // What the text above says.
   return make(...values) as (reader: WireReader) => Values;
 }
 
-/** Writes the plain members in order, a field that is missing as its default. Made from text as the reading half is. */
+/** Generates a function that writes the untagged fields, using defaults for missing ones. */
 function compileWrite(plain: readonly Member[]): (writer: WireWriter, values: Readonly<Values>) => void {
   const statements = plain.map(({ name }, index) => {
-    const given = `values[${JSON.stringify(name)}]`;
-    return `const v${index} = ${given}; w${index}(writer, v${index} === undefined ? d${index} : v${index});`;
+    const value = `values[${JSON.stringify(name)}]`;
+    return `const v${index} = ${value}; w${index}(writer, v${index} === undefined ? d${index} : v${index});`;
   });
   const parameters = plain.flatMap((_member, index) => [`w${index}`, `d${index}`]);
   const make = new Function(...parameters, `return (writer, values) => { ${statements.join(' ')} };`);
-  // What the text above says.
   return make(...plain.flatMap(({ field, codec }) => [codec.write, field.defaultValue])) as (
     writer: WireWriter,
     values: Readonly<Values>,
@@ -115,12 +113,12 @@ function writeTagged(writer: WireWriter, tagged: readonly Member[], values: Read
   }
 }
 
-function refuseUnlessDefault(
+function requireDefault(
   { name, field }: { readonly name: string; readonly field: Field<unknown, unknown> },
   values: Readonly<Values>,
   version: number,
 ): void {
-  const given = values[name];
-  if (given === undefined || field.isDefault(given)) return;
-  throw unrepresentable(`version ${version} has no field ${name}, which is not its default`);
+  const value = values[name];
+  if (value === undefined || field.isDefault(value)) return;
+  throw unrepresentable(`cannot write a non-default ${name} at version ${version}`);
 }

@@ -10,7 +10,7 @@ export function varintByteLength(value: number): number {
   return zigzag < 0x1000_0000 ? 4 : 5;
 }
 
-/** Writes an int32 at `at` and returns the position behind it. The room must be there: up to 5 bytes. */
+/** Writes an int32 and returns the next position. The caller must reserve 5 bytes. */
 export function writeVarint(bytes: Uint8Array, at: number, value: number): number {
   let rest = ((value << 1) ^ (value >> 31)) >>> 0;
   while (rest > 0x7f) {
@@ -38,7 +38,7 @@ export function varlongByteLength(value: number): number {
   return byteLength;
 }
 
-/** Writes a safe integer at `at` and returns the position behind it. The room must be there: up to 10 bytes. */
+/** Writes a safe integer and returns the next position. The caller must reserve 10 bytes. */
 export function writeVarlong(bytes: Uint8Array, at: number, value: number): number {
   if (isInt32(value)) return writeVarint(bytes, at, value);
   let rest = zigzagBigInt(value);

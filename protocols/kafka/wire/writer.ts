@@ -1,37 +1,33 @@
 // Writes Kafka's primitive types and size-prefixed frames into a growing buffer.
 //
-// The buffer is cut from a slab: `take` hands out what was written and goes on behind it, so that small
-// frames share one allocation and none is ever written to again after it was handed out. What is to be kept for
-// long is better copied, or it keeps its slab. A large frame has a buffer of its own, which is used again once it is
-// given back: a new one of a megabyte for each would be the garbage collector's to find. What is lent is not copied: it
-// goes out between two parts of the buffer.
+// Small frames share a slab. The bytes that `take` returns are never overwritten, but they pin the slab, so copy them
+// for long-term use. A large frame gets its own buffer, which is recycled after the socket write to reduce garbage.
+// Shared chunks are not copied; they are interleaved with the buffer when it is written.
 
 import { unrepresentable } from './errors.ts';
 import type { LastingBytes } from './ref-counted-bytes.ts';
 
 const SLAB_BYTES = 64 * 1024;
-/** Below this much room a new slab is begun rather than one that must grow at once. */
+/** Start a new slab when less than this remains. */
 const SLAB_BYTES_MIN = 1024;
-/** Buffers that came back and wait for the next large frames: 16 MiB at most. */
+/** Large buffers pooled for reuse. */
 const SPARES_MAX = 4;
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
-/** Below this a copy is cheaper than one more part of a write. */
-const LENT_BYTES_MIN = 16 * 1024;
+/** Below this size, copying is cheaper than an extra chunk in the socket write. */
+const ZERO_COPY_BYTES_MIN = 16 * 1024;
 const TWO_TO_32 = 4_294_967_296;
 const TWO_TO_63 = 2 ** 63;
 /** Up to this many characters, a loop over ASCII is cheaper than a call into the runtime. */
 const ASCII_LOOP_CHARACTERS = 48;
 
-/** What of a stream is needed to write to it. */
 export interface WireStream {
   write(bytes: Buffer, done?: (error?: Error | null) => void): unknown;
-  /** From here on to `uncork` it collects what it is given, and writes it at once. */
   cork(): void;
   uncork(): void;
 }
 
-interface Lent {
-  /** How many of the buffer's bytes come before it. */
+interface SharedChunk {
+  /** The position in the writer's own output where the chunk belongs. */
   readonly at: number;
   readonly lent: LastingBytes;
 }
@@ -41,41 +37,42 @@ export class WireWriter {
   #start = 0;
   #position = 0;
   readonly #spares: Buffer[] = [];
-  #lent: Lent[] = [];
+  #shared: SharedChunk[] = [];
 
-  /** Bytes written since the last `take`, without those that are lent. */
+  /** Bytes written since the last `take`, excluding shared chunks. */
   get length(): number {
     return this.#position - this.#start;
   }
 
-  /** What was written; the writer forgets it and never touches it again. */
+  /** Returns the output and transfers its ownership to the caller. */
   take(): Buffer {
-    const lent = this.#lent;
-    if (lent.length === 0) return this.#takeOwn();
-    this.#lent = [];
+    const shared = this.#shared;
+    if (shared.length === 0) return this.#takeOwn();
+    this.#shared = [];
     const own = this.#takeOwn();
-    const taken = Buffer.concat(partsOf(own, lent).map(({ bytes }) => bytes));
-    for (const each of lent) each.lent.letGo();
+    const taken = Buffer.concat(partsOf(own, shared).map(({ bytes }) => bytes));
+    for (const chunk of shared) chunk.lent.letGo();
     return taken;
   }
 
-  /** What `take` would return, in one write. */
+  /** Sends the output in one write, without copying shared chunks. */
   writeTo(stream: WireStream): void {
-    const lent = this.#lent;
+    const shared = this.#shared;
     const own = this.#takeOwn();
-    if (lent.length === 0) {
+    if (shared.length === 0) {
       stream.write(own, this.afterWriting(own));
       return;
     }
-    this.#lent = [];
+    this.#shared = [];
     stream.cork();
-    for (const { bytes, lent: of } of partsOf(own, lent)) stream.write(bytes, of && lettingGo(of));
+    for (const { bytes, lent: ref } of partsOf(own, shared))
+      stream.write(bytes, ref && releaseOnSuccess(ref));
     stream.uncork();
   }
 
   #takeOwn(): Buffer {
     const taken = this.#bytes.subarray(this.#start, this.#position);
-    // The rest of a buffer that grew for a large frame is let go: small frames would keep all of it in memory.
+    // Do not use the remainder of a large buffer, which small frames would pin.
     if (this.#bytes.length > SLAB_BYTES || SLAB_BYTES - this.#position < SLAB_BYTES_MIN) {
       this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES);
       this.#position = 0;
@@ -84,7 +81,7 @@ export class WireWriter {
     return taken;
   }
 
-  /** To be called when nobody reads any more what `take` returned. Undefined: nothing is gained, it is not large. */
+  /** Returns a callback that recycles a large output buffer once it is no longer in use. */
   afterWriting({ buffer }: Buffer): ((error?: Error | null) => void) | undefined {
     const { byteLength } = buffer;
     if (byteLength <= SLAB_BYTES || byteLength > SPARE_BYTES_MAX) return undefined;
@@ -93,13 +90,13 @@ export class WireWriter {
     };
   }
 
-  /** Forgets what was written after `length` was as given. */
+  /** Truncates the output to `length`. */
   rewind(length: number): void {
     this.#position = this.#start + length;
-    while (this.#lent.length > 0 && this.#lent.at(-1)!.at > length) this.#lent.pop(); // there is one
+    while (this.#shared.length > 0 && this.#shared.at(-1)!.at > length) this.#shared.pop();
   }
 
-  /** Opens a size-prefixed frame; `endFrame` gets back what this returns. Frames do not nest. */
+  /** Starts a size-prefixed frame. Pass the result to `endFrame`. Frames do not nest. */
   startFrame(): number {
     const frame = this.length;
     this.int32(0);
@@ -108,7 +105,7 @@ export class WireWriter {
 
   endFrame(frame: number): void {
     let size = this.length - frame - 4;
-    for (const { at, lent } of this.#lent) if (at > frame) size += lent.bytes.length;
+    for (const { at, lent: shared } of this.#shared) if (at > frame) size += shared.bytes.length;
     this.#bytes.writeInt32BE(size, this.#start + frame);
   }
 
@@ -189,20 +186,17 @@ export class WireWriter {
     this.#position += value.length;
   }
 
-  /** Bytes that are written from where they lie: the writer holds them from now on, for the caller. */
-  lend(lent: LastingBytes): void {
-    if (lent.bytes.length >= LENT_BYTES_MIN) {
-      this.#lent.push({ at: this.length, lent });
+  /** Appends a chunk, without copying it if it is large. Takes over the caller's reference. */
+  lend(shared: LastingBytes): void {
+    if (shared.bytes.length >= ZERO_COPY_BYTES_MIN) {
+      this.#shared.push({ at: this.length, lent: shared });
       return;
     }
-    this.raw(lent.bytes);
-    lent.letGo();
+    this.raw(shared.bytes);
+    shared.letGo();
   }
 
-  /**
-   * Puts the size of what was written since `from` (a `length`), nothing of it lent, in front of it, as an unsigned varint. The body
-   * comes first because its size is not known before; it is moved by the few bytes of its prefix.
-   */
+  /** Prefixes the output since `from` with its size as an unsigned varint. It must contain no shared chunks. */
   prefixSize(from: number): void {
     const size = this.length - from;
     let prefixBytes = 1;
@@ -240,7 +234,7 @@ export class WireWriter {
   }
 
   #textLength(byteLength: number, compact: boolean): void {
-    if (byteLength > 0x7fff) throw unrepresentable(`a string of ${byteLength} bytes`);
+    if (byteLength > 0x7fff) throw unrepresentable(`string of ${byteLength} bytes is too long`);
     if (compact) this.unsignedVarint(byteLength + 1);
     else this.int16(byteLength);
   }
@@ -262,7 +256,7 @@ export class WireWriter {
   #grow(byteLength: number): void {
     const used = this.length;
     const needed = used + byteLength;
-    // A slab that has run out is followed by the next; a large frame gets room for what follows its large field.
+    // A large frame gets extra capacity for the fields that follow.
     const grown =
       needed <= SLAB_BYTES / 2
         ? Buffer.allocUnsafeSlow(SLAB_BYTES)
@@ -279,10 +273,10 @@ export class WireWriter {
   }
 }
 
-/** Of bytes that could not be written nobody can tell whether they are still on their way. */
-function lettingGo(lent: LastingBytes): (error?: Error | null) => void {
+/** After a failed write the bytes may still be in use, so they are not recycled. */
+function releaseOnSuccess(shared: LastingBytes): (error?: Error | null) => void {
   return (error) => {
-    if (!error) lent.letGo();
+    if (!error) shared.letGo();
   };
 }
 
@@ -291,14 +285,14 @@ interface Part {
   readonly lent: LastingBytes | undefined;
 }
 
-/** In the order of writing: the buffer's own bytes around those that are lent. */
-function partsOf(own: Buffer, lent: readonly Lent[]): Part[] {
+/** Interleaves the writer's own bytes with the shared chunks. */
+function partsOf(own: Buffer, shared: readonly SharedChunk[]): Part[] {
   const parts: Part[] = [];
   let from = 0;
-  for (const each of lent) {
-    if (each.at > from) parts.push({ bytes: own.subarray(from, each.at), lent: undefined });
-    parts.push({ bytes: each.lent.bytes, lent: each.lent });
-    from = each.at;
+  for (const chunk of shared) {
+    if (chunk.at > from) parts.push({ bytes: own.subarray(from, chunk.at), lent: undefined });
+    parts.push({ bytes: chunk.lent.bytes, lent: chunk.lent });
+    from = chunk.at;
   }
   if (from < own.length) parts.push({ bytes: own.subarray(from), lent: undefined });
   return parts;

@@ -6,7 +6,7 @@ import type { JoinRequest, Protocol } from '../classic/group.ts';
 import type { Leaver, MemberClaim } from '../classic/membership.ts';
 import type { SyncRequest } from '../classic/sync.ts';
 import { decodeSubscription, encodeAssignment, type Subscription } from '../consumer-protocol.ts';
-import type { JoinAnswer, SyncAnswer } from '../effects.ts';
+import { failedJoin, type JoinAnswer, type SyncAnswer } from '../effects.ts';
 import { CONSUMER_PROTOCOL_TYPE } from '../group-types.ts';
 import {
   type Assignment,
@@ -32,9 +32,9 @@ export function joinClassic(group: ConsumerGroup, request: JoinRequest, turn: Co
   const memberId = request.memberId === '' ? request.newMemberId : request.memberId;
   const subscription = decodeSubscription(request.protocols[0]?.metadata ?? Buffer.alloc(0));
   const code = joinFault(group, request, subscription, turn);
-  if (code !== ERROR_CODES.NONE || subscription === undefined) return refusedJoin(code, request.memberId);
+  if (code !== ERROR_CODES.NONE || subscription === undefined) return failedJoin(code, request.memberId);
   if (request.memberId === '' && request.groupInstanceId === null && request.requiresKnownMemberId)
-    return refusedJoin(ERROR_CODES.MEMBER_ID_REQUIRED, memberId);
+    return failedJoin(ERROR_CODES.MEMBER_ID_REQUIRED, memberId);
   const holderId =
     request.groupInstanceId === null ? undefined : group.staticMembers.get(request.groupInstanceId);
   if (holderId !== undefined && holderId !== memberId) replaceStaticMember(group, holderId, memberId, turn);
@@ -117,17 +117,6 @@ function joined({ memberId, classic }: ConsumerMember, epoch: number): JoinAnswe
     skipAssignment: false,
     members: [],
   };
-}
-
-function refusedJoin(errorCode: ErrorCode, memberId: string): JoinAnswer {
-  const nothing = {
-    generation: -1,
-    protocolType: null,
-    protocolName: null,
-    leaderId: '',
-    skipAssignment: false,
-  };
-  return { errorCode, memberId, ...nothing, members: [] };
 }
 
 export function syncClassic(group: ConsumerGroup, request: SyncRequest, turn: ConsumerTurn): SyncAnswer {
