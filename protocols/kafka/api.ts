@@ -43,7 +43,7 @@ export interface Call {
    * Registers a callback that ends a wait early, because the client disconnected or the broker is stopping. It is
    * called at most once. Returns a function that unregisters it.
    */
-  onHurry(listener: (why: 'gone' | 'stopping') => void): () => void;
+  onHurry(listener: (reason: 'gone' | 'stopping') => void): () => void;
 }
 
 /** Send no response. Used only by Produce with acks=0. */
@@ -178,8 +178,8 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
   };
 }
 
-function isNoResponse(answer: unknown): answer is Silence {
-  return answer === NO_ANSWER || answer === HANG_UP;
+function isNoResponse(reply: unknown): reply is Silence {
+  return reply === NO_ANSWER || reply === HANG_UP;
 }
 
 export function allows(call: Call, operation: Operation, kind: ResourceKind, name: string): boolean {

@@ -12,8 +12,8 @@ export function availabilityOf(table: StateTable, id: string): ErrorCode {
 }
 
 /** Maps a failed state write to an error code, as Kafka does. `tooLarge` is the code for an oversized record. */
-export function coordinatorCode(refused: keyof typeof APPEND_ERROR_CODES, tooLarge: ErrorCode): ErrorCode {
-  switch (APPEND_ERROR_CODES[refused]) {
+export function coordinatorCode(rejection: keyof typeof APPEND_ERROR_CODES, tooLarge: ErrorCode): ErrorCode {
+  switch (APPEND_ERROR_CODES[rejection]) {
     case ERROR_CODES.NOT_LEADER_OR_FOLLOWER:
     case ERROR_CODES.FENCED_LEADER_EPOCH:
       return ERROR_CODES.NOT_COORDINATOR;

@@ -34,13 +34,13 @@ export async function alterResources<R extends Resource>(
   return Promise.all(
     resources.map(async (resource) => {
       const { resourceType, resourceName } = resource;
-      const fault =
+      const problem =
         (counts.get(keyOf(resource)) ?? 0) > 1
           ? invalid('Each resource must appear at most once.')
           : await alterResource(call, resource, options);
       return {
-        errorCode: fault?.code ?? ERROR_CODES.NONE,
-        errorMessage: fault?.message ?? null,
+        errorCode: problem?.code ?? ERROR_CODES.NONE,
+        errorMessage: problem?.message ?? null,
         resourceType,
         resourceName,
       };
@@ -58,8 +58,8 @@ async function alterResource<R extends Resource>(
   options: Parameters<typeof alterResources<R>>[2],
 ): Promise<ResourceFault | undefined> {
   const { resourceType, resourceName } = resource;
-  const refusal = checkResource(call, resource);
-  if (refusal !== undefined) return refusal;
+  const rejection = checkResource(call, resource);
+  if (rejection !== undefined) return rejection;
   const names = new Set(resource.configs.map(({ name }) => name));
   if (names.size < resource.configs.length) return invalid('Error due to duplicate config keys.');
   const changes = options.changesOf(resource);

@@ -15,8 +15,8 @@ import { type LastingBytes, LastingPool } from '../wire/ref-counted-bytes.ts';
  */
 const BYTES_MAX = 36 * 1024 * 1024;
 /** Below this size, encoding costs less than the rest of the response. */
-const STRETCH_BYTES_MIN = 4 * 1024;
-const STRETCH_BYTES_MAX = 4 * 1024 * 1024;
+const RANGE_BYTES_MIN = 4 * 1024;
+const RANGE_BYTES_MAX = 4 * 1024 * 1024;
 const AGE_MAX_MS = 60_000;
 /** Recent fetch offsets tracked per partition. */
 const RECENT_OFFSETS_MAX = 16;
@@ -117,35 +117,35 @@ export class EncodedStretches {
     const cache = this.#partitions.get(partition)?.[upTo];
     const entry = cache?.kept.get(offset);
     if (cache === undefined || entry === undefined || !this.#isValid(entry, partition)) return undefined;
-    const { stretch } = entry;
-    if (stretch.nextOffset > end || stretch.bytes.length > bytesMax) return undefined;
-    stretch.lasting.hold();
+    const { stretch: range } = entry;
+    if (range.nextOffset > end || range.bytes.length > bytesMax) return undefined;
+    range.lasting.hold();
     if (!entry.isAhead) cache.mayKeep = UNUSED_ENTRIES_MAX;
     else {
       entry.isAhead = false;
-      this.#prefetchBytes -= stretch.bytes.length;
+      this.#prefetchBytes -= range.bytes.length;
       if (!isShared(cache, offset)) this.#evict(entry);
     }
-    return stretch;
+    return range;
   }
 
   /**
    * Caches a range if other consumers are likely to fetch it and no larger range starts at the same offset.
    * @returns the cached copy, which the caller must release, or undefined if it was not cached
    */
-  offer(partition: Partition, upTo: Visibility, stretch: EncodedStretch): LastingStretch | undefined {
-    const { firstOffset, bytes } = stretch;
+  offer(partition: Partition, upTo: Visibility, range: EncodedStretch): LastingStretch | undefined {
+    const { firstOffset, bytes } = range;
     const { length } = bytes;
-    if (length < STRETCH_BYTES_MIN || length > Math.min(STRETCH_BYTES_MAX, this.bytesMax)) return undefined;
+    if (length < RANGE_BYTES_MIN || length > Math.min(RANGE_BYTES_MAX, this.bytesMax)) return undefined;
     const cache = this.#cacheOf(partition, upTo);
-    if (!isShared(cache, firstOffset) || !isSameVersion(stretch, partition)) return undefined;
+    if (!isShared(cache, firstOffset) || !isSameVersion(range, partition)) return undefined;
     const previous = cache.kept.get(firstOffset);
     if (previous !== undefined) {
       if (previous.stretch.bytes.length >= length && this.#isValid(previous, partition)) return undefined;
       this.#evict(previous);
     }
     cache.mayKeep--;
-    const cached = this.#copyOf(stretch);
+    const cached = this.#copyOf(range);
     cached.lasting.hold();
     this.#insert(cache, cached, false);
     return cached;
@@ -185,37 +185,37 @@ export class EncodedStretches {
     partition: Partition,
     upTo: Visibility,
     { offset, bytesMax }: { readonly offset: number; readonly bytesMax: number },
-    stretch: EncodedStretch | undefined,
+    range: EncodedStretch | undefined,
   ): void {
     this.#prefetchBytes -= bytesMax;
     const cache = this.#cacheOf(partition, upTo);
     cache.ahead.delete(offset);
-    if (stretch === undefined || !isSameVersion(stretch, partition)) return;
-    const { firstOffset, bytes } = stretch;
-    if (bytes.length < STRETCH_BYTES_MIN || bytes.length > bytesMax || cache.kept.has(firstOffset)) return;
+    if (range === undefined || !isSameVersion(range, partition)) return;
+    const { firstOffset, bytes } = range;
+    if (bytes.length < RANGE_BYTES_MIN || bytes.length > bytesMax || cache.kept.has(firstOffset)) return;
     // With several consumers, the range is cached for all of them.
     const isPrefetched = cache.mayKeep === 0;
     if (!isPrefetched) cache.mayKeep--;
-    this.#insert(cache, this.#copyOf(stretch), isPrefetched);
+    this.#insert(cache, this.#copyOf(range), isPrefetched);
   }
 
-  #copyOf(stretch: EncodedStretch): LastingStretch {
-    const ref = this.#pool.copy(stretch.bytes);
-    return { ...stretch, bytes: ref.bytes, lasting: ref };
+  #copyOf(range: EncodedStretch): LastingStretch {
+    const ref = this.#pool.copy(range.bytes);
+    return { ...range, bytes: ref.bytes, lasting: ref };
   }
 
-  #insert(cache: PartitionCache, stretch: LastingStretch, isPrefetched: boolean): void {
-    const { length } = stretch.bytes;
+  #insert(cache: PartitionCache, range: LastingStretch, isPrefetched: boolean): void {
+    const { length } = range.bytes;
     const cachedAtMs = this.#clock.monotonic();
     const entry: Entry = {
       readers: cache,
-      stretch,
+      stretch: range,
       keptAtMs: cachedAtMs,
       isAhead: isPrefetched,
       older: this.#newest,
       newer: undefined,
     };
-    cache.kept.set(stretch.firstOffset, entry);
+    cache.kept.set(range.firstOffset, entry);
     if (this.#newest === undefined) this.#oldest = entry;
     else this.#newest.newer = entry;
     this.#newest = entry;
@@ -268,16 +268,16 @@ export class EncodedStretches {
       this.#evict(this.#oldest);
   }
 
-  #evict({ readers: cache, stretch, isAhead: isPrefetched, older, newer }: Entry): void {
-    cache.kept.delete(stretch.firstOffset);
-    if (isPrefetched) this.#prefetchBytes -= stretch.bytes.length;
+  #evict({ readers: cache, stretch: range, isAhead: isPrefetched, older, newer }: Entry): void {
+    cache.kept.delete(range.firstOffset);
+    if (isPrefetched) this.#prefetchBytes -= range.bytes.length;
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
     if (newer === undefined) this.#newest = older;
     else newer.older = older;
-    this.#bytes -= stretch.bytes.length;
-    this.#onResize(-stretch.bytes.length);
-    stretch.lasting.letGo();
+    this.#bytes -= range.bytes.length;
+    this.#onResize(-range.bytes.length);
+    range.lasting.letGo();
   }
 }
 

@@ -28,7 +28,7 @@ export interface NextStretch {
  * @param byteLength this partition's bytes in the response
  */
 export function nextStretch(
-  { stretches }: FetchContext,
+  { stretches: rangeCache }: FetchContext,
   item: FetchItem,
   upTo: Visibility,
   {
@@ -41,20 +41,20 @@ export function nextStretch(
   // A single oversized record may exceed the limit in a response, but not in the cache.
   if (byteLength < BYTES_MIN || byteLength > bytesMax) return undefined;
   if (partition === undefined || !mayHaveMore(partition, offset, upTo)) return undefined;
-  if (!stretches.noteFull(partition, upTo, request.fetchOffset, offset)) return undefined;
+  if (!rangeCache.noteFull(partition, upTo, request.fetchOffset, offset)) return undefined;
   return { partition, upTo, offset, bytesMax: Math.min(bytesMax, BYTES_MAX), item };
 }
 
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
 export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promise<void> {
-  const { stretches, encoder, cursor, hub } = kafka;
+  const { stretches: rangeCache, encoder, cursor, hub } = kafka;
   const { partition, upTo, offset, bytesMax } = next;
   const isWanted = !partition.deleted && mayHaveMore(partition, offset, upTo);
-  if (!isWanted || !stretches.beginAhead(partition, upTo, offset, bytesMax)) return;
+  if (!isWanted || !rangeCache.beginAhead(partition, upTo, offset, bytesMax)) return;
   const item = itemOf(next);
   let encoded: EncodedStretch | undefined;
   try {
-    const reading = { items: [item], upTo, bytesMax, isById: false, cursor, stretches };
+    const reading = { items: [item], upTo, bytesMax, isById: false, cursor, stretches: rangeCache };
     await readItem(reading, item, bytesMax, false);
     if (item.ranges.length > 0) {
       encoder.reset();
@@ -64,7 +64,7 @@ export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promi
     unexpected(hub, `prefetching ${partition.topic}-${partition.partition}`, error);
   }
   letGo(item);
-  stretches.endAhead(partition, upTo, { offset, bytesMax }, encoded);
+  rangeCache.endAhead(partition, upTo, { offset, bytesMax }, encoded);
 }
 
 function itemOf({ item, offset, bytesMax }: NextStretch): FetchItem {

@@ -119,11 +119,11 @@ export function takeEncoded(
   let bytes = 0;
   while (item.encodedUpTo >= partition.logStartOffset && item.encoded.length < CACHED_RANGES_MAX) {
     const query = { offset: item.encodedUpTo, end, bytesMax: bytesMax - bytes };
-    const stretch = rangeCache.find(partition, upTo, query);
-    if (stretch === undefined) break;
-    item.encoded.push(stretch);
-    item.encodedUpTo = stretch.nextOffset;
-    bytes += stretch.bytes.length;
+    const range = rangeCache.find(partition, upTo, query);
+    if (range === undefined) break;
+    item.encoded.push(range);
+    item.encodedUpTo = range.nextOffset;
+    bytes += range.bytes.length;
   }
   return bytes;
 }
@@ -135,14 +135,14 @@ export function takeEncoded(
  */
 export function dropUnfit(item: FetchItem, bytesMax: number, atLeastOne: boolean): number {
   let bytes = 0;
-  for (const [index, stretch] of item.encoded.entries()) {
-    if (bytes + stretch.bytes.length > bytesMax && !(atLeastOne && index === 0)) {
+  for (const [index, range] of item.encoded.entries()) {
+    if (bytes + range.bytes.length > bytesMax && !(atLeastOne && index === 0)) {
       for (const excess of item.encoded.splice(index)) excess.lasting.letGo();
-      item.encodedUpTo = stretch.firstOffset;
+      item.encodedUpTo = range.firstOffset;
       letRangesGo(item);
       break;
     }
-    bytes += stretch.bytes.length;
+    bytes += range.bytes.length;
   }
   return bytes;
 }
@@ -154,7 +154,7 @@ function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
 
 /** Releases the item's buffers. Call it once the encoder has copied what it needs. */
 export function letGo(item: FetchItem): void {
-  for (const { lasting } of item.encoded) lasting.letGo();
+  for (const { lasting: ref } of item.encoded) ref.letGo();
   item.encoded = [];
   item.encodedUpTo = item.request.fetchOffset;
   letRangesGo(item);

@@ -9,7 +9,7 @@ import type { FetchRequest, FetchResponse } from '../messages/fetch.ts';
 import { mayHaveMore } from './readable-end.ts';
 
 type PartitionRequest = FetchRequest['topics'][number]['partitions'][number];
-type PartitionAnswer = FetchResponse['responses'][number]['partitions'][number];
+type PartitionResult = FetchResponse['responses'][number]['partitions'][number];
 
 /** Identifies a topic by name or, from version 13, by id. The unused field is empty. */
 export interface FetchedTopic {
@@ -151,21 +151,21 @@ export class FetchSession {
   tell(
     { topic, request }: FetchedPartition,
     partition: Partition | undefined,
-    answer: PartitionAnswer,
+    result: PartitionResult,
   ): boolean {
     const cachedTopic = this.#topics.get(this.#keyOf(topic));
     const cached = cachedTopic?.partitions.get(request.partition);
     if (cachedTopic === undefined || cached === undefined) return true;
     cachedTopic.knownAs ??= partition?.topic;
-    const hasRecords = (answer.records?.length ?? 0) > 0;
-    const isError = answer.errorCode !== ERROR_CODES.NONE;
-    const logStartOffset = answer.logStartOffset ?? -1;
+    const hasRecords = (result.records?.length ?? 0) > 0;
+    const isError = result.errorCode !== ERROR_CODES.NONE;
+    const logStartOffset = result.logStartOffset ?? -1;
     const hasChanged =
-      cached.highWatermark !== answer.highWatermark || cached.logStartOffset !== logStartOffset;
+      cached.highWatermark !== result.highWatermark || cached.logStartOffset !== logStartOffset;
     // Invalidate the offset after an error, so that the recovery is reported.
-    cached.highWatermark = isError ? -1 : answer.highWatermark;
+    cached.highWatermark = isError ? -1 : result.highWatermark;
     cached.logStartOffset = logStartOffset;
-    const isDivergent = answer.divergingEpoch !== undefined;
+    const isDivergent = result.divergingEpoch !== undefined;
     if (hasRecords) {
       this.#due.delete(cached);
       this.#due.add(cached);

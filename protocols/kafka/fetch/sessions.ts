@@ -40,7 +40,7 @@ type Capacity = Pick<FetchSessionLimits, 'sessionsMax' | 'bytesMax'>;
 
 const NO_USAGE: Readonly<Usage> = { sessions: 0, byteLength: 0 };
 
-function hasRoom(
+function hasCapacity(
   usage: Readonly<Usage>,
   session: FetchSession,
   { sessionsMax, bytesMax }: Capacity,
@@ -134,12 +134,12 @@ export class FetchSessions {
     const session = new FetchSession(this.#newId(), usesTopicIds, client, upTo, nowMs);
     for (const partition of fetched) session.fetch(partition);
     for (;;) {
-      const isAddressFull = !hasRoom(
+      const isAddressFull = !hasCapacity(
         this.#usageByAddress.get(client) ?? NO_USAGE,
         session,
         this.#addressLimits,
       );
-      if (!isAddressFull && hasRoom(this.#usage, session, this.#limits)) break;
+      if (!isAddressFull && hasCapacity(this.#usage, session, this.#limits)) break;
       const evicted = this.#evictable(session, nowMs, isAddressFull);
       if (evicted === undefined) return undefined;
       this.#close(evicted);

@@ -31,7 +31,7 @@ export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'gone'
   return new Promise((resolve) => {
     const watch = new ByteWatch(hub, wait, () => end('read'));
     const timer = clock.setTimer(wait.maxWaitMs, () => end('read'));
-    const unsubscribe = wait.onCancel((why) => end(why === 'gone' ? 'gone' : 'read'));
+    const unsubscribe = wait.onCancel((reason) => end(reason === 'gone' ? 'gone' : 'read'));
     function end(outcome: 'read' | 'gone'): void {
       watch.close();
       timer.cancel();

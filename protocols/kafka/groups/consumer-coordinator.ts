@@ -90,12 +90,12 @@ export class ConsumerCoordinator {
     if (entry === undefined)
       return fault('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
     const extra: Extra = { records: [], undo: [] };
-    const turn = this.#newContext();
-    const problem = entry.consumer === undefined ? this.#upgrade(entry, request, turn, extra) : undefined;
+    const ctx = this.#newContext();
+    const problem = entry.consumer === undefined ? this.#upgrade(entry, request, ctx, extra) : undefined;
     if (problem !== undefined) return problem;
     const group = this.#groupOf(entry);
-    const answer = heartbeat(group, { ...request, matchedTopics }, turn);
-    return this.#finish(entry, group, turn, answer, extra);
+    const result = heartbeat(group, { ...request, matchedTopics }, ctx);
+    return this.#finish(entry, group, ctx, result, extra);
   }
 
   /** Membership errors take precedence over an invalid regex. */
@@ -130,8 +130,8 @@ export class ConsumerCoordinator {
     const entry = this.#store.get(groupId);
     if (entry?.consumer === undefined) return noSuchGroup(groupId);
     const group = entry.consumer;
-    const turn = this.#newContext();
-    return this.#finish(entry, group, turn, leave(group, request, turn));
+    const ctx = this.#newContext();
+    return this.#finish(entry, group, ctx, leave(group, request, ctx));
   }
 
   /** @param rejoin forwards the request if the join downgraded the group to the classic protocol */
@@ -141,54 +141,54 @@ export class ConsumerCoordinator {
     rejoin: (memberId: string) => Promise<JoinAnswer>,
   ): Promise<JoinAnswer> {
     const group = this.#groupOf(entry);
-    const turn = this.#newContext();
-    const answer = joinClassic(group, request, turn);
-    const errorCode = await this.#commit(entry, group, turn);
-    if (errorCode !== ERROR_CODES.NONE) return { ...answer, errorCode, memberId: request.memberId };
-    const isClassicNow = answer.errorCode === ERROR_CODES.NONE && entry.consumer === undefined;
-    return isClassicNow ? rejoin(answer.memberId) : answer;
+    const ctx = this.#newContext();
+    const result = joinClassic(group, request, ctx);
+    const errorCode = await this.#commit(entry, group, ctx);
+    if (errorCode !== ERROR_CODES.NONE) return { ...result, errorCode, memberId: request.memberId };
+    const isClassicNow = result.errorCode === ERROR_CODES.NONE && entry.consumer === undefined;
+    return isClassicNow ? rejoin(result.memberId) : result;
   }
 
   async syncClassic(entry: GroupEntry, request: SyncRequest): Promise<SyncAnswer> {
     const group = this.#groupOf(entry);
-    const turn = this.#newContext();
-    const answer = syncClassic(group, request, turn);
-    const errorCode = await this.#commit(entry, group, turn);
-    return errorCode === ERROR_CODES.NONE ? answer : { ...answer, errorCode, assignment: Buffer.alloc(0) };
+    const ctx = this.#newContext();
+    const result = syncClassic(group, request, ctx);
+    const errorCode = await this.#commit(entry, group, ctx);
+    return errorCode === ERROR_CODES.NONE ? result : { ...result, errorCode, assignment: Buffer.alloc(0) };
   }
 
   /** Does not wait for the write, because the response exposes none of the state that may have changed. */
-  heartbeatClassic(entry: GroupEntry, claim: MemberClaim): ErrorCode {
+  heartbeatClassic(entry: GroupEntry, identity: MemberClaim): ErrorCode {
     const group = this.#groupOf(entry);
-    const turn = this.#newContext();
-    const code = heartbeatClassic(group, claim, turn);
-    void this.#commit(entry, group, turn);
+    const ctx = this.#newContext();
+    const code = heartbeatClassic(group, identity, ctx);
+    void this.#commit(entry, group, ctx);
     return code;
   }
 
   leaveClassic(entry: GroupEntry, leavers: readonly Leaver[]): readonly ErrorCode[] {
     const group = this.#groupOf(entry);
-    const turn = this.#newContext();
-    const codes = leaveClassic(group, leavers, turn);
-    void this.#commit(entry, group, turn);
+    const ctx = this.#newContext();
+    const codes = leaveClassic(group, leavers, ctx);
+    void this.#commit(entry, group, ctx);
     return codes;
   }
 
   /** Deletes an empty group, so that its id can be reused with either protocol. */
   erase(entry: GroupEntry, records: readonly StateRecord[] = []): Promise<ErrorCode> {
     const group = this.#groupOf(entry);
-    const turn = this.#newContext();
-    for (const record of tombstonesOf(group)) write(group, turn, record);
+    const ctx = this.#newContext();
+    for (const record of tombstonesOf(group)) write(group, ctx, record);
     entry.consumer = undefined;
     const undo = [() => this.#restore(entry, group)];
-    return this.#commit(entry, group, turn, { records: [...records], undo });
+    return this.#commit(entry, group, ctx, { records: [...records], undo });
   }
 
   /** Activates a loaded group: starts sessions, and resolves regexes again because topics may have changed. */
   serve(entry: GroupEntry, group: ConsumerGroup): void {
-    const turn = this.#newContext();
-    startSessions(group, turn);
-    void this.#commit(entry, group, turn);
+    const ctx = this.#newContext();
+    startSessions(group, ctx);
+    void this.#commit(entry, group, ctx);
     for (const regex of group.regexes.keys()) void this.#refreshRegex(entry, group, regex, undefined);
   }
 
@@ -221,33 +221,28 @@ export class ConsumerCoordinator {
   async #finish<Result extends object>(
     entry: GroupEntry,
     group: ConsumerGroup,
-    turn: ConsumerTurn,
-    answer: Result | Fault,
+    ctx: ConsumerTurn,
+    result: Result | Fault,
     extra?: Extra,
   ): Promise<Result | Fault> {
-    const code = await this.#commit(entry, group, turn, extra);
-    if (code === ERROR_CODES.NONE) return answer;
+    const code = await this.#commit(entry, group, ctx, extra);
+    if (code === ERROR_CODES.NONE) return result;
     return { errorCode: code, errorMessage: `The group's state could not be written: ${errorName(code)}.` };
   }
 
-  #commit(entry: GroupEntry, group: ConsumerGroup, turn: ConsumerTurn, extra?: Extra): Promise<ErrorCode> {
+  #commit(entry: GroupEntry, group: ConsumerGroup, ctx: ConsumerTurn, extra?: Extra): Promise<ErrorCode> {
     const more = extra ?? { records: [], undo: [] };
-    if (entry.consumer === group && turn.records.length > 0 && isClassicAgain(group))
-      this.#downgrade(entry, group, turn, more);
-    if (entry.consumer === group) this.#setTimers(entry, turn.timers);
-    const records = turn.records.map((record) => encodeConsumerRecord(entry.groupId, record));
-    const undo = turn.undo.map((record) => () => void applyRecord(group, record, turn.nowMs));
+    if (entry.consumer === group && ctx.records.length > 0 && isClassicAgain(group))
+      this.#downgrade(entry, group, ctx, more);
+    if (entry.consumer === group) this.#setTimers(entry, ctx.timers);
+    const records = ctx.records.map((record) => encodeConsumerRecord(entry.groupId, record));
+    const undo = ctx.undo.map((record) => () => void applyRecord(group, record, ctx.nowMs));
     if (records.length > 0) this.#classic.count(entry);
     // Undo steps run in reverse order, so a migration is undone last.
     return this.#queue.write(entry, [...more.records, ...records], [...more.undo, ...undo]);
   }
 
-  #upgrade(
-    entry: GroupEntry,
-    request: HeartbeatRequest,
-    turn: ConsumerTurn,
-    extra: Extra,
-  ): Fault | undefined {
+  #upgrade(entry: GroupEntry, request: HeartbeatRequest, ctx: ConsumerTurn, extra: Extra): Fault | undefined {
     const from = entry.group;
     const problem = upgradeProblem(from, this.#settings.membersMax - 1);
     if (request.memberEpoch !== 0 || problem !== undefined)
@@ -255,10 +250,10 @@ export class ConsumerCoordinator {
         errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND,
         errorMessage: `Group ${entry.groupId} is not a consumer group${problem === undefined ? '' : `: ${problem}`}.`,
       };
-    const group = createConsumerGroup(entry.groupId, turn.nowMs);
-    if (from.members.size > 0) upgrade(from, group, turn);
+    const group = createConsumerGroup(entry.groupId, ctx.nowMs);
+    if (from.members.size > 0) upgrade(from, group, ctx);
     this.#classic.release(entry);
-    entry.group = createGroup(entry.groupId, turn.nowMs);
+    entry.group = createGroup(entry.groupId, ctx.nowMs);
     entry.consumer = group;
     if (from.isRecorded) extra.records.push(encodeGroup(entry.groupId, null));
     extra.undo.push(() => this.#restoreClassic(entry, from));
@@ -266,9 +261,9 @@ export class ConsumerCoordinator {
   }
 
   /** Converts the group to the classic protocol after its last consumer-protocol member has left. */
-  #downgrade(entry: GroupEntry, group: ConsumerGroup, turn: ConsumerTurn, extra: Extra): void {
-    const record = downgraded(group, this.#topics, turn.nowMs);
-    for (const tombstone of tombstonesOf(group)) write(group, turn, tombstone);
+  #downgrade(entry: GroupEntry, group: ConsumerGroup, ctx: ConsumerTurn, extra: Extra): void {
+    const record = downgraded(group, this.#topics, ctx.nowMs);
+    for (const tombstone of tombstonesOf(group)) write(group, ctx, tombstone);
     this.disown(entry);
     entry.consumer = undefined;
     extra.records.push(encodeGroup(entry.groupId, record));
@@ -292,9 +287,9 @@ export class ConsumerCoordinator {
     if (this.#store.get(entry.groupId) !== entry) return;
     if (entry.consumer === undefined) this.#classic.resume(entry);
     else {
-      const turn = this.#newContext();
-      startSessions(entry.consumer, turn);
-      this.#setTimers(entry, turn.timers);
+      const ctx = this.#newContext();
+      startSessions(entry.consumer, ctx);
+      this.#setTimers(entry, ctx.timers);
     }
     this.#classic.count(entry);
   }
@@ -319,11 +314,11 @@ export class ConsumerCoordinator {
   #timerFired(entry: GroupEntry, kind: ConsumerTimerKind, memberId: string): void {
     const group = entry.consumer;
     if (group === undefined || this.#store.get(entry.groupId) !== entry) return;
-    const turn = this.#newContext();
-    timerFired(group, kind, memberId, turn);
-    if (turn.records.length > 0)
+    const ctx = this.#newContext();
+    timerFired(group, kind, memberId, ctx);
+    if (ctx.records.length > 0)
       this.#hub.log.info('group-member-removed', { group: entry.groupId, member: memberId, after: kind });
-    void this.#commit(entry, group, turn);
+    void this.#commit(entry, group, ctx);
   }
 
   #topicChanged(name: string): void {
@@ -348,9 +343,9 @@ export class ConsumerCoordinator {
       name === undefined
         ? matched.topics
         : [...new Set([...before.filter((known) => known !== name), ...matched.topics])].sort();
-    const turn = this.#newContext();
-    regexesResolved(group, new Map([[regex, topics]]), turn);
-    void this.#commit(entry, group, turn);
+    const ctx = this.#newContext();
+    regexesResolved(group, new Map([[regex, topics]]), ctx);
+    void this.#commit(entry, group, ctx);
   }
 }
 

@@ -58,8 +58,8 @@ export class GroupCoordinator {
   readonly #consumers: ConsumerCoordinator;
   readonly #quota: ClientShares;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
-  readonly #joins = new Map<number, (answer: JoinAnswer) => void>();
-  readonly #syncs = new Map<number, (answer: SyncAnswer) => void>();
+  readonly #joins = new Map<number, (result: JoinAnswer) => void>();
+  readonly #syncs = new Map<number, (result: SyncAnswer) => void>();
   #lastTicket = 0;
   #heldBytes = 0;
   #isDraining = false;
@@ -81,7 +81,7 @@ export class GroupCoordinator {
         entry.group = createGroup(entry.groupId, hub.clock.now());
         applyGroupRecord(entry.group, record, hub.clock.now());
         this.#activate(entry);
-        this.#transition(entry, (turn) => rebalance(entry.group, turn));
+        this.#transition(entry, (ctx) => rebalance(entry.group, ctx));
       },
       resume: (entry) => this.#activate(entry),
       count: (entry) => this.#updateHeldBytes(entry),
@@ -104,33 +104,33 @@ export class GroupCoordinator {
 
   join(groupId: string, request: JoinRequest): Promise<JoinAnswer> {
     return new Promise((resolve) => {
-      const refuse = (code: ErrorCode): void => {
-        const turn = this.#newContext();
-        refuseJoin(turn, this.#ticket(this.#joins, resolve), code, request.memberId);
-        this.#runEffects(undefined, turn.effects);
+      const fail = (code: ErrorCode): void => {
+        const ctx = this.#newContext();
+        refuseJoin(ctx, this.#ticket(this.#joins, resolve), code, request.memberId);
+        this.#runEffects(undefined, ctx.effects);
       };
-      const fault = this.#joinFault(groupId, request);
-      if (fault !== ERROR_CODES.NONE) return refuse(fault);
+      const error = this.#checkJoin(groupId, request);
+      if (error !== ERROR_CODES.NONE) return fail(error);
       // Only a new member can create a group. A member with an id belonged to a deleted group.
       const isFirst = request.memberId === '';
       const entry =
         this.#store.get(groupId) ?? (isFirst ? this.create(groupId, request.clientHost) : undefined);
       if (entry === undefined)
-        return refuse(isFirst ? ERROR_CODES.POLICY_VIOLATION : ERROR_CODES.UNKNOWN_MEMBER_ID);
+        return fail(isFirst ? ERROR_CODES.POLICY_VIOLATION : ERROR_CODES.UNKNOWN_MEMBER_ID);
       if (entry.consumer !== undefined && entry.consumer.members.size > 0) {
         const rejoin = (memberId: string) => this.join(groupId, { ...request, memberId });
         return resolve(this.#consumers.joinClassic(entry, request, rejoin));
       }
       // An empty consumer group can be reused with the classic protocol.
       if (entry.consumer !== undefined) void this.#consumers.erase(entry);
-      this.#transition(entry, (turn) =>
-        joinGroup(entry.group, request, this.#ticket(this.#joins, resolve), turn),
+      this.#transition(entry, (ctx) =>
+        joinGroup(entry.group, request, this.#ticket(this.#joins, resolve), ctx),
       );
       this.#updateHeldBytes(entry);
     });
   }
 
-  #joinFault(groupId: string, request: JoinRequest): ErrorCode {
+  #checkJoin(groupId: string, request: JoinRequest): ErrorCode {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const { minSessionTimeoutMs, maxSessionTimeoutMs } = this.#settings;
@@ -148,24 +148,24 @@ export class GroupCoordinator {
 
   sync(groupId: string, request: SyncRequest): Promise<SyncAnswer> {
     return new Promise((resolve) => {
-      const fault = this.#syncFault(groupId, request);
+      const error = this.#checkSync(groupId, request);
       const entry = this.#store.get(groupId);
-      if (fault === ERROR_CODES.NONE && entry?.consumer !== undefined)
+      if (error === ERROR_CODES.NONE && entry?.consumer !== undefined)
         return resolve(this.#consumers.syncClassic(entry, request));
-      if (fault === ERROR_CODES.NONE && entry !== undefined) {
-        this.#transition(entry, (turn) =>
-          syncGroup(entry.group, request, this.#ticket(this.#syncs, resolve), turn),
+      if (error === ERROR_CODES.NONE && entry !== undefined) {
+        this.#transition(entry, (ctx) =>
+          syncGroup(entry.group, request, this.#ticket(this.#syncs, resolve), ctx),
         );
         return;
       }
-      const turn = this.#newContext();
-      const code = fault === ERROR_CODES.NONE ? ERROR_CODES.UNKNOWN_MEMBER_ID : fault;
-      refuseSync(turn, this.#ticket(this.#syncs, resolve), code);
-      this.#runEffects(undefined, turn.effects);
+      const ctx = this.#newContext();
+      const code = error === ERROR_CODES.NONE ? ERROR_CODES.UNKNOWN_MEMBER_ID : error;
+      refuseSync(ctx, this.#ticket(this.#syncs, resolve), code);
+      this.#runEffects(undefined, ctx.effects);
     });
   }
 
-  #syncFault(groupId: string, request: SyncRequest): ErrorCode {
+  #checkSync(groupId: string, request: SyncRequest): ErrorCode {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     let assignmentBytes = 0;
@@ -175,13 +175,13 @@ export class GroupCoordinator {
       : ERROR_CODES.NONE;
   }
 
-  heartbeat(groupId: string, claim: MemberClaim): ErrorCode {
+  heartbeat(groupId: string, identity: MemberClaim): ErrorCode {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const entry = this.#store.get(groupId);
     if (entry === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-    if (entry.consumer !== undefined) return this.#consumers.heartbeatClassic(entry, claim);
-    return this.#transition(entry, (turn) => heartbeat(entry.group, claim, turn));
+    if (entry.consumer !== undefined) return this.#consumers.heartbeatClassic(entry, identity);
+    return this.#transition(entry, (ctx) => heartbeat(entry.group, identity, ctx));
   }
 
   /** Returns a top-level error, or one code per member. */
@@ -191,7 +191,7 @@ export class GroupCoordinator {
     const entry = this.#store.get(groupId);
     if (entry === undefined) return leavers.map(() => ERROR_CODES.UNKNOWN_MEMBER_ID);
     if (entry.consumer !== undefined) return this.#consumers.leaveClassic(entry, leavers);
-    const codes = this.#transition(entry, (turn) => leaveGroup(entry.group, leavers, turn));
+    const codes = this.#transition(entry, (ctx) => leaveGroup(entry.group, leavers, ctx));
     this.#updateHeldBytes(entry);
     return codes;
   }
@@ -217,17 +217,17 @@ export class GroupCoordinator {
   }
 
   /** Runs a state transition and its effects. */
-  act<Result>(entry: GroupEntry, decide: (group: Group, turn: Turn) => Result): Result {
-    return this.#transition(entry, (turn) => decide(entry.group, turn));
+  act<Result>(entry: GroupEntry, decide: (group: Group, ctx: Turn) => Result): Result {
+    return this.#transition(entry, (ctx) => decide(entry.group, ctx));
   }
 
   /** Fails pending and future requests with NOT_COORDINATOR. */
   drain(): void {
     this.#isDraining = true;
-    const turn = this.#newContext();
-    for (const ticket of this.#joins.keys()) refuseJoin(turn, ticket, ERROR_CODES.NOT_COORDINATOR, '');
-    for (const ticket of this.#syncs.keys()) refuseSync(turn, ticket, ERROR_CODES.NOT_COORDINATOR);
-    this.#runEffects(undefined, turn.effects);
+    const ctx = this.#newContext();
+    for (const ticket of this.#joins.keys()) refuseJoin(ctx, ticket, ERROR_CODES.NOT_COORDINATOR, '');
+    for (const ticket of this.#syncs.keys()) refuseSync(ctx, ticket, ERROR_CODES.NOT_COORDINATOR);
+    this.#runEffects(undefined, ctx.effects);
     this.close();
   }
 
@@ -241,16 +241,16 @@ export class GroupCoordinator {
     return { nowMs: this.#hub.clock.now(), settings: this.#settings, effects: [] };
   }
 
-  #ticket<Result>(waiting: Map<number, (answer: Result) => void>, resolve: (answer: Result) => void): number {
+  #ticket<Result>(waiting: Map<number, (result: Result) => void>, resolve: (result: Result) => void): number {
     const ticket = ++this.#lastTicket;
     waiting.set(ticket, resolve);
     return ticket;
   }
 
-  #transition<Result>(entry: GroupEntry, decide: (turn: Turn) => Result): Result {
-    const turn = this.#newContext();
-    const result = decide(turn);
-    this.#runEffects(entry, turn.effects);
+  #transition<Result>(entry: GroupEntry, decide: (ctx: Turn) => Result): Result {
+    const ctx = this.#newContext();
+    const result = decide(ctx);
+    this.#runEffects(entry, ctx.effects);
     this.forgetIfUnused(entry);
     return result;
   }
@@ -271,11 +271,11 @@ export class GroupCoordinator {
   #runEffects(entry: GroupEntry | undefined, effects: readonly Effect[]): void {
     for (const effect of effects) {
       switch (effect.kind) {
-        case 'join-answer':
+        case 'join-result':
           this.#joins.get(effect.ticket)?.(effect.answer);
           this.#joins.delete(effect.ticket);
           break;
-        case 'sync-answer':
+        case 'sync-result':
           this.#syncs.get(effect.ticket)?.(effect.answer);
           this.#syncs.delete(effect.ticket);
           break;
@@ -305,9 +305,9 @@ export class GroupCoordinator {
     entry.recordsInFlight--;
     // The group may have migrated to the other protocol during the write.
     if (this.#store.get(group.groupId) !== entry || entry.group !== group || this.#isDraining) return;
-    this.#transition(entry, (turn) => {
-      if (code === ERROR_CODES.NONE) groupRecorded(group, record, purpose, turn);
-      else groupNotRecorded(group, record, purpose, code, turn);
+    this.#transition(entry, (ctx) => {
+      if (code === ERROR_CODES.NONE) groupRecorded(group, record, purpose, ctx);
+      else groupNotRecorded(group, record, purpose, code, ctx);
     });
     this.#updateHeldBytes(entry);
   }
@@ -318,7 +318,7 @@ export class GroupCoordinator {
     this.#timers.set(entry, timers);
     const timer = this.#hub.clock.setTimer(delayMs, () => {
       timers.delete(key);
-      this.#transition(entry, (turn) => timerFired(entry.group, key, turn));
+      this.#transition(entry, (ctx) => timerFired(entry.group, key, ctx));
       this.#updateHeldBytes(entry);
     });
     timers.set(key, timer);
@@ -333,8 +333,8 @@ export class GroupCoordinator {
   /** Gives every member a full session timeout after a restart. */
   #activate(entry: GroupEntry): void {
     if (entry.consumer !== undefined) this.#consumers.serve(entry, entry.consumer);
-    this.#transition(entry, (turn) => {
-      for (const member of entry.group.members.values()) startSession(member, turn);
+    this.#transition(entry, (ctx) => {
+      for (const member of entry.group.members.values()) startSession(member, ctx);
     });
     this.#updateHeldBytes(entry);
   }
@@ -352,23 +352,23 @@ export class GroupCoordinator {
   #release(entry: GroupEntry, code: ErrorCode): void {
     for (const timer of this.#timers.get(entry)?.values() ?? []) timer.cancel();
     this.#timers.delete(entry);
-    const turn = this.#newContext();
+    const ctx = this.#newContext();
     const { group } = entry;
-    for (const { ticket } of group.replacements.values()) refuseJoin(turn, ticket, code, '');
+    for (const { ticket } of group.replacements.values()) refuseJoin(ctx, ticket, code, '');
     group.replacements.clear();
     for (const member of group.members.values()) {
       const { joinTicket, syncTicket, memberId } = member;
-      if (joinTicket !== undefined) refuseJoin(turn, joinTicket, code, memberId);
-      if (syncTicket !== undefined) refuseSync(turn, syncTicket, code);
+      if (joinTicket !== undefined) refuseJoin(ctx, joinTicket, code, memberId);
+      if (syncTicket !== undefined) refuseSync(ctx, syncTicket, code);
       member.joinTicket = undefined;
       member.syncTicket = undefined;
     }
-    this.#runEffects(undefined, turn.effects);
+    this.#runEffects(undefined, ctx.effects);
   }
 }
 
-function timerFired(group: Group, key: TimerKey, turn: Turn): void {
-  if (key === 'join') joinTimerFired(group, turn);
-  else if (key === 'sync') syncTimerFired(group, turn);
-  else memberTimerFired(group, key.slice(MEMBER_TIMER_PREFIX.length), turn);
+function timerFired(group: Group, key: TimerKey, ctx: Turn): void {
+  if (key === 'join') joinTimerFired(group, ctx);
+  else if (key === 'sync') syncTimerFired(group, ctx);
+  else memberTimerFired(group, key.slice(MEMBER_TIMER_PREFIX.length), ctx);
 }

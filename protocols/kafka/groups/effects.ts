@@ -65,8 +65,8 @@ export interface RecordedMember {
 export type TimerKey = 'join' | 'sync' | `member ${string}`;
 
 export type Effect =
-  | { readonly kind: 'join-answer'; readonly ticket: number; readonly answer: JoinAnswer }
-  | { readonly kind: 'sync-answer'; readonly ticket: number; readonly answer: SyncAnswer }
+  | { readonly kind: 'join-result'; readonly ticket: number; readonly answer: JoinAnswer }
+  | { readonly kind: 'sync-result'; readonly ticket: number; readonly answer: SyncAnswer }
   /** Replaces a timer of the same key. */
   | { readonly kind: 'set-timer'; readonly key: TimerKey; readonly delayMs: number }
   | { readonly kind: 'clear-timer'; readonly key: TimerKey }
@@ -102,8 +102,8 @@ export function failedJoin(errorCode: ErrorCode, memberId: string): JoinAnswer {
   };
 }
 
-export function refuseJoin(turn: Turn, ticket: number, errorCode: ErrorCode, memberId: string): void {
-  turn.effects.push({ kind: 'join-answer', ticket, answer: failedJoin(errorCode, memberId) });
+export function refuseJoin(ctx: Turn, ticket: number, errorCode: ErrorCode, memberId: string): void {
+  ctx.effects.push({ kind: 'join-result', ticket, answer: failedJoin(errorCode, memberId) });
 }
 
 /** The JoinGroup result for the current generation. Only the leader receives the member list. */
@@ -128,14 +128,14 @@ function membersForLeader(group: Group): JoinedMember[] {
   }));
 }
 
-export function refuseSync(turn: Turn, ticket: number, errorCode: ErrorCode): void {
-  const answer: SyncAnswer = {
+export function refuseSync(ctx: Turn, ticket: number, errorCode: ErrorCode): void {
+  const result: SyncAnswer = {
     errorCode,
     protocolType: null,
     protocolName: null,
     assignment: Buffer.alloc(0),
   };
-  turn.effects.push({ kind: 'sync-answer', ticket, answer });
+  ctx.effects.push({ kind: 'sync-result', ticket, answer: result });
 }
 
 /** Builds the group's record. Members missing from `assignments` keep their current assignment. */

@@ -53,9 +53,9 @@ async function commitOffsets(
 ): Promise<undefined | GroupError> {
   const entry = store.get(groupId);
   if (entry !== undefined && hasMembers(entry)) return groupError(ERROR_CODES.NON_EMPTY_GROUP, groupId);
-  const claim = { memberId: '', generation: -1, groupInstanceId: null, version: 0, clientHost: '' };
+  const identity = { memberId: '', generation: -1, groupInstanceId: null, version: 0, clientHost: '' };
   const commits = items.map((item) => ({ ...item, leaderEpoch: -1, metadata: '' }));
-  const codes = await offsets.commit(groupId, claim, commits);
+  const codes = await offsets.commit(groupId, identity, commits);
   return groupError(codes.find((code) => code !== ERROR_CODES.NONE) ?? ERROR_CODES.NONE, groupId);
 }
 

@@ -53,7 +53,7 @@ export interface CommitUnderWay {
   readonly recordOffset?: number;
 }
 
-interface PendingOfProducer {
+interface ProducerOffsets {
   readonly entries: Set<GroupEntry>;
   count: number;
 }
@@ -77,7 +77,7 @@ export class GroupStore {
   readonly #listener: GroupStoreListener;
   readonly #entries = new Map<string, GroupEntry>();
   /** Groups with pending offsets, by producer id. */
-  readonly #pendingOf = new Map<number, PendingOfProducer>();
+  readonly #pendingOf = new Map<number, ProducerOffsets>();
   #pendingCount = 0;
   #table: StateTable | undefined;
   #offsetBytes = 0;
@@ -268,15 +268,15 @@ export class GroupStore {
     const before = entry?.offsets.get(topic)?.get(partition);
     this.#offsetBytes += bytesOf(committed) - bytesOf(before);
     if (committed === undefined) {
-      const ofTopic = entry?.offsets.get(topic);
-      ofTopic?.delete(partition);
-      if (ofTopic?.size === 0) entry?.offsets.delete(topic);
+      const byPartition = entry?.offsets.get(topic);
+      byPartition?.delete(partition);
+      if (byPartition?.size === 0) entry?.offsets.delete(topic);
       return;
     }
     const { offsets } = entry ?? this.#createAt(groupId, statePartition);
-    const ofTopic = offsets.get(topic);
-    if (ofTopic === undefined) offsets.set(topic, new Map([[partition, committed]]));
-    else ofTopic.set(partition, committed);
+    const byPartition = offsets.get(topic);
+    if (byPartition === undefined) offsets.set(topic, new Map([[partition, committed]]));
+    else byPartition.set(partition, committed);
   }
 
   #applyPending(

@@ -61,9 +61,9 @@ export class GroupOffsets {
   }
 
   /** Returns one code per item; items fail independently. As in Kafka, unknown partitions are rejected first. */
-  async commit(groupId: string, claim: CommitClaim, items: readonly CommitItem[]): Promise<ErrorCode[]> {
+  async commit(groupId: string, identity: CommitClaim, items: readonly CommitItem[]): Promise<ErrorCode[]> {
     const existing = items.filter((item) => this.exists(item));
-    const codes = existing.length === 0 ? [] : await this.#commitExisting(groupId, claim, existing);
+    const codes = existing.length === 0 ? [] : await this.#commitExisting(groupId, identity, existing);
     if (existing.length === items.length) return codes;
     const codeOf = new Map(existing.map((item, index) => [item, codes[index]]));
     return items.map((item) => codeOf.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
@@ -75,7 +75,7 @@ export class GroupOffsets {
 
   async #commitExisting(
     groupId: string,
-    claim: CommitClaim,
+    identity: CommitClaim,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
@@ -83,16 +83,18 @@ export class GroupOffsets {
     if (availability !== ERROR_CODES.NONE) return all(availability);
     const known = this.#coordinator.store.get(groupId);
     // Only a standalone consumer, which has no generation, can create a group by committing.
-    if (known === undefined && claim.generation >= 0)
+    if (known === undefined && identity.generation >= 0)
       return all(
-        claim.version >= EPOCH_VERSION_MIN ? ERROR_CODES.GROUP_ID_NOT_FOUND : ERROR_CODES.ILLEGAL_GENERATION,
+        identity.version >= EPOCH_VERSION_MIN
+          ? ERROR_CODES.GROUP_ID_NOT_FOUND
+          : ERROR_CODES.ILLEGAL_GENERATION,
       );
-    const entry = known ?? this.#coordinator.create(groupId, claim.clientHost);
+    const entry = known ?? this.#coordinator.create(groupId, identity.clientHost);
     if (entry === undefined) return all(ERROR_CODES.POLICY_VIOLATION);
     // Pin the entry, which may be new and otherwise unused.
     entry.recordsInFlight++;
     try {
-      return await this.#commitTo(entry, claim, items);
+      return await this.#commitTo(entry, identity, items);
     } finally {
       entry.recordsInFlight--;
       this.#coordinator.forgetIfUnused(entry);
@@ -100,22 +102,26 @@ export class GroupOffsets {
   }
 
   /** Commits in chunks, yielding to the event loop and revalidating the member for each one. */
-  async #commitTo(entry: GroupEntry, claim: CommitClaim, items: readonly CommitItem[]): Promise<ErrorCode[]> {
+  async #commitTo(
+    entry: GroupEntry,
+    identity: CommitClaim,
+    items: readonly CommitItem[],
+  ): Promise<ErrorCode[]> {
     const written: Promise<ErrorCode[]>[] = [];
     for (let start = 0; start === 0 || start < items.length; start += PORTION_ITEMS) {
       if (start > 0) await new Promise((resolve) => setImmediate(resolve));
-      written.push(this.#commitPortion(entry, claim, items.slice(start, start + PORTION_ITEMS)));
+      written.push(this.#commitChunk(entry, identity, items.slice(start, start + PORTION_ITEMS)));
     }
     return (await Promise.all(written)).flat();
   }
 
-  async #commitPortion(
+  async #commitChunk(
     entry: GroupEntry,
-    claim: CommitClaim,
+    identity: CommitClaim,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
-    const fault = this.#claimFault(entry, claim, items);
-    if (fault !== ERROR_CODES.NONE) return items.map(() => fault);
+    const error = this.#checkMember(entry, identity, items);
+    if (error !== ERROR_CODES.NONE) return items.map(() => error);
     const codes = items.map((item) => this.itemFault(entry, item));
     const accepted = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
     const records = accepted.map((item) =>
@@ -128,15 +134,15 @@ export class GroupOffsets {
     return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
   }
 
-  #claimFault(entry: GroupEntry, claim: CommitClaim, items: readonly CommitItem[]): ErrorCode {
-    const { memberId, generation } = claim;
+  #checkMember(entry: GroupEntry, identity: CommitClaim, items: readonly CommitItem[]): ErrorCode {
+    const { memberId, generation } = identity;
     if (entry.consumer === undefined)
-      return this.#coordinator.act(entry, (group, turn) => checkCommit(group, claim, turn));
+      return this.#coordinator.act(entry, (group, ctx) => checkCommit(group, identity, ctx));
     const partitions = items.map(({ topic, partition }) => ({
       topicId: this.#hub.topics.get(topic)?.topicId ?? ZERO_UUID,
       partition,
     }));
-    return commitFault(entry.consumer, { memberId, epoch: generation }, claim.version, partitions);
+    return commitFault(entry.consumer, { memberId, epoch: generation }, identity.version, partitions);
   }
 
   itemFault({ offsets }: GroupEntry, item: CommitItem): ErrorCode {

@@ -28,7 +28,7 @@ export interface PendingOffsetCounters {
   offsetsRefused: number;
 }
 
-interface ProducerOfOffsets extends ProducerClaim {
+interface VerifiedProducer extends ProducerClaim {
   readonly coordinatorEpoch: number;
 }
 
@@ -38,7 +38,7 @@ interface Writing {
 }
 
 /** Chunks are also limited in bytes, because every key repeats the group id. */
-const PORTION_BYTES = 1024 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
 const NO_WRITES: readonly Promise<unknown>[] = [];
 
 export class TransactionalOffsets implements OffsetsOfTransactions {
@@ -60,7 +60,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
   async commit(
     producer: ProducerClaim,
     groupId: string,
-    claim: CommitClaim,
+    identity: CommitClaim,
     items: readonly CommitItem[],
     verification: TransactionVerification,
   ): Promise<ErrorCode[]> {
@@ -70,7 +70,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     if (existing.length === 0) return all(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
     const availability = this.#coordinator.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return all(availability);
-    const codes = await this.#writePortions(producer, groupId, claim, existing, verification);
+    const codes = await this.#writeChunks(producer, groupId, identity, existing, verification);
     const codeOf = new Map(existing.map((item, index) => [item, codes[index]]));
     return items.map((item) => codeOf.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
@@ -99,48 +99,48 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
   }
 
   /** Writes in chunks. The transaction may end between chunks, so each one is verified. */
-  async #writePortions(
+  async #writeChunks(
     producer: ProducerClaim,
     groupId: string,
-    claim: CommitClaim,
+    identity: CommitClaim,
     items: readonly CommitItem[],
     verification: TransactionVerification,
   ): Promise<ErrorCode[]> {
     const codes: ErrorCode[] = [];
     for (let start = 0; start < items.length; start += PORTION_ITEMS) {
-      const portion = items.slice(start, start + PORTION_ITEMS);
+      const chunk = items.slice(start, start + PORTION_ITEMS);
       const availability = this.#coordinator.availability(groupId);
       const errorCode =
         availability === ERROR_CODES.NONE
-          ? await this.#verify(producer, groupId, claim.version, verification)
+          ? await this.#verify(producer, groupId, identity.version, verification)
           : availability;
       // Do not await between verification and the write.
       const coordinatorEpoch = verification.coordinatorEpochOf(producer.transactionalId);
       codes.push(
         ...(errorCode === ERROR_CODES.NONE
-          ? await this.#write({ ...producer, coordinatorEpoch }, groupId, claim, portion)
-          : portion.map(() => errorCode)),
+          ? await this.#write({ ...producer, coordinatorEpoch }, groupId, identity, chunk)
+          : chunk.map(() => errorCode)),
       );
     }
     return codes;
   }
 
   async #write(
-    producer: ProducerOfOffsets,
+    producer: VerifiedProducer,
     groupId: string,
-    claim: CommitClaim,
+    identity: CommitClaim,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
     const known = this.#coordinator.store.get(groupId);
-    if (known === undefined && claim.generation >= 0) return all(ERROR_CODES.ILLEGAL_GENERATION);
-    const entry = known ?? this.#coordinator.create(groupId, claim.clientHost);
+    if (known === undefined && identity.generation >= 0) return all(ERROR_CODES.ILLEGAL_GENERATION);
+    const entry = known ?? this.#coordinator.create(groupId, identity.clientHost);
     if (entry === undefined) return all(ERROR_CODES.POLICY_VIOLATION);
     const { producerId, producerEpoch, coordinatorEpoch } = producer;
-    const fault = this.#claimFault(entry, claim);
+    const error = this.#checkMember(entry, identity);
     const isFull = this.#isFull(entry, producerId, items);
     const codes = items.map((item) => {
-      if (fault !== ERROR_CODES.NONE) return fault;
+      if (error !== ERROR_CODES.NONE) return error;
       return isFull(item) ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE : this.#offsets.itemFault(entry, item);
     });
     const records = items
@@ -159,22 +159,22 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     producerId: number,
     items: readonly CommitItem[],
   ): (item: CommitItem) => boolean {
-    const { ofTransactionMax, ofGroupMax } = this.#limits;
+    const { ofTransactionMax: perTransactionMax, ofGroupMax: perGroupMax } = this.#limits;
     const { store } = this.#coordinator;
     const own = entry.pending.get(producerId);
     const isNew = ({ topic, partition }: CommitItem): boolean => own?.get(topic)?.has(partition) !== true;
     const added = items.filter(isNew).length + (this.#writing.get(producerId)?.recordCount ?? 0);
     const isWithin =
-      store.pendingCountOf(producerId) + added <= ofTransactionMax &&
-      entry.pendingCount + added <= ofGroupMax;
+      store.pendingCountOf(producerId) + added <= perTransactionMax &&
+      entry.pendingCount + added <= perGroupMax;
     if (isWithin) return () => false;
     this.counters.offsetsRefused += added;
     return isNew;
   }
 
-  #claimFault(entry: GroupEntry, claim: CommitClaim): ErrorCode {
-    if (entry.consumer === undefined) return transactionalCommitFault(entry.group, claim);
-    const { memberId, groupInstanceId, generation } = claim;
+  #checkMember(entry: GroupEntry, identity: CommitClaim): ErrorCode {
+    if (entry.consumer === undefined) return transactionalCommitFault(entry.group, identity);
+    const { memberId, groupInstanceId, generation } = identity;
     if (generation < 0 && memberId === '' && groupInstanceId === null) return ERROR_CODES.NONE;
     // Producers understand only generation errors.
     const code = commitFault(entry.consumer, { memberId, epoch: generation }, EPOCH_VERSION_MIN, []);
@@ -191,8 +191,8 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
       if (store.stateOf(statePartition) !== 'serving') return ERROR_CODES.NOT_COORDINATOR;
       const entries = store.pendingOf(producerId, statePartition);
       if (entries.length === 0) return ERROR_CODES.NONE;
-      const fault = isFirst ? checkMarker(entries, end) : ERROR_CODES.NONE;
-      if (fault !== ERROR_CODES.NONE) return fault;
+      const error = isFirst ? checkMarker(entries, end) : ERROR_CODES.NONE;
+      if (error !== ERROR_CODES.NONE) return error;
       const code = await this.#writeEnd(entries, end);
       if (code !== ERROR_CODES.NONE) return code;
     }
@@ -224,7 +224,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
       }
       records.push(encodePendingOffset({ ...key, producerId }, null));
       recordBytes += lastRecordBytes(records);
-      if (records.length >= 2 * PORTION_ITEMS || recordBytes >= PORTION_BYTES) break;
+      if (records.length >= 2 * PORTION_ITEMS || recordBytes >= CHUNK_BYTES) break;
     }
     for (const [entry, { counted: commits }] of touched) entry.committing.add(commits);
     const code = await this.#writeAll(producerId, [...touched.keys()], records);
@@ -289,8 +289,8 @@ type CommitOrder = (topic: string, partition: number) => number;
 function commitOrderOf({ offsets, committing }: GroupEntry): CommitOrder {
   const inFlight = new Map<string, Map<number, number>>();
   for (const { topic, partition, recordOffset = Number.POSITIVE_INFINITY } of [...committing].flat()) {
-    const ofTopic = inFlight.get(topic) ?? new Map<number, number>();
-    inFlight.set(topic, ofTopic.set(partition, Math.max(recordOffset, ofTopic.get(partition) ?? -1)));
+    const byPartition = inFlight.get(topic) ?? new Map<number, number>();
+    inFlight.set(topic, byPartition.set(partition, Math.max(recordOffset, byPartition.get(partition) ?? -1)));
   }
   return (topic, partition) =>
     Math.max(

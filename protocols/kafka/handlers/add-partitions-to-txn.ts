@@ -23,12 +23,12 @@ export const addPartitionsToTxn = defineApi({
   response: AddPartitionsToTxnResponse,
   async handle(request, call): Promise<AddPartitionsToTxnResponse> {
     if (call.version < BATCHED_VERSION_MIN) {
-      const claim = {
+      const identity = {
         transactionalId: request.v3AndBelowTransactionalId,
         producerId: request.v3AndBelowProducerId,
         producerEpoch: request.v3AndBelowProducerEpoch,
       };
-      return { resultsByTopicV3AndBelow: await addPartitions(call, claim, request.v3AndBelowTopics) };
+      return { resultsByTopicV3AndBelow: await addPartitions(call, identity, request.v3AndBelowTopics) };
     }
     if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId))
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, resultsByTransaction: [] };
@@ -50,17 +50,17 @@ async function resultsOf(call: Call, transaction: Transaction): Promise<TopicRes
   return resultsFrom(topics, (index) => codes[index] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
-async function addPartitions(call: Call, claim: ProducerClaim, topics: Topics): Promise<TopicResult[]> {
-  if (!allows(call, 'write', 'transactional-id', claim.transactionalId))
+async function addPartitions(call: Call, identity: ProducerClaim, topics: Topics): Promise<TopicResult[]> {
+  if (!allows(call, 'write', 'transactional-id', identity.transactionalId))
     return resultsFrom(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const partitions = flatten(topics);
-  const faults = partitions.map((partition) => checkPartition(call, partition));
-  if (faults.some((fault) => fault !== ERROR_CODES.NONE))
+  const errors = partitions.map((partition) => checkPartition(call, partition));
+  if (errors.some((error) => error !== ERROR_CODES.NONE))
     return resultsFrom(topics, (index) => {
-      const fault = faults[index] ?? ERROR_CODES.NONE;
-      return fault === ERROR_CODES.NONE ? ERROR_CODES.OPERATION_NOT_ATTEMPTED : fault;
+      const error = errors[index] ?? ERROR_CODES.NONE;
+      return error === ERROR_CODES.NONE ? ERROR_CODES.OPERATION_NOT_ATTEMPTED : error;
     });
-  const { transactionalId, producerId, producerEpoch } = claim;
+  const { transactionalId, producerId, producerEpoch } = identity;
   const code = await call.kafka.transactions.add(
     { transactionalId, producerId, producerEpoch },
     partitions,

@@ -9,7 +9,7 @@ import {
 import { asksTooMuch, TOO_MUCH_ASKED } from '../requests/partition-limit.ts';
 
 type PartitionRequest = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
-type PartitionAnswer = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
+type PartitionResult = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
 
 export const alterPartitionReassignments = defineApi({
   key: 45,
@@ -37,20 +37,20 @@ function reassign(
   call: Call,
   topic: string,
   { partitionIndex, replicas }: PartitionRequest,
-): PartitionAnswer {
+): PartitionResult {
   const { topics, cluster } = call.kafka.hub;
-  const refused = (errorCode: ErrorCode, errorMessage: string | null) => ({
+  const failure = (errorCode: ErrorCode, errorMessage: string | null) => ({
     partitionIndex,
     errorCode,
     errorMessage,
   });
   if (topics.partition(topic, partitionIndex) === undefined) {
     const message = `Partition ${topic}-${partitionIndex} does not exist.`;
-    return refused(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, message);
+    return failure(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, message);
   }
-  if (replicas === null) return refused(ERROR_CODES.NO_REASSIGNMENT_IN_PROGRESS, null);
+  if (replicas === null) return failure(ERROR_CODES.NO_REASSIGNMENT_IN_PROGRESS, null);
   if (replicas.length === 1 && replicas[0] === cluster.nodeId)
     return { partitionIndex, errorCode: ERROR_CODES.NONE };
   const message = `The assignment must contain exactly one replica, on broker ${cluster.nodeId}.`;
-  return refused(ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message);
+  return failure(ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message);
 }

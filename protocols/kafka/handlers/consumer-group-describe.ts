@@ -21,8 +21,8 @@ import {
 } from '../messages/consumer-group-describe.ts';
 import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
 
-type GroupAnswer = ConsumerGroupDescribeResponse['groups'][number];
-type MemberAnswer = GroupAnswer['members'][number];
+type GroupResult = ConsumerGroupDescribeResponse['groups'][number];
+type MemberResult = GroupResult['members'][number];
 
 const CLASSIC_MEMBER = 0;
 const CONSUMER_MEMBER = 1;
@@ -39,17 +39,17 @@ export const consumerGroupDescribe = defineApi({
   },
 });
 
-function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: string): GroupAnswer {
+function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: string): GroupResult {
   const { groups } = call.kafka;
-  if (groupId === '') return refused(groupId, ERROR_CODES.INVALID_GROUP_ID);
+  if (groupId === '') return failure(groupId, ERROR_CODES.INVALID_GROUP_ID);
   if (!allows(call, 'describe', 'group', groupId))
-    return refused(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    return failure(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
   const availability = groups.availability(groupId);
-  if (availability !== ERROR_CODES.NONE) return refused(groupId, availability);
+  if (availability !== ERROR_CODES.NONE) return failure(groupId, availability);
   const entry = groups.store.get(groupId);
   if (entry?.consumer === undefined) {
-    const why = entry === undefined ? 'not found' : 'is not a consumer group';
-    return refused(groupId, ERROR_CODES.GROUP_ID_NOT_FOUND, `Group ${groupId} ${why}.`);
+    const reason = entry === undefined ? 'not found' : 'is not a consumer group';
+    return failure(groupId, ERROR_CODES.GROUP_ID_NOT_FOUND, `Group ${groupId} ${reason}.`);
   }
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)
@@ -57,7 +57,7 @@ function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: st
   return { ...describeGroup(call, entry.consumer), authorizedOperations };
 }
 
-function describeGroup(call: Call, group: ConsumerGroup): GroupAnswer {
+function describeGroup(call: Call, group: ConsumerGroup): GroupResult {
   return {
     errorCode: ERROR_CODES.NONE,
     groupId: group.groupId,
@@ -69,7 +69,7 @@ function describeGroup(call: Call, group: ConsumerGroup): GroupAnswer {
   };
 }
 
-function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): MemberAnswer {
+function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): MemberResult {
   const { memberId, instanceId, rackId, clientId, clientHost } = member;
   const { epoch, assigned, pendingRevocation } = currentOf(group, memberId);
   return {
@@ -90,14 +90,14 @@ function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): Mem
 }
 
 /** Omits deleted topics. */
-function withTopicNames(call: Call, assignment: Assignment): MemberAnswer['assignment']['topicPartitions'] {
+function withTopicNames(call: Call, assignment: Assignment): MemberResult['assignment']['topicPartitions'] {
   return [...assignment].flatMap(([topicId, partitions]) => {
     const topicName = call.kafka.hub.topics.getById(topicId)?.name;
     return topicName === undefined ? [] : [{ topicId, topicName, partitions }];
   });
 }
 
-function refused(groupId: string, errorCode: ErrorCode, errorMessage: string | null = null): GroupAnswer {
+function failure(groupId: string, errorCode: ErrorCode, errorMessage: string | null = null): GroupResult {
   return {
     errorCode,
     errorMessage,

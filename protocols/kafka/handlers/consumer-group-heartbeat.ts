@@ -26,30 +26,30 @@ export const consumerGroupHeartbeat = defineApi({
   async handle(request, call): Promise<ConsumerGroupHeartbeatResponse> {
     const { groupId, memberId, memberEpoch, instanceId } = request;
     if (!allows(call, 'read', 'group', groupId))
-      return refused(fault('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
+      return failure(fault('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
     const hidden = request.subscribedTopicNames?.some((name) => !allows(call, 'describe', 'topic', name));
-    if (hidden === true) return refused(fault('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
-    const problem = requestFault(request, call.version);
-    if (problem !== undefined) return refused(problem);
+    if (hidden === true) return failure(fault('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
+    const problem = checkRequest(request, call.version);
+    if (problem !== undefined) return failure(problem);
     const { consumers } = call.kafka.groups;
     if (memberEpoch < 0) {
       const left = await consumers.leave(groupId, { memberId, instanceId, memberEpoch });
-      if ('errorCode' in left) return refused(left);
+      if ('errorCode' in left) return failure(left);
       return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
     }
-    const answer = await consumers.heartbeat(groupId, heartbeatOf(request, call));
-    if ('errorCode' in answer) return refused(answer);
+    const result = await consumers.heartbeat(groupId, heartbeatOf(request, call));
+    if ('errorCode' in result) return failure(result);
     return {
       errorCode: ERROR_CODES.NONE,
-      memberId: answer.memberId,
-      memberEpoch: answer.memberEpoch,
+      memberId: result.memberId,
+      memberEpoch: result.memberEpoch,
       heartbeatIntervalMs: call.kafka.settings.groups.consumer.heartbeatIntervalMs,
-      assignment: answer.assignment && { topicPartitions: listOf(answer.assignment) },
+      assignment: result.assignment && { topicPartitions: listOf(result.assignment) },
     };
   },
 });
 
-function requestFault(request: ConsumerGroupHeartbeatRequest, version: number): Fault | undefined {
+function checkRequest(request: ConsumerGroupHeartbeatRequest, version: number): Fault | undefined {
   const { groupId, memberId, memberEpoch, instanceId, rackId, serverAssignor } = request;
   if (groupId === '') return invalid('GroupId cannot be empty.');
   if (instanceId === '') return invalid('InstanceId cannot be empty.');
@@ -58,7 +58,7 @@ function requestFault(request: ConsumerGroupHeartbeatRequest, version: number): 
     return invalid('MemberId cannot be empty.');
   if (memberEpoch < STATIC_LEAVE_EPOCH) return invalid('MemberEpoch is invalid.');
   if (memberEpoch === STATIC_LEAVE_EPOCH && instanceId === null) return invalid('InstanceId cannot be null.');
-  const problem = memberEpoch === 0 ? joinFault(request) : undefined;
+  const problem = memberEpoch === 0 ? checkJoin(request) : undefined;
   if (problem !== undefined) return problem;
   if (serverAssignor !== null && memberEpoch > LEAVE_EPOCH && !ASSIGNORS.has(serverAssignor)) {
     const names = [...ASSIGNORS.keys()].join(', ');
@@ -70,7 +70,7 @@ function requestFault(request: ConsumerGroupHeartbeatRequest, version: number): 
   return undefined;
 }
 
-function joinFault(request: ConsumerGroupHeartbeatRequest): Fault | undefined {
+function checkJoin(request: ConsumerGroupHeartbeatRequest): Fault | undefined {
   if (request.rebalanceTimeoutMs < 0) return invalid('RebalanceTimeoutMs must be given when joining.');
   if (request.topicPartitions?.length !== 0) return invalid('TopicPartitions must be empty when joining.');
   if (request.subscribedTopicNames === null && request.subscribedTopicRegex === null)
@@ -109,6 +109,6 @@ function listOf(assignment: Assignment) {
   return [...assignment].map(([topicId, partitions]) => ({ topicId, partitions }));
 }
 
-function refused({ errorCode, errorMessage }: Fault): ConsumerGroupHeartbeatResponse {
+function failure({ errorCode, errorMessage }: Fault): ConsumerGroupHeartbeatResponse {
   return { errorCode, errorMessage, memberEpoch: 0, heartbeatIntervalMs: 0 };
 }

@@ -8,7 +8,7 @@ import { unexpected } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';
 
 type TopicRequest = CreatePartitionsRequest['topics'][number];
-type TopicAnswer = CreatePartitionsResponse['results'][number];
+type TopicResult = CreatePartitionsResponse['results'][number];
 
 export const createPartitions = defineApi({
   key: 37,
@@ -24,7 +24,7 @@ export const createPartitions = defineApi({
     const results = await Promise.all(
       [...distinct].map((topic) =>
         (counts.get(topic.name) ?? 0) > 1
-          ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
+          ? failure(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
           : extendTopic(request, call, topic),
       ),
     );
@@ -36,18 +36,18 @@ async function extendTopic(
   request: CreatePartitionsRequest,
   call: Call,
   topic: TopicRequest,
-): Promise<TopicAnswer> {
+): Promise<TopicResult> {
   const { hub } = call.kafka;
   const { name, count } = topic;
   if (!allows(call, 'alter', 'topic', name))
-    return refused(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
+    return failure(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   const view = hub.topics.get(name);
   if (view === undefined)
-    return refused(topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, `Topic '${name}' does not exist.`);
+    return failure(topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, `Topic '${name}' does not exist.`);
   const added = count - view.partitions.length;
   if (added > 0) {
-    const fault = assignmentFault(call, topic, added);
-    if (fault !== undefined) return refused(topic, ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, fault);
+    const problem = checkAssignment(call, topic, added);
+    if (problem !== undefined) return failure(topic, ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, problem);
   }
   try {
     const { validateOnly, timeoutMs } = request;
@@ -56,13 +56,13 @@ async function extendTopic(
       timeoutMs,
       hub.topics.addPartitions(name, count, { validateOnly }),
     );
-    return answerOf(topic, error);
+    return resultOf(topic, error);
   } catch (error) {
-    return refused(topic, unexpected(hub, `CreatePartitions of ${name}`, error), null);
+    return failure(topic, unexpected(hub, `CreatePartitions of ${name}`, error), null);
   }
 }
 
-function assignmentFault(call: Call, { assignments }: TopicRequest, added: number): string | undefined {
+function checkAssignment(call: Call, { assignments }: TopicRequest, added: number): string | undefined {
   if (assignments === null) return undefined;
   if (assignments.length !== added)
     return `Attempted to add ${added} partition(s), but ${assignments.length} assignment(s) were specified.`;
@@ -71,13 +71,13 @@ function assignmentFault(call: Call, { assignments }: TopicRequest, added: numbe
   return isLocal ? undefined : `Each partition must be assigned to broker ${nodeId} only.`;
 }
 
-function answerOf(topic: TopicRequest, error: undefined | TopicError | Deadline): TopicAnswer {
+function resultOf(topic: TopicRequest, error: undefined | TopicError | Deadline): TopicResult {
   if (error === undefined) return { name: topic.name, errorCode: ERROR_CODES.NONE };
   if (error === 'deadline')
-    return refused(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
-  return refused(topic, TOPIC_ERROR_CODES[error.error], error.message);
+    return failure(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
+  return failure(topic, TOPIC_ERROR_CODES[error.error], error.message);
 }
 
-function refused({ name }: TopicRequest, errorCode: ErrorCode, errorMessage: string | null): TopicAnswer {
+function failure({ name }: TopicRequest, errorCode: ErrorCode, errorMessage: string | null): TopicResult {
   return { name, errorCode, errorMessage };
 }

@@ -10,7 +10,7 @@ import { unexpected } from '../internal-errors.ts';
 import { CreateTopicsRequest, CreateTopicsResponse } from '../messages/create-topics.ts';
 
 type TopicRequest = CreateTopicsRequest['topics'][number];
-type TopicAnswer = CreateTopicsResponse['topics'][number];
+type TopicResult = CreateTopicsResponse['topics'][number];
 
 export const createTopics = defineApi({
   key: 19,
@@ -26,17 +26,17 @@ export const createTopics = defineApi({
     const topics = await Promise.all(
       [...distinct].map((topic) =>
         (counts.get(topic.name) ?? 0) > 1
-          ? refused(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
+          ? failure(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
           : createTopic(request, call, topic),
       ),
     );
-    logRefused(call, topics);
+    logFailures(call, topics);
     return { topics };
   },
 });
 
 /** Logs failures, because many clients hide the error message. Creating an existing topic is routine. */
-function logRefused(call: Call, topics: readonly TopicAnswer[]): void {
+function logFailures(call: Call, topics: readonly TopicResult[]): void {
   for (const { name, errorCode, errorMessage } of topics) {
     if (errorMessage === null || errorCode === ERROR_CODES.TOPIC_ALREADY_EXISTS) continue;
     const fields = { clientId: call.clientId, topic: name, reason: errorMessage };
@@ -48,21 +48,21 @@ async function createTopic(
   request: CreateTopicsRequest,
   call: Call,
   topic: TopicRequest,
-): Promise<TopicAnswer> {
+): Promise<TopicResult> {
   const { hub } = call.kafka;
   const isAllowed =
     allows(call, 'create', 'cluster', hub.cluster.clusterId) || allows(call, 'create', 'topic', topic.name);
   if (!isAllowed)
-    return refused(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
+    return failure(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (hub.topics.get(topic.name) !== undefined)
-    return refused(topic, TOPIC_ERROR_CODES.exists, `Topic '${topic.name}' already exists.`);
-  const invalid = assignmentFault(call, topic);
-  if (invalid !== undefined) return refused(topic, invalid.code, invalid.message);
+    return failure(topic, TOPIC_ERROR_CODES.exists, `Topic '${topic.name}' already exists.`);
+  const invalid = checkAssignment(call, topic);
+  if (invalid !== undefined) return failure(topic, invalid.code, invalid.message);
   const unset = topic.configs.find(({ value }) => value === null);
   if (unset !== undefined)
-    return refused(topic, ERROR_CODES.INVALID_CONFIG, `Null value not supported for ${unset.name}.`);
+    return failure(topic, ERROR_CODES.INVALID_CONFIG, `Null value not supported for ${unset.name}.`);
   try {
-    const made = await withDeadline(
+    const created = await withDeadline(
       hub.clock,
       request.timeoutMs,
       hub.topics.create({
@@ -73,13 +73,13 @@ async function createTopic(
         validateOnly: request.validateOnly,
       }),
     );
-    return answerOf(call, topic, made);
+    return resultOf(call, topic, created);
   } catch (error) {
-    return refused(topic, unexpected(hub, `CreateTopics of ${topic.name}`, error), null);
+    return failure(topic, unexpected(hub, `CreateTopics of ${topic.name}`, error), null);
   }
 }
 
-function assignmentFault(
+function checkAssignment(
   call: Call,
   topic: TopicRequest,
 ): { readonly code: ErrorCode; readonly message: string } | undefined {
@@ -101,16 +101,16 @@ function assignmentFault(
   return { code: ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message };
 }
 
-function answerOf(call: Call, topic: TopicRequest, made: TopicView | TopicError | Deadline): TopicAnswer {
-  if (made === 'deadline')
-    return refused(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
-  if ('error' in made) return refused(topic, TOPIC_ERROR_CODES[made.error], made.message);
+function resultOf(call: Call, topic: TopicRequest, created: TopicView | TopicError | Deadline): TopicResult {
+  if (created === 'deadline')
+    return failure(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
+  if ('error' in created) return failure(topic, TOPIC_ERROR_CODES[created.error], created.message);
   return {
     name: topic.name,
-    topicId: made.topicId,
+    topicId: created.topicId,
     errorCode: ERROR_CODES.NONE,
     errorMessage: null,
-    numPartitions: made.partitions.length,
+    numPartitions: created.partitions.length,
     replicationFactor: Math.max(1, topic.replicationFactor),
     configs: call.kafka.hub.topics.describeNewConfig(overridesOf(topic)).map(({ name, value, source }) => ({
       name,
@@ -127,6 +127,6 @@ function overridesOf({ configs }: TopicRequest): Record<string, string> {
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? '']));
 }
 
-function refused({ name }: TopicRequest, errorCode: ErrorCode, errorMessage: string | null): TopicAnswer {
+function failure({ name }: TopicRequest, errorCode: ErrorCode, errorMessage: string | null): TopicResult {
   return { name, errorCode, errorMessage, configs: [] };
 }

@@ -15,7 +15,7 @@ const NO_START = -1;
 const CONCURRENCY = 8;
 
 type PartitionRequest = DeleteRecordsRequest['topics'][number]['partitions'][number];
-type PartitionAnswer = DeleteRecordsResponse['topics'][number]['partitions'][number];
+type PartitionResult = DeleteRecordsResponse['topics'][number]['partitions'][number];
 
 export const deleteRecords = defineApi({
   key: 21,
@@ -29,16 +29,16 @@ export const deleteRecords = defineApi({
     const deadlineMs = clock.monotonic() + request.timeoutMs;
     const topics: DeleteRecordsResponse['topics'][number][] = [];
     for (const { name, partitions } of request.topics) {
-      const answers: PartitionAnswer[] = [];
+      const results: PartitionResult[] = [];
       for (let from = 0; from < partitions.length; from += CONCURRENCY) {
         // Keep at least 1 ms, because 0 disables the timeout.
         const timeoutMs = request.timeoutMs <= 0 ? 0 : Math.max(1, deadlineMs - clock.monotonic());
         const chunk = partitions.slice(from, from + CONCURRENCY);
-        answers.push(
+        results.push(
           ...(await Promise.all(chunk.map((item) => deleteInPartition(call, name, item, timeoutMs)))),
         );
       }
-      topics.push({ name, partitions: answers });
+      topics.push({ name, partitions: results });
     }
     return { topics };
   },
@@ -49,24 +49,24 @@ async function deleteInPartition(
   topic: string,
   request: PartitionRequest,
   timeoutMs: number,
-): Promise<PartitionAnswer> {
+): Promise<PartitionResult> {
   const { hub } = call.kafka;
   const { partitionIndex } = request;
   if (!allows(call, 'delete', 'topic', topic))
-    return refused(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+    return failure(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = hub.topics.get(topic);
   const partition = hub.topics.partition(topic, partitionIndex);
   if (view === undefined || partition === undefined)
-    return refused(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  if (view.internal) return refused(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
-  if (view.config.cleanupPolicy === 'compact') return refused(partitionIndex, ERROR_CODES.POLICY_VIOLATION);
+    return failure(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+  if (view.internal) return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
+  if (view.config.cleanupPolicy === 'compact') return failure(partitionIndex, ERROR_CODES.POLICY_VIOLATION);
   try {
     const deleted = await withDeadline(hub.clock, timeoutMs, deleteUpTo(partition, request.offset));
-    if (deleted === 'deadline') return refused(partitionIndex, ERROR_CODES.REQUEST_TIMED_OUT);
-    if (deleted.refused !== undefined) return refused(partitionIndex, READ_ERROR_CODES[deleted.refused]);
+    if (deleted === 'deadline') return failure(partitionIndex, ERROR_CODES.REQUEST_TIMED_OUT);
+    if (deleted.refused !== undefined) return failure(partitionIndex, READ_ERROR_CODES[deleted.refused]);
     return { partitionIndex, lowWatermark: deleted.logStartOffset, errorCode: ERROR_CODES.NONE };
   } catch (error) {
-    return refused(partitionIndex, unexpected(hub, `DeleteRecords of ${topic}-${partitionIndex}`, error));
+    return failure(partitionIndex, unexpected(hub, `DeleteRecords of ${topic}-${partitionIndex}`, error));
   }
 }
 
@@ -74,6 +74,6 @@ function deleteUpTo(partition: Partition, offset: number): ReturnType<Partition[
   return partition.deleteRecords(offset === HIGH_WATERMARK ? partition.highWatermark : offset);
 }
 
-function refused(partitionIndex: number, errorCode: ErrorCode): PartitionAnswer {
+function failure(partitionIndex: number, errorCode: ErrorCode): PartitionResult {
   return { partitionIndex, lowWatermark: NO_START, errorCode };
 }

@@ -10,7 +10,7 @@ import { ZERO_UUID } from '../wire/reader.ts';
 
 const BY_ID_VERSION_MIN = 6;
 
-type TopicAnswer = DeleteTopicsResponse['responses'][number];
+type TopicResult = DeleteTopicsResponse['responses'][number];
 
 interface TopicRef {
   readonly name: string | null;
@@ -37,21 +37,21 @@ export const deleteTopics = defineApi({
       else duplicates.push(ref);
     }
     const responses = await Promise.all(
-      [...byTopic.values()].map((duplicates) => answerOf(request, call, duplicates)),
+      [...byTopic.values()].map((duplicates) => resultOf(request, call, duplicates)),
     );
     return { responses };
   },
 });
 
 /** @param duplicates all references to one topic; at least one */
-async function answerOf(
+async function resultOf(
   request: DeleteTopicsRequest,
   call: Call,
   duplicates: readonly TopicRef[],
-): Promise<TopicAnswer> {
+): Promise<TopicResult> {
   const ref = merged(duplicates);
   return duplicates.length > 1
-    ? refused(ref, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name or id.')
+    ? failure(ref, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name or id.')
     : deleteTopic(request, call, ref);
 }
 
@@ -67,26 +67,26 @@ function viewOf(call: Call, { name, topicId }: TopicRef): TopicView | undefined 
   return name === null ? topics.getById(topicId) : topics.get(name);
 }
 
-async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicRef): Promise<TopicAnswer> {
+async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicRef): Promise<TopicResult> {
   const { hub } = call.kafka;
   const view = viewOf(call, ref);
-  const fault = checkRef(ref);
-  if (fault !== undefined) return refused(ref, ERROR_CODES.INVALID_REQUEST, fault);
+  const problem = checkRef(ref);
+  if (problem !== undefined) return failure(ref, ERROR_CODES.INVALID_REQUEST, problem);
   const name = view?.name ?? ref.name;
   if (name !== null && !allows(call, 'delete', 'topic', name))
-    return refused(ref, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
+    return failure(ref, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (view === undefined) {
     const code = ref.name === null ? ERROR_CODES.UNKNOWN_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-    return refused(ref, code, 'This server does not host this topic.');
+    return failure(ref, code, 'This server does not host this topic.');
   }
   try {
     const failed = await withDeadline(hub.clock, request.timeoutMs, hub.topics.delete(view.name));
     if (failed === 'deadline')
-      return refused(ref, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
-    if (failed !== undefined) return refused(ref, TOPIC_ERROR_CODES[failed.error], failed.message);
+      return failure(ref, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
+    if (failed !== undefined) return failure(ref, TOPIC_ERROR_CODES[failed.error], failed.message);
     return { name: view.name, topicId: view.topicId, errorCode: ERROR_CODES.NONE };
   } catch (error) {
-    return refused(ref, unexpected(hub, `DeleteTopics of ${view.name}`, error), null);
+    return failure(ref, unexpected(hub, `DeleteTopics of ${view.name}`, error), null);
   }
 }
 
@@ -95,10 +95,10 @@ function checkRef({ name, topicId }: TopicRef): string | undefined {
   return name === null && topicId === ZERO_UUID ? 'Neither topic name nor id were specified.' : undefined;
 }
 
-function refused(
+function failure(
   { name, topicId }: TopicRef,
   errorCode: ErrorCode,
   errorMessage: string | null,
-): TopicAnswer {
+): TopicResult {
   return { name, topicId, errorCode, errorMessage };
 }

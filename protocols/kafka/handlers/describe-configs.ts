@@ -25,9 +25,9 @@ import { DescribeConfigsRequest, DescribeConfigsResponse } from '../messages/des
 const RESOURCES_MAX = 10_000;
 
 type ResourceRequest = DescribeConfigsRequest['resources'][number];
-type ResourceAnswer = DescribeConfigsResponse['results'][number];
-type ConfigAnswer = ResourceAnswer['configs'][number];
-type Synonym = ConfigAnswer['synonyms'][number];
+type ResourceResult = DescribeConfigsResponse['results'][number];
+type ConfigResult = ResourceResult['configs'][number];
+type Synonym = ConfigResult['synonyms'][number];
 
 export const describeConfigs = defineApi({
   key: 32,
@@ -40,12 +40,12 @@ export const describeConfigs = defineApi({
     const distinct = new Map(
       request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),
     );
-    const results: ResourceAnswer[] = [];
+    const results: ResourceResult[] = [];
     for (const resource of distinct.values()) {
       results.push(
         results.length < RESOURCES_MAX
           ? describeResource(request, call, resource)
-          : refused(resource, {
+          : failure(resource, {
               code: ERROR_CODES.INVALID_REQUEST,
               message: `A request can describe at most ${RESOURCES_MAX} resources.`,
             }),
@@ -59,18 +59,18 @@ function describeResource(
   request: DescribeConfigsRequest,
   call: Call,
   resource: ResourceRequest,
-): ResourceAnswer {
+): ResourceResult {
   const { resourceType, resourceName } = resource;
   const described = configsOf(call, resourceType, resourceName);
-  if ('code' in described) return refused(resource, described);
+  if ('code' in described) return failure(resource, described);
   const keys = resource.configurationKeys ?? [];
-  const asked = keys.length === 0 ? described : described.filter(({ name }) => keys.includes(name));
+  const requested = keys.length === 0 ? described : described.filter(({ name }) => keys.includes(name));
   return {
     errorCode: ERROR_CODES.NONE,
     errorMessage: '',
     resourceType,
     resourceName,
-    configs: asked.map((config) => ({
+    configs: requested.map((config) => ({
       ...config,
       synonyms: request.includeSynonyms ? config.synonyms : [],
       documentation: request.includeDocumentation ? config.documentation : null,
@@ -78,24 +78,24 @@ function describeResource(
   };
 }
 
-function refused(
+function failure(
   { resourceType, resourceName }: ResourceRequest,
   { code, message }: ResourceFault,
-): ResourceAnswer {
+): ResourceResult {
   return { errorCode: code, errorMessage: message, resourceType, resourceName, configs: [] };
 }
 
-function configsOf(call: Call, resourceType: number, name: string): readonly ConfigAnswer[] | ResourceFault {
+function configsOf(call: Call, resourceType: number, name: string): readonly ConfigResult[] | ResourceFault {
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
       return (
         topicFault(call, name, 'describe') ??
-        (call.kafka.hub.topics.describeConfig(name) ?? []).map(topicConfigAnswer)
+        (call.kafka.hub.topics.describeConfig(name) ?? []).map(topicConfigResult)
       );
     case RESOURCE_TYPES.broker:
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
       if (name === '') return [];
-      return nodeFault(call, name) ?? brokerConfigs(call).map((config) => brokerConfigAnswer(config, true));
+      return nodeFault(call, name) ?? brokerConfigs(call).map((config) => brokerConfigResult(config, true));
     case RESOURCE_TYPES.brokerLogger:
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
       return nodeFault(call, name) ?? [];
@@ -105,7 +105,7 @@ function configsOf(call: Call, resourceType: number, name: string): readonly Con
     case RESOURCE_TYPES.group:
       if (!allows(call, 'describe', 'group', name)) return notAllowed(`group ${name}`, 'group');
       if (name === '') return unnamed('Group');
-      return groupConfigs(call).map((config) => brokerConfigAnswer(config, false));
+      return groupConfigs(call).map((config) => brokerConfigResult(config, false));
     default:
       return { code: ERROR_CODES.INVALID_REQUEST, message: `Unknown resource type ${resourceType}.` };
   }
@@ -126,7 +126,7 @@ function unnamed(resource: string): ResourceFault {
 }
 
 /** Synonyms are listed in order of precedence. */
-function topicConfigAnswer(entry: TopicConfigEntry): ConfigAnswer {
+function topicConfigResult(entry: TopicConfigEntry): ConfigResult {
   const { name, value, source, hubValue, defaultValue } = entry;
   const synonyms: Synonym[] = [];
   if (source === 'topic') synonyms.push({ name, value, source: CONFIG_SOURCES.topic });
@@ -149,7 +149,7 @@ function topicConfigAnswer(entry: TopicConfigEntry): ConfigAnswer {
   };
 }
 
-function brokerConfigAnswer(config: BrokerConfig, readOnly: boolean): ConfigAnswer {
+function brokerConfigResult(config: BrokerConfig, readOnly: boolean): ConfigResult {
   const { name, value, byDefault: defaultValue } = config;
   const isConfigured = value !== defaultValue;
   const synonyms: Synonym[] = [];

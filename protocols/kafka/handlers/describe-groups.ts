@@ -10,7 +10,7 @@ import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-oper
 
 const NOT_FOUND_VERSION_MIN = 6;
 
-type GroupAnswer = DescribeGroupsResponse['groups'][number];
+type GroupResult = DescribeGroupsResponse['groups'][number];
 
 export const describeGroups = defineApi({
   key: 15,
@@ -24,12 +24,12 @@ export const describeGroups = defineApi({
   },
 });
 
-function describe(request: DescribeGroupsRequest, call: Call, groupId: string): GroupAnswer {
+function describe(request: DescribeGroupsRequest, call: Call, groupId: string): GroupResult {
   const { groups } = call.kafka;
   if (!allows(call, 'describe', 'group', groupId))
-    return refused(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    return failure(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
   const availability = groups.availability(groupId);
-  if (availability !== ERROR_CODES.NONE) return refused(groupId, availability);
+  if (availability !== ERROR_CODES.NONE) return failure(groupId, availability);
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)
     : OPERATIONS_UNKNOWN;
@@ -37,13 +37,13 @@ function describe(request: DescribeGroupsRequest, call: Call, groupId: string): 
   if (entry === undefined || entry.consumer !== undefined) {
     const message = `Group ${groupId} ${entry === undefined ? 'not found' : 'is not a classic group'}.`;
     return call.version >= NOT_FOUND_VERSION_MIN
-      ? refused(groupId, ERROR_CODES.GROUP_ID_NOT_FOUND, 'Dead', message)
-      : { ...refused(groupId, ERROR_CODES.NONE, 'Dead'), authorizedOperations };
+      ? failure(groupId, ERROR_CODES.GROUP_ID_NOT_FOUND, 'Dead', message)
+      : { ...failure(groupId, ERROR_CODES.NONE, 'Dead'), authorizedOperations };
   }
   return { ...describeGroup(entry.group), authorizedOperations };
 }
 
-function describeGroup(group: Group): GroupAnswer {
+function describeGroup(group: Group): GroupResult {
   const isStable = group.state === 'stable';
   return {
     errorCode: ERROR_CODES.NONE,
@@ -55,7 +55,7 @@ function describeGroup(group: Group): GroupAnswer {
   };
 }
 
-function memberOf(group: Group, member: Member, isStable: boolean): GroupAnswer['members'][number] {
+function memberOf(group: Group, member: Member, isStable: boolean): GroupResult['members'][number] {
   const { memberId, groupInstanceId, clientId, clientHost } = member;
   return {
     memberId,
@@ -68,11 +68,11 @@ function memberOf(group: Group, member: Member, isStable: boolean): GroupAnswer[
   };
 }
 
-function refused(
+function failure(
   groupId: string,
   errorCode: ErrorCode,
   groupState = '',
   errorMessage: string | null = null,
-): GroupAnswer {
+): GroupResult {
   return { errorCode, errorMessage, groupId, groupState, protocolType: '', protocolData: '', members: [] };
 }

@@ -7,9 +7,9 @@ import { DescribeLogDirsRequest, DescribeLogDirsResponse } from '../messages/des
 
 const SPACE_VERSION_MIN = 4;
 
-type DirectoryAnswer = DescribeLogDirsResponse['results'][number];
-type TopicAnswer = DirectoryAnswer['topics'][number];
-type PartitionAnswer = TopicAnswer['partitions'][number];
+type DirectoryResult = DescribeLogDirsResponse['results'][number];
+type TopicResult = DirectoryResult['topics'][number];
+type PartitionResult = TopicResult['partitions'][number];
 
 export const describeLogDirs = defineApi({
   key: 35,
@@ -23,7 +23,7 @@ export const describeLogDirs = defineApi({
     if (!allows(call, 'describe', 'cluster', hub.cluster.clusterId))
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, results: [] };
     const space = call.version >= SPACE_VERSION_MIN ? await hub.diskSpace() : undefined;
-    const directory: DirectoryAnswer = {
+    const directory: DirectoryResult = {
       errorCode: ERROR_CODES.NONE,
       logDir: hub.settings.dataDirectory,
       topics: topicsOf(request, call),
@@ -33,22 +33,22 @@ export const describeLogDirs = defineApi({
   },
 });
 
-function topicsOf({ topics: asked }: DescribeLogDirsRequest, call: Call): TopicAnswer[] {
+function topicsOf({ topics: requested }: DescribeLogDirsRequest, call: Call): TopicResult[] {
   const { topics } = call.kafka.hub;
-  if (asked === null)
-    return topics.list().map(({ name, partitions }) => answerOf(call, name, partitions.keys()));
+  if (requested === null)
+    return topics.list().map(({ name, partitions }) => resultOf(call, name, partitions.keys()));
   const byTopic = new Map<string, Set<number>>();
-  for (const { topic, partitions } of asked) {
+  for (const { topic, partitions } of requested) {
     const indexes = byTopic.get(topic) ?? new Set();
     for (const index of partitions) if (topics.partition(topic, index) !== undefined) indexes.add(index);
     if (indexes.size > 0) byTopic.set(topic, indexes);
   }
-  return [...byTopic].map(([topic, indexes]) => answerOf(call, topic, indexes));
+  return [...byTopic].map(([topic, indexes]) => resultOf(call, topic, indexes));
 }
 
-function answerOf(call: Call, name: string, indexes: Iterable<number>): TopicAnswer {
+function resultOf(call: Call, name: string, indexes: Iterable<number>): TopicResult {
   const { topics, cluster } = call.kafka.hub;
-  const partitions: PartitionAnswer[] = [];
+  const partitions: PartitionResult[] = [];
   for (const partitionIndex of indexes) {
     const partition = topics.partition(name, partitionIndex);
     if (partition === undefined || cluster.leaderOf(name, partitionIndex) < 0) continue;

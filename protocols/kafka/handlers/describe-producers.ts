@@ -4,7 +4,7 @@ import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { DescribeProducersRequest, DescribeProducersResponse } from '../messages/describe-producers.ts';
 
-type PartitionAnswer = DescribeProducersResponse['topics'][number]['partitions'][number];
+type PartitionResult = DescribeProducersResponse['topics'][number]['partitions'][number];
 
 export const describeProducers = defineApi({
   key: 61,
@@ -15,9 +15,9 @@ export const describeProducers = defineApi({
   response: DescribeProducersResponse,
   handle(request, call): DescribeProducersResponse {
     const described = new Set<string>();
-    const describeOnce = (name: string, index: number): PartitionAnswer => {
+    const describeOnce = (name: string, index: number): PartitionResult => {
       const key = `${name}/${index}`;
-      if (described.has(key)) return refused(index, ERROR_CODES.INVALID_REQUEST);
+      if (described.has(key)) return failure(index, ERROR_CODES.INVALID_REQUEST);
       described.add(key);
       return describePartition(call, name, index);
     };
@@ -30,16 +30,16 @@ export const describeProducers = defineApi({
   },
 });
 
-function describePartition(call: Call, topic: string, partitionIndex: number): PartitionAnswer {
+function describePartition(call: Call, topic: string, partitionIndex: number): PartitionResult {
   const { topics, cluster } = call.kafka.hub;
   if (!allows(call, 'read', 'topic', topic))
-    return refused(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+    return failure(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   if (topics.illegalName(topic) !== undefined)
-    return refused(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
+    return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   const partition = topics.partition(topic, partitionIndex);
-  if (partition === undefined) return refused(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+  if (partition === undefined) return failure(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (cluster.leaderOf(topic, partitionIndex) < 0)
-    return refused(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
+    return failure(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
   const activeProducers = partition.producers().map((producer) => ({
     producerId: producer.producerId,
     producerEpoch: producer.producerEpoch,
@@ -51,6 +51,6 @@ function describePartition(call: Call, topic: string, partitionIndex: number): P
   return { partitionIndex, errorCode: ERROR_CODES.NONE, activeProducers };
 }
 
-function refused(partitionIndex: number, errorCode: ErrorCode): PartitionAnswer {
+function failure(partitionIndex: number, errorCode: ErrorCode): PartitionResult {
   return { partitionIndex, errorCode, activeProducers: [] };
 }

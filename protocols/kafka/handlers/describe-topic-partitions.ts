@@ -15,7 +15,7 @@ import { ZERO_UUID } from '../wire/reader.ts';
 /** Kafka's `max.request.partition.size.limit`. */
 const PAGE_PARTITIONS_MAX = 2_000;
 
-type TopicAnswer = DescribeTopicPartitionsResponse['topics'][number];
+type TopicResult = DescribeTopicPartitionsResponse['topics'][number];
 
 export const describeTopicPartitions = defineApi({
   key: 75,
@@ -27,11 +27,11 @@ export const describeTopicPartitions = defineApi({
   handle(request, call): DescribeTopicPartitionsResponse {
     const { cursor } = request;
     const names = namesOf(request, call);
-    if (cursor !== null && !isLegalCursor(request)) {
-      return { topics: request.topics.map(({ name }) => refused(name, ERROR_CODES.INVALID_REQUEST)) };
+    if (cursor !== null && !isValidCursor(request)) {
+      return { topics: request.topics.map(({ name }) => failure(name, ERROR_CODES.INVALID_REQUEST)) };
     }
     let remaining = Math.max(1, Math.min(request.responsePartitionLimit, PAGE_PARTITIONS_MAX));
-    const topics: TopicAnswer[] = [];
+    const topics: TopicResult[] = [];
     for (const name of names) {
       const from = name === cursor?.topicName ? cursor.partitionIndex : 0;
       const topic = call.kafka.hub.topics.get(name);
@@ -60,10 +60,10 @@ function namesOf({ topics, cursor }: DescribeTopicPartitionsRequest, call: Call)
 }
 
 /** The cursor must refer to a requested topic. */
-function isLegalCursor({ topics, cursor }: DescribeTopicPartitionsRequest): boolean {
+function isValidCursor({ topics, cursor }: DescribeTopicPartitionsRequest): boolean {
   if (cursor === null) return true;
-  const isAsked = topics.length === 0 || topics.some(({ name }) => name === cursor.topicName);
-  return isAsked && cursor.partitionIndex >= 0;
+  const isRequested = topics.length === 0 || topics.some(({ name }) => name === cursor.topicName);
+  return isRequested && cursor.partitionIndex >= 0;
 }
 
 function describeTopic(
@@ -72,14 +72,14 @@ function describeTopic(
   topic: TopicView | undefined,
   from: number,
   to: number,
-): TopicAnswer {
+): TopicResult {
   const { topics, cluster } = call.kafka.hub;
-  if (!allows(call, 'describe', 'topic', name)) return refused(name, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+  if (!allows(call, 'describe', 'topic', name)) return failure(name, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const topicAuthorizedOperations = topicOperations(call, name);
   if (topic === undefined) {
     const isIllegal = topics.illegalName(name) !== undefined;
     const code = isIllegal ? ERROR_CODES.INVALID_TOPIC_EXCEPTION : ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-    return { ...refused(name, code), topicAuthorizedOperations };
+    return { ...failure(name, code), topicAuthorizedOperations };
   }
   return {
     errorCode: ERROR_CODES.NONE,
@@ -96,7 +96,7 @@ function describeTopic(
   };
 }
 
-function refused(name: string, errorCode: ErrorCode): TopicAnswer {
+function failure(name: string, errorCode: ErrorCode): TopicResult {
   return {
     errorCode,
     name,

@@ -27,12 +27,12 @@ export const describeTransactions = defineApi({
 function describe(call: Call, transactionalId: string): Described {
   const { transactions, hub } = call.kafka;
   if (!allows(call, 'describe', 'transactional-id', transactionalId))
-    return refused(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-  if (transactionalId === '') return refused(transactionalId, ERROR_CODES.INVALID_REQUEST);
+    return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+  if (transactionalId === '') return failure(transactionalId, ERROR_CODES.INVALID_REQUEST);
   const availability = transactions.availability(transactionalId);
-  if (availability !== ERROR_CODES.NONE) return refused(transactionalId, availability);
+  if (availability !== ERROR_CODES.NONE) return failure(transactionalId, availability);
   const transaction = transactions.store.get(transactionalId)?.transaction;
-  if (transaction === undefined) return refused(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_NOT_FOUND);
+  if (transaction === undefined) return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_NOT_FOUND);
   const { timeoutMs, startedAtMs, producerId, producerEpoch, partitions, state } = transaction;
   const topics = [...partitions].filter(
     ([topic]) => hub.topics.get(topic)?.internal === true || allows(call, 'describe', 'topic', topic),
@@ -45,11 +45,11 @@ function describe(call: Call, transactionalId: string): Described {
     transactionStartTimeMs: startedAtMs,
     producerId,
     producerEpoch,
-    topics: topics.map(([topic, ofTopic]) => ({ topic, partitions: [...ofTopic] })),
+    topics: topics.map(([topic, indexes]) => ({ topic, partitions: [...indexes] })),
   };
 }
 
-function refused(transactionalId: string, errorCode: ErrorCode): Described {
+function failure(transactionalId: string, errorCode: ErrorCode): Described {
   return {
     errorCode,
     transactionalId,

@@ -9,7 +9,7 @@ import { asksTooMuch } from '../requests/partition-limit.ts';
 const PREFERRED = 0;
 const UNCLEAN = 1;
 
-type TopicAnswer = ElectLeadersResponse['replicaElectionResults'][number];
+type TopicResult = ElectLeadersResponse['replicaElectionResults'][number];
 
 interface Outcome {
   readonly errorCode: ErrorCode;
@@ -30,11 +30,11 @@ export const electLeaders = defineApi({
         ...(call.version >= 1 ? { errorCode: ERROR_CODES.INVALID_REQUEST } : {}),
         replicaElectionResults: [],
       };
-    const refusal = checkRequest(call, electionType);
-    if (refusal !== undefined) {
-      const replicaElectionResults = resultsOf(topicPartitions ?? [], () => refusal);
+    const rejection = checkRequest(call, electionType);
+    if (rejection !== undefined) {
+      const replicaElectionResults = resultsOf(topicPartitions ?? [], () => rejection);
       // Version 0 has no top-level error code.
-      return { ...(call.version >= 1 ? { errorCode: refusal.errorCode } : {}), replicaElectionResults };
+      return { ...(call.version >= 1 ? { errorCode: rejection.errorCode } : {}), replicaElectionResults };
     }
     if (topicPartitions !== null) {
       const elect = (topic: string, partition: number) => outcomeOf(call, topic, partition, electionType);
@@ -58,7 +58,7 @@ function checkRequest(call: Call, electionType: number): Outcome | undefined {
 function resultsOf(
   topics: NonNullable<ElectLeadersRequest['topicPartitions']>,
   outcomeOfPartition: (topic: string, partition: number) => Outcome,
-): TopicAnswer[] {
+): TopicResult[] {
   return topics.map(({ topic, partitions }) => ({
     topic,
     partitionResult: partitions.map((partitionId) => ({

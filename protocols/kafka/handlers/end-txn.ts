@@ -21,13 +21,13 @@ export const endTxn = defineApi({
     if (!allows(call, 'write', 'transactional-id', transactionalId))
       return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
     const raisesEpoch = call.version >= RAISES_EPOCH_VERSION_MIN;
-    const answer = await call.kafka.transactions.end(transactionalId, {
+    const result = await call.kafka.transactions.end(transactionalId, {
       producerId,
       producerEpoch,
       outcome: committed ? 'commit' : 'abort',
       clientVersion: raisesEpoch ? 2 : 0,
     });
-    const errorCode = clientFenceCode(answer.errorCode, call.version, FENCED_VERSION_MIN);
-    return raisesEpoch ? { ...answer, errorCode } : { errorCode };
+    const errorCode = clientFenceCode(result.errorCode, call.version, FENCED_VERSION_MIN);
+    return raisesEpoch ? { ...result, errorCode } : { errorCode };
   },
 });

@@ -39,11 +39,11 @@ const IDS_SINCE_VERSION = 13;
 /** First version with leader hints (KIP-951). */
 const LEADERS_SINCE_VERSION = 16;
 
-type PartitionAnswer = FetchResponse['responses'][number]['partitions'][number];
-interface TopicAnswer {
+type PartitionResult = FetchResponse['responses'][number]['partitions'][number];
+interface TopicResult {
   readonly topic: string;
   readonly topicId: string;
-  readonly partitions: PartitionAnswer[];
+  readonly partitions: PartitionResult[];
 }
 
 interface Fetch extends FetchReading {
@@ -67,8 +67,8 @@ export const fetch = defineApi({
 });
 
 function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<FetchResponse> {
-  const isLegal = ISOLATION_LEVELS.has(request.isolationLevel);
-  if (!isLegal && call.version >= REQUEST_ERROR_SINCE_VERSION)
+  const isValid = ISOLATION_LEVELS.has(request.isolationLevel);
+  if (!isValid && call.version >= REQUEST_ERROR_SINCE_VERSION)
     return { errorCode: ERROR_CODES.INVALID_REQUEST, responses: [] };
   const context = call.kafka.fetchSessions.begin(request, usesTopicIds(call));
   if (context.kind === 'refused') return { errorCode: context.errorCode, responses: [] };
@@ -76,10 +76,21 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<F
   const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
   const fetched = context.kind === 'full' ? context.fetched : context.session.due(upTo);
   const items = itemsOf(fetched, request, call);
-  if (!isLegal) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
-  const { cursor, stretches } = call.kafka;
+  if (!isValid) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
+  const { cursor, stretches: rangeCache } = call.kafka;
   const isById = usesTopicIds(call);
-  const fetch: Fetch = { request, call, context, upTo, bytesMax, items, cursor, stretches, isById, next: [] };
+  const fetch: Fetch = {
+    request,
+    call,
+    context,
+    upTo,
+    bytesMax,
+    items,
+    cursor,
+    stretches: rangeCache,
+    isById,
+    next: [],
+  };
   const onSent = (): void => {
     for (const next of fetch.next) void encodeAhead(call.kafka, next);
   };
@@ -218,19 +229,19 @@ function respond(fetch: Fetch): FetchResponse {
   }
   const session = sessionOf(fetch);
   let encodedBytes = 0;
-  const responses: TopicAnswer[] = [];
+  const responses: TopicResult[] = [];
   let topic: FetchItem['topic'] | undefined;
   let hasLeader = false;
   for (const item of fetch.items) {
-    const answer = answerOf(fetch, item, encodedBytes);
-    encodedBytes += answer.records?.length ?? 0;
-    const mustInclude = session === undefined || session.tell(item, item.partition, answer);
+    const result = resultOf(fetch, item, encodedBytes);
+    encodedBytes += result.records?.length ?? 0;
+    const mustInclude = session === undefined || session.tell(item, item.partition, result);
     if (!mustInclude && context.kind === 'incremental') continue;
     if (item.topic !== topic)
       responses.push({ topic: item.topic.topic, topicId: item.topic.topicId, partitions: [] });
     topic = item.topic;
-    hasLeader ||= answer.currentLeader !== undefined;
-    responses.at(-1)?.partitions.push(answer);
+    hasLeader ||= result.currentLeader !== undefined;
+    responses.at(-1)?.partitions.push(result);
   }
   const nodeEndpoints = hasLeader ? brokers(call) : [];
   return { sessionId: session?.id ?? 0, responses, nodeEndpoints };
@@ -248,9 +259,9 @@ function sessionOf({ context, call, upTo }: Fetch): FetchSession | undefined {
   );
 }
 
-function answerOf(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionAnswer {
+function resultOf(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {
   const { partition, request, diverging } = item;
-  if (item.errorCode !== ERROR_CODES.NONE || partition === undefined) return refused(fetch, item);
+  if (item.errorCode !== ERROR_CODES.NONE || partition === undefined) return failure(fetch, item);
   return {
     partitionIndex: request.partition,
     errorCode: ERROR_CODES.NONE,
@@ -268,7 +279,7 @@ function encodeItem(
   item: FetchItem,
   partition: Partition,
   encodedBytes: number,
-): Pick<PartitionAnswer, 'records' | 'abortedTransactions'> {
+): Pick<PartitionResult, 'records' | 'abortedTransactions'> {
   // Fast path for idle partitions.
   if (item.encoded.length === 0 && item.ranges.length === 0 && item.emptyUpTo < 0)
     return { records: NO_RECORDS, abortedTransactions: fetch.upTo === 'lastStable' ? [] : null };
@@ -291,12 +302,12 @@ function encodeItem(
   const cached = inserted === undefined ? item.encoded : [...item.encoded, inserted];
   const uncached = inserted === undefined ? encoder.slice(start) : NO_RECORDS;
   const aborted: AbortedTransaction[] = [];
-  for (const stretch of [...item.encoded, encoded]) {
-    counters.recordsFetched += stretch.records;
-    addAborted(aborted, stretch.aborted, stretch.nextOffset);
+  for (const range of [...item.encoded, encoded]) {
+    counters.recordsFetched += range.records;
+    addAborted(aborted, range.aborted, range.nextOffset);
   }
   listContinuedAbortFirst(aborted, (item.encoded[0] ?? encoded).bytes, item.request.fetchOffset);
-  const pieces = new RecordPieces(
+  const chunks = new RecordPieces(
     cached.map((range) => range.lasting),
     uncached,
   );
@@ -304,7 +315,7 @@ function encodeItem(
   item.encoded = [];
   letGo(item);
   return {
-    records: pieces,
+    records: chunks,
     abortedTransactions: fetch.upTo === 'lastStable' ? aborted : null,
   };
 }
@@ -319,8 +330,8 @@ function planPrefetch(
   if (found !== undefined) next.push(found);
 }
 
-function refused({ call }: Fetch, { request, partition, errorCode }: FetchItem): PartitionAnswer {
-  const answer = {
+function failure({ call }: Fetch, { request, partition, errorCode }: FetchItem): PartitionResult {
+  const result = {
     partitionIndex: request.partition,
     errorCode,
     highWatermark: -1,
@@ -329,7 +340,7 @@ function refused({ call }: Fetch, { request, partition, errorCode }: FetchItem):
   };
   const isWrongLeader =
     errorCode === ERROR_CODES.NOT_LEADER_OR_FOLLOWER || errorCode === ERROR_CODES.FENCED_LEADER_EPOCH;
-  if (call.version < LEADERS_SINCE_VERSION || !isWrongLeader || partition === undefined) return answer;
+  if (call.version < LEADERS_SINCE_VERSION || !isWrongLeader || partition === undefined) return result;
   const leaderId = call.kafka.hub.cluster.leaderOf(partition.topic, partition.partition);
-  return { ...answer, currentLeader: { leaderId, leaderEpoch: partition.leaderEpoch } };
+  return { ...result, currentLeader: { leaderId, leaderEpoch: partition.leaderEpoch } };
 }

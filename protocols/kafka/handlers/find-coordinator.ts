@@ -32,27 +32,27 @@ function coordinatorOf(call: Call, keyType: number, key: string): Coordinator {
     case GROUP:
       return allows(call, 'describe', 'group', key)
         ? nodeOf(call, 'group', key)
-        : refused(key, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, 'Group authorization failed.');
+        : failure(key, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, 'Group authorization failed.');
     case TRANSACTION:
       return allows(call, 'describe', 'transactional-id', key)
         ? nodeOf(call, 'transaction', key)
-        : refused(
+        : failure(
             key,
             ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             'Transactional Id authorization failed.',
           );
     default:
-      return refused(key, ERROR_CODES.INVALID_REQUEST, `Unsupported coordinator type ${keyType}.`);
+      return failure(key, ERROR_CODES.INVALID_REQUEST, `Unsupported coordinator type ${keyType}.`);
   }
 }
 
 function nodeOf(call: Call, kind: 'group' | 'transaction', key: string): Coordinator {
   const nodeId = call.kafka.hub.cluster.coordinatorOf(kind, key);
   if (nodeId < 0)
-    return refused(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `The ${kind} coordinator is not available.`);
+    return failure(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `The ${kind} coordinator is not available.`);
   return { key, nodeId, ...endpointOf(call, nodeId), errorCode: ERROR_CODES.NONE, errorMessage: null };
 }
 
-function refused(key: string, errorCode: ErrorCode, errorMessage: string): Coordinator {
+function failure(key: string, errorCode: ErrorCode, errorMessage: string): Coordinator {
   return { key, nodeId: -1, host: '', port: -1, errorCode, errorMessage };
 }

@@ -15,7 +15,7 @@ export const heartbeat = defineApi({
     const { groupId, memberId, groupInstanceId, generationId } = request;
     if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
     if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
-    const claim = { memberId, groupInstanceId, generation: generationId };
-    return { errorCode: call.kafka.groups.heartbeat(groupId, claim) };
+    const identity = { memberId, groupInstanceId, generation: generationId };
+    return { errorCode: call.kafka.groups.heartbeat(groupId, identity) };
   },
 });

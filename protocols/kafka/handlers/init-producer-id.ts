@@ -22,18 +22,18 @@ export const initProducerId = defineApi({
     const { hub, transactions } = call.kafka;
     const { transactionalId, transactionTimeoutMs, producerId, producerEpoch } = request;
     if (transactionalId !== null && !allows(call, 'write', 'transactional-id', transactionalId))
-      return refused(ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+      return failure(ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     if (transactionalId === null && !allows(call, 'write', 'cluster', hub.cluster.clusterId))
-      return refused(ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
+      return failure(ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
     if (producerId === -1 ? producerEpoch !== -1 : producerEpoch === -1)
-      return refused(ERROR_CODES.INVALID_REQUEST);
+      return failure(ERROR_CODES.INVALID_REQUEST);
     if (transactionalId === null) return idempotentProducer(call);
     const expected = producerId === -1 ? undefined : { producerId, producerEpoch };
-    const answer = await transactions.initProducerId(
+    const result = await transactions.initProducerId(
       { transactionalId, timeoutMs: transactionTimeoutMs, expected },
       clientHostOf(call),
     );
-    return { ...answer, errorCode: clientFenceCode(answer.errorCode, call.version, FENCED_VERSION_MIN) };
+    return { ...result, errorCode: clientFenceCode(result.errorCode, call.version, FENCED_VERSION_MIN) };
   },
 });
 
@@ -42,10 +42,10 @@ async function idempotentProducer({ kafka }: Call): Promise<InitProducerIdRespon
     const producerId = await kafka.hub.cluster.allocateProducerId();
     return { errorCode: ERROR_CODES.NONE, producerId, producerEpoch: 0 };
   } catch (error) {
-    return refused(unexpected(kafka.hub, 'InitProducerId', error));
+    return failure(unexpected(kafka.hub, 'InitProducerId', error));
   }
 }
 
-function refused(errorCode: ErrorCode): InitProducerIdResponse {
+function failure(errorCode: ErrorCode): InitProducerIdResponse {
   return { errorCode, producerId: -1, producerEpoch: -1 };
 }

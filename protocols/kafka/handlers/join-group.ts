@@ -20,11 +20,11 @@ export const joinGroup = defineApi({
   response: JoinGroupResponse,
   handle(request, call): JoinGroupResponse | Later<JoinGroupResponse> {
     const { groupId, memberId } = request;
-    if (groupId === '') return refused(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
+    if (groupId === '') return failure(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
     if (!allows(call, 'read', 'group', groupId))
-      return refused(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
-    const answer = call.kafka.groups.join(groupId, joinRequestOf(request, call));
-    return Later.of(answer, (joined) => responseOf(call, joined));
+      return failure(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
+    const result = call.kafka.groups.join(groupId, joinRequestOf(request, call));
+    return Later.of(result, (joined) => responseOf(call, joined));
   },
 });
 
@@ -48,21 +48,21 @@ function joinRequestOf(request: JoinGroupRequest, call: Call): JoinRequest {
   };
 }
 
-function responseOf(call: Call, answer: JoinAnswer): JoinGroupResponse {
-  const { errorCode, memberId, members, protocolType, skipAssignment } = answer;
+function responseOf(call: Call, result: JoinAnswer): JoinGroupResponse {
+  const { errorCode, memberId, members, protocolType, skipAssignment } = result;
   return {
     errorCode,
-    generationId: answer.generation,
+    generationId: result.generation,
     protocolType,
-    protocolName: protocolNameOf(call, answer.protocolName),
-    leader: answer.leaderId,
+    protocolName: protocolNameOf(call, result.protocolName),
+    leader: result.leaderId,
     skipAssignment,
     memberId,
     members,
   };
 }
 
-function refused(call: Call, errorCode: ErrorCode, memberId: string): JoinGroupResponse {
+function failure(call: Call, errorCode: ErrorCode, memberId: string): JoinGroupResponse {
   return { errorCode, protocolName: protocolNameOf(call, null), leader: '', memberId, members: [] };
 }
 

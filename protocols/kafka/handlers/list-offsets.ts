@@ -25,7 +25,7 @@ const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
 
 type PartitionRequest = ListOffsetsRequest['topics'][number]['partitions'][number];
-type PartitionAnswer = ListOffsetsResponse['topics'][number]['partitions'][number];
+type PartitionResult = ListOffsetsResponse['topics'][number]['partitions'][number];
 
 export const listOffsets = defineApi({
   key: 2,
@@ -39,17 +39,17 @@ export const listOffsets = defineApi({
     const topics: ListOffsetsResponse['topics'][number][] = [];
     for (const { name, partitions } of request.topics) {
       const repeated = repeatedIndexes(partitions);
-      const answers: PartitionAnswer[] = [];
+      const results: PartitionResult[] = [];
       for (const partition of distinct(partitions)) {
         const isInvalid =
           repeated.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
-        answers.push(
+        results.push(
           isInvalid
-            ? refused(partition, ERROR_CODES.INVALID_REQUEST)
+            ? failure(partition, ERROR_CODES.INVALID_REQUEST)
             : await listPartition(call, name, partition, upTo),
         );
       }
-      topics.push({ name, partitions: answers });
+      topics.push({ name, partitions: results });
     }
     return { topics };
   },
@@ -74,18 +74,18 @@ async function listPartition(
   topic: string,
   request: PartitionRequest,
   upTo: Visibility,
-): Promise<PartitionAnswer> {
+): Promise<PartitionResult> {
   const { hub } = call.kafka;
   if (!allows(call, 'describe', 'topic', topic))
-    return refused(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+    return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = hub.topics.partition(topic, request.partitionIndex);
-  if (partition === undefined) return refused(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  const fault = leaderEpochFault(partition, request.currentLeaderEpoch);
-  if (fault !== ERROR_CODES.NONE) return refused(request, fault);
+  if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+  const problem = leaderEpochFault(partition, request.currentLeaderEpoch);
+  if (problem !== ERROR_CODES.NONE) return failure(request, problem);
   try {
     return await lookUp(call, partition, request, upTo);
   } catch (error) {
-    return refused(request, unexpected(hub, `ListOffsets of ${topic}-${request.partitionIndex}`, error));
+    return failure(request, unexpected(hub, `ListOffsets of ${topic}-${request.partitionIndex}`, error));
   }
 }
 
@@ -94,12 +94,12 @@ async function lookUp(
   partition: Partition,
   request: PartitionRequest,
   upTo: Visibility,
-): Promise<PartitionAnswer> {
+): Promise<PartitionResult> {
   const { partitionIndex, timestamp } = request;
   const { leaderEpoch } = partition;
   const found = { partitionIndex, errorCode: ERROR_CODES.NONE };
   if (timestamp < 0 && call.version < (SENTINEL_VERSION_MIN.get(timestamp) ?? Number.POSITIVE_INFINITY))
-    return refused(request, ERROR_CODES.UNSUPPORTED_VERSION);
+    return failure(request, ERROR_CODES.UNSUPPORTED_VERSION);
   if (timestamp === LATEST) return { ...found, offset: readableUpTo(partition, upTo), leaderEpoch };
   if (timestamp === LATEST_TIERED) return { ...found, offset: -1, timestamp: -1, leaderEpoch: -1 };
   if (timestamp === EARLIEST || timestamp === EARLIEST_LOCAL) {
@@ -124,6 +124,6 @@ async function epochAt(call: Call, partition: Partition, offset: number): Promis
   return cursor.nextBatch() ? cursor.batchLeaderEpoch : partition.leaderEpoch;
 }
 
-function refused({ partitionIndex }: PartitionRequest, errorCode: ErrorCode): PartitionAnswer {
+function failure({ partitionIndex }: PartitionRequest, errorCode: ErrorCode): PartitionResult {
   return { partitionIndex, errorCode };
 }

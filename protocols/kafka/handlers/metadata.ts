@@ -14,7 +14,7 @@ import { ZERO_UUID } from '../wire/reader.ts';
 const BY_ID_VERSION_MIN = 12;
 
 type TopicRequest = NonNullable<MetadataRequest['topics']>[number];
-type TopicAnswer = MetadataResponse['topics'][number];
+type TopicResult = MetadataResponse['topics'][number];
 
 export const metadata = defineApi({
   key: 3,
@@ -25,8 +25,8 @@ export const metadata = defineApi({
   response: MetadataResponse,
   async handle(request, call): Promise<MetadataResponse> {
     const { cluster } = call.kafka.hub;
-    if (!isLegal(request, call)) {
-      const topics = (request.topics ?? []).map((topic) => refused(call, topic, ERROR_CODES.INVALID_REQUEST));
+    if (!isValid(request, call)) {
+      const topics = (request.topics ?? []).map((topic) => failure(call, topic, ERROR_CODES.INVALID_REQUEST));
       return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
     }
     return {
@@ -42,13 +42,13 @@ export const metadata = defineApi({
 });
 
 /** Each topic needs a name or, from version 12, an id. */
-function isLegal({ topics }: MetadataRequest, call: Call): boolean {
+function isValid({ topics }: MetadataRequest, call: Call): boolean {
   if (topics === null) return true;
   if (call.version < BY_ID_VERSION_MIN) return topics.every((topic) => topic.name !== null && !hasId(topic));
   return topics.every((topic) => topic.name !== null || hasId(topic));
 }
 
-async function describeTopics(request: MetadataRequest, call: Call): Promise<TopicAnswer[]> {
+async function describeTopics(request: MetadataRequest, call: Call): Promise<TopicResult[]> {
   const { topics } = request;
   const wantsAll = topics === null || (call.version === 0 && topics.length === 0);
   if (wantsAll) {
@@ -58,10 +58,10 @@ async function describeTopics(request: MetadataRequest, call: Call): Promise<Top
       .map((topic) => topicMetadata(request, call, topic));
   }
   // As in Kafka, names are ignored if any topic is requested by id.
-  const asked = topics.some(hasId) ? topics.filter(hasId) : topics;
-  const answers: TopicAnswer[] = [];
-  for (const topic of distinct(asked)) answers.push(await describeTopic(request, call, topic));
-  return answers;
+  const requested = topics.some(hasId) ? topics.filter(hasId) : topics;
+  const results: TopicResult[] = [];
+  for (const topic of distinct(requested)) results.push(await describeTopic(request, call, topic));
+  return results;
 }
 
 function hasId({ topicId }: TopicRequest): boolean {
@@ -76,30 +76,30 @@ async function describeTopic(
   request: MetadataRequest,
   call: Call,
   topic: TopicRequest,
-): Promise<TopicAnswer> {
+): Promise<TopicResult> {
   const { topics } = call.kafka.hub;
   if (hasId(topic) || topic.name === null) {
     const view = topics.getById(topic.topicId);
     return view !== undefined && allows(call, 'describe', 'topic', view.name)
       ? topicMetadata(request, call, view)
-      : refused(call, topic, ERROR_CODES.UNKNOWN_TOPIC_ID);
+      : failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_ID);
   }
   if (!allows(call, 'describe', 'topic', topic.name))
-    return refused(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+    return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = topics.get(topic.name);
   if (view !== undefined) return topicMetadata(request, call, view);
   if (topics.illegalName(topic.name) !== undefined)
-    return refused(call, topic, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
-  if (!request.allowAutoTopicCreation) return refused(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+    return failure(call, topic, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
+  if (!request.allowAutoTopicCreation) return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (!allows(call, 'create', 'topic', topic.name))
-    return refused(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
-  const made = await topics.ensure(topic.name);
-  return 'error' in made
-    ? refused(call, topic, TOPIC_ERROR_CODES[made.error])
-    : topicMetadata(request, call, made);
+    return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+  const created = await topics.ensure(topic.name);
+  return 'error' in created
+    ? failure(call, topic, TOPIC_ERROR_CODES[created.error])
+    : topicMetadata(request, call, created);
 }
 
-function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): TopicAnswer {
+function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): TopicResult {
   const { cluster } = call.kafka.hub;
   return {
     errorCode: ERROR_CODES.NONE,
@@ -113,7 +113,7 @@ function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): 
   };
 }
 
-function refused(call: Call, topic: TopicRequest, errorCode: ErrorCode): TopicAnswer {
+function failure(call: Call, topic: TopicRequest, errorCode: ErrorCode): TopicResult {
   // The name is nullable only from version 12.
   const isUnnamed = hasId(topic) && call.version >= BY_ID_VERSION_MIN;
   return { errorCode, name: topic.name ?? (isUnnamed ? null : ''), topicId: topic.topicId, partitions: [] };

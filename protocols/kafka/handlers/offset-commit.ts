@@ -23,8 +23,8 @@ export const offsetCommit = defineApi({
     const { groupId } = request;
     if (!allows(call, 'read', 'group', groupId))
       return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-    const committed = commitOffsets(request, call, (claim, items) =>
-      call.kafka.offsets.commit(groupId, claim, items),
+    const committed = commitOffsets(request, call, (identity, items) =>
+      call.kafka.offsets.commit(groupId, identity, items),
     );
     const items = request.topics.flatMap(({ partitions }) => partitions);
     // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.

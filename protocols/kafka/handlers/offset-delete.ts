@@ -4,7 +4,7 @@ import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { OffsetDeleteRequest, OffsetDeleteResponse } from '../messages/offset-delete.ts';
 
-type TopicAnswer = OffsetDeleteResponse['topics'][number];
+type TopicResult = OffsetDeleteResponse['topics'][number];
 
 export const offsetDelete = defineApi({
   key: 47,
@@ -15,18 +15,18 @@ export const offsetDelete = defineApi({
   response: OffsetDeleteResponse,
   async handle(request, call): Promise<OffsetDeleteResponse> {
     const { groupId } = request;
-    if (!allows(call, 'delete', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-    if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
+    if (!allows(call, 'delete', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    if (groupId === '') return failure(ERROR_CODES.INVALID_GROUP_ID);
     const targets = request.topics.flatMap(({ name, partitions }) =>
       partitions.map(({ partitionIndex }) => ({ topic: name, partition: partitionIndex })),
     );
-    const faults = targets.map(({ topic, partition }) => checkPartition(call, topic, partition));
-    const valid = targets.filter((_target, index) => faults[index] === ERROR_CODES.NONE);
+    const errors = targets.map(({ topic, partition }) => checkPartition(call, topic, partition));
+    const valid = targets.filter((_target, index) => errors[index] === ERROR_CODES.NONE);
     const deleted = await call.kafka.groupAdministration.deleteOffsets(groupId, valid);
-    if (typeof deleted === 'number') return refused(deleted);
+    if (typeof deleted === 'number') return failure(deleted);
     let next = 0;
-    const codes = faults.map((fault) =>
-      fault === ERROR_CODES.NONE ? (deleted[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR) : fault,
+    const codes = errors.map((error) =>
+      error === ERROR_CODES.NONE ? (deleted[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR) : error,
     );
     return { errorCode: ERROR_CODES.NONE, topics: topicsOf(request, codes) };
   },
@@ -39,7 +39,7 @@ function checkPartition(call: Call, topic: string, partition: number): ErrorCode
     : ERROR_CODES.NONE;
 }
 
-function topicsOf(request: OffsetDeleteRequest, codes: readonly ErrorCode[]): TopicAnswer[] {
+function topicsOf(request: OffsetDeleteRequest, codes: readonly ErrorCode[]): TopicResult[] {
   let next = 0;
   return request.topics.map(({ name, partitions }) => ({
     name,
@@ -50,6 +50,6 @@ function topicsOf(request: OffsetDeleteRequest, codes: readonly ErrorCode[]): To
   }));
 }
 
-function refused(errorCode: ErrorCode): OffsetDeleteResponse {
+function failure(errorCode: ErrorCode): OffsetDeleteResponse {
   return { errorCode, topics: [] };
 }

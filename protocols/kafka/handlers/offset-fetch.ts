@@ -10,8 +10,8 @@ const GROUPS_VERSION_MIN = 8;
 /** First version with a group-level error code. */
 const GROUP_ERROR_VERSION_MIN = 2;
 
-type GroupAnswer = NonNullable<OffsetFetchResponse['groups']>[number];
-type TopicAnswer = GroupAnswer['topics'][number];
+type GroupResult = NonNullable<OffsetFetchResponse['groups']>[number];
+type TopicResult = GroupResult['topics'][number];
 
 interface TopicRequest {
   readonly name: string;
@@ -57,10 +57,10 @@ function fetchGroup(
   groupId: string,
   topics: readonly TopicRequest[] | null,
   requester: Requester,
-): GroupAnswer {
+): GroupResult {
   const { offsets } = call.kafka;
-  const errorCode = groupFault(call, groupId, requester);
-  if (errorCode !== ERROR_CODES.NONE) return refusedGroup(call, groupId, topics, errorCode);
+  const errorCode = checkGroup(call, groupId, requester);
+  if (errorCode !== ERROR_CODES.NONE) return groupError(call, groupId, topics, errorCode);
   if (topics === null) {
     const all = [...offsets.all(groupId)].filter(([topic]) => allows(call, 'describe', 'topic', topic));
     return {
@@ -78,7 +78,7 @@ function fetchGroup(
   return { groupId, topics: topics.map((topic) => fetchTopic(call, groupId, topic, requester)) };
 }
 
-function groupFault(call: Call, groupId: string, { memberId, memberEpoch }: Requester): ErrorCode {
+function checkGroup(call: Call, groupId: string, { memberId, memberEpoch }: Requester): ErrorCode {
   const { groups, offsets } = call.kafka;
   if (!allows(call, 'describe', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
   const availability = groups.availability(groupId);
@@ -91,7 +91,7 @@ function fetchTopic(
   groupId: string,
   { name, partitionIndexes }: TopicRequest,
   requester: Requester,
-): TopicAnswer {
+): TopicResult {
   const isAllowed = allows(call, 'describe', 'topic', name);
   return {
     name,
@@ -115,21 +115,21 @@ function isUnstable(
   return requireStable && call.kafka.transactionalOffsets.isPending(groupId, topic, partition);
 }
 
-function refusedGroup(
+function groupError(
   call: Call,
   groupId: string,
   topics: readonly TopicRequest[] | null,
   errorCode: ErrorCode,
-): GroupAnswer {
+): GroupResult {
   if (call.version >= GROUP_ERROR_VERSION_MIN) return { groupId, topics: [], errorCode };
-  const answers = (topics ?? []).map(({ name, partitionIndexes }) => ({
+  const results = (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
     partitions: partitionIndexes.map((partition) => notFound(partition, errorCode)),
   }));
-  return { groupId, topics: answers, errorCode };
+  return { groupId, topics: results, errorCode };
 }
 
-function found(partitionIndex: number, committed: CommittedOffset): TopicAnswer['partitions'][number] {
+function found(partitionIndex: number, committed: CommittedOffset): TopicResult['partitions'][number] {
   return {
     partitionIndex,
     committedOffset: committed.offset,
@@ -139,6 +139,6 @@ function found(partitionIndex: number, committed: CommittedOffset): TopicAnswer[
   };
 }
 
-function notFound(partitionIndex: number, errorCode: ErrorCode): TopicAnswer['partitions'][number] {
+function notFound(partitionIndex: number, errorCode: ErrorCode): TopicResult['partitions'][number] {
   return { partitionIndex, committedOffset: -1, committedLeaderEpoch: -1, metadata: '', errorCode };
 }

@@ -11,7 +11,7 @@ import {
 import { leaderEpochFault } from '../requests/leader-epoch.ts';
 
 type PartitionRequest = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
-type PartitionAnswer = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
+type PartitionResult = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
 
 export const offsetForLeaderEpoch = defineApi({
   key: 23,
@@ -29,15 +29,15 @@ export const offsetForLeaderEpoch = defineApi({
   },
 });
 
-function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): PartitionAnswer {
+function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): PartitionResult {
   if (!allows(call, 'describe', 'topic', topic))
-    return refused(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+    return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = call.kafka.hub.topics.partition(topic, request.partition);
-  if (partition === undefined) return refused(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+  if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (call.kafka.hub.cluster.leaderOf(topic, request.partition) < 0)
-    return refused(request, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
-  const fault = leaderEpochFault(partition, request.currentLeaderEpoch);
-  if (fault !== ERROR_CODES.NONE) return refused(request, fault);
+    return failure(request, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
+  const error = leaderEpochFault(partition, request.currentLeaderEpoch);
+  if (error !== ERROR_CODES.NONE) return failure(request, error);
   return {
     errorCode: ERROR_CODES.NONE,
     partition: request.partition,
@@ -55,6 +55,6 @@ function endOf(
   return partition.endOfEpoch(epoch) ?? { leaderEpoch: epoch, endOffset: partition.logStartOffset };
 }
 
-function refused({ partition }: PartitionRequest, errorCode: ErrorCode): PartitionAnswer {
+function failure({ partition }: PartitionRequest, errorCode: ErrorCode): PartitionResult {
   return { errorCode, partition };
 }

@@ -62,7 +62,7 @@ const ZSTD_VERSION_MIN = 7;
 const IDS_SINCE_VERSION = 13;
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
-type PartitionAnswer = ProduceResponse['responses'][number]['partitionResponses'][number];
+type PartitionResult = ProduceResponse['responses'][number]['partitionResponses'][number];
 
 type Acknowledgement = Published | Refused;
 
@@ -71,7 +71,7 @@ interface Item {
   /** Undefined for an unknown topic id. */
   readonly topic: string | undefined;
   readonly data: PartitionData;
-  answer: PartitionAnswer | undefined;
+  answer: PartitionResult | undefined;
   appended: Appended | undefined;
   logAppendTimeMs: number;
   /** Index into `Produce.acknowledgements`. */
@@ -143,7 +143,7 @@ function addToTransaction(work: Produce): Promise<unknown> | undefined {
     const partition = topic?.partitions[item.data.index];
     const producer = transactionalProducerOf(item.data.records);
     if (partition === undefined || producer === undefined || isOpen(partition, producer)) continue;
-    if (itemFault(work, item, topic, partition) === ERROR_CODES.NONE)
+    if (checkItem(work, item, topic, partition) === ERROR_CODES.NONE)
       additions.push({ item, producer, partition });
   }
   const [first] = additions;
@@ -177,18 +177,18 @@ function isOpen(partition: Partition, { producerId, producerEpoch }: Producer): 
 async function appendVerified(checked: CheckedItem, section: Buffer): Promise<void> {
   const { work, item, partition, batch } = checked;
   const { producerId, producerEpoch } = batch;
-  const claim = { transactionalId: work.request.transactionalId ?? '', producerId, producerEpoch };
-  const [code] = await work.call.kafka.transactions.verify(claim, [partition]);
+  const identity = { transactionalId: work.request.transactionalId ?? '', producerId, producerEpoch };
+  const [code] = await work.call.kafka.transactions.verify(identity, [partition]);
   // Append synchronously after verification, so that no marker can come in between.
   if (code === ERROR_CODES.NONE) append(checked, section);
   else item.answer = notInTransaction(work, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
-function notInTransaction({ call }: Produce, item: Item, code: ErrorCode): PartitionAnswer {
+function notInTransaction({ call }: Produce, item: Item, code: ErrorCode): PartitionResult {
   const clientCode = writerCode(code, call.version, PRODUCE_VERSIONS, ERROR_CODES.NOT_ENOUGH_REPLICAS);
   const message =
     clientCode === ERROR_CODES.INVALID_TXN_STATE ? 'Partition was not added to the transaction' : null;
-  return refused(item, clientCode, message);
+  return failure(item, clientCode, message);
 }
 
 function itemOf(topic: string | undefined, data: PartitionData): Item {
@@ -216,9 +216,9 @@ function processItem(work: Produce, item: Item): Promise<void> | undefined {
   if (item.answer !== undefined) return undefined;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
   const partition = topic?.partitions[item.data.index];
-  const fault = itemFault(work, item, topic, partition);
-  if (fault !== ERROR_CODES.NONE || topic === undefined || partition === undefined) {
-    item.answer = refused(item, fault, null);
+  const problem = checkItem(work, item, topic, partition);
+  if (problem !== ERROR_CODES.NONE || topic === undefined || partition === undefined) {
+    item.answer = failure(item, problem, null);
     return undefined;
   }
   try {
@@ -245,7 +245,7 @@ function processItem(work: Produce, item: Item): Promise<void> | undefined {
 }
 
 /** Checks that do not require decoding the records. */
-function itemFault(
+function checkItem(
   work: Produce,
   item: Item,
   topic: TopicView | undefined,
@@ -274,7 +274,7 @@ function append({ work, item, config, partition, batch }: CheckedItem, section: 
   const options = batchOptionsOf(batch, section, work.acks ?? 'flushed', isLogAppendTime);
   const appended = partition.append(options, (writer) => writeRecords(writer, batch, section, writeOptions));
   if (appended.refused !== undefined) {
-    item.answer = refused(item, APPEND_ERROR_CODES[appended.refused], appended.message);
+    item.answer = failure(item, APPEND_ERROR_CODES[appended.refused], appended.message);
     return;
   }
   const { counters } = work.call.kafka;
@@ -332,26 +332,26 @@ function outcomeOf(work: Produce): Outcome<ProduceResponse> {
 }
 
 function respond(work: Produce, acknowledgements: readonly Acknowledgement[]): ProduceResponse | Silence {
-  const answers = work.items.map((item) => answerOf(item, acknowledgements));
+  const results = work.items.map((item) => resultOf(item, acknowledgements));
   if (work.request.acks === 0)
-    return answers.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? HANG_UP : NO_ANSWER;
+    return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? HANG_UP : NO_ANSWER;
   let next = 0;
   const responses: ProduceResponse['responses'][number][] = [];
   for (const { name, topicId, partitionData } of work.request.topicData) {
     if (partitionData.length === 0) continue;
-    responses.push({ name, topicId, partitionResponses: answers.slice(next, next + partitionData.length) });
+    responses.push({ name, topicId, partitionResponses: results.slice(next, next + partitionData.length) });
     next += partitionData.length;
   }
   return { responses };
 }
 
-function answerOf(item: Item, acknowledgements: readonly Acknowledgement[]): PartitionAnswer {
-  const { appended, answer, logAppendTimeMs } = item;
-  if (answer !== undefined) return answer;
+function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): PartitionResult {
+  const { appended, answer: result, logAppendTimeMs } = item;
+  if (result !== undefined) return result;
   const acknowledgement = acknowledgements[item.acknowledgement];
   assert(appended !== undefined && acknowledgement !== undefined, `produce to ${item.topic} has no result`);
   if (acknowledgement.refused !== undefined)
-    return refused(item, APPEND_ERROR_CODES[acknowledgement.refused], acknowledgement.message);
+    return failure(item, APPEND_ERROR_CODES[acknowledgement.refused], acknowledgement.message);
   const { baseOffset, logStartOffset } = appended;
   return { index: item.data.index, errorCode: ERROR_CODES.NONE, baseOffset, logAppendTimeMs, logStartOffset };
 }
@@ -361,15 +361,15 @@ function failItem(work: Produce, item: Item, error: unknown): void {
   item.answer =
     error instanceof RecordsError
       ? {
-          ...refused(item, code, error.message),
+          ...failure(item, code, error.message),
           recordErrors: error.faults.map(({ recordIndex, message }) => ({
             batchIndex: recordIndex,
             batchIndexErrorMessage: message,
           })),
         }
-      : refused(item, code, null);
+      : failure(item, code, null);
 }
 
-function refused({ data }: Item, errorCode: ErrorCode, errorMessage: string | null): PartitionAnswer {
+function failure({ data }: Item, errorCode: ErrorCode, errorMessage: string | null): PartitionResult {
   return { index: data.index, errorCode, baseOffset: -1, errorMessage };
 }

@@ -15,19 +15,19 @@ export const syncGroup = defineApi({
   handle(request, call): SyncGroupResponse | Later<SyncGroupResponse> {
     const { groupId, memberId, groupInstanceId, protocolType, protocolName } = request;
     if (call.version >= 5 && (protocolType === null || protocolName === null))
-      return refused(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
-    if (groupId === '') return refused(ERROR_CODES.INVALID_GROUP_ID);
-    if (!allows(call, 'read', 'group', groupId)) return refused(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+      return failure(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
+    if (groupId === '') return failure(ERROR_CODES.INVALID_GROUP_ID);
+    if (!allows(call, 'read', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     // Copied, because assignments outlive the request buffer.
     const assignments = new Map(
       request.assignments.map((item) => [item.memberId, Buffer.from(item.assignment)] as const),
     );
     const generation = request.generationId;
     const member = { memberId, groupInstanceId, generation, protocolType, protocolName, assignments };
-    return Later.of(call.kafka.groups.sync(groupId, member), (answer) => answer);
+    return Later.of(call.kafka.groups.sync(groupId, member), (result) => result);
   },
 });
 
-function refused(errorCode: ErrorCode): SyncGroupResponse {
+function failure(errorCode: ErrorCode): SyncGroupResponse {
   return { errorCode, assignment: Buffer.alloc(0) };
 }

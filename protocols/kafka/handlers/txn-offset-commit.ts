@@ -20,8 +20,8 @@ export const txnOffsetCommit = defineApi({
     if (!allows(call, 'read', 'group', groupId))
       return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const { transactionalOffsets, transactions } = call.kafka;
-    return commitOffsets(request, call, (claim, items) =>
-      transactionalOffsets.commit(request, groupId, claim, items, transactions),
+    return commitOffsets(request, call, (identity, items) =>
+      transactionalOffsets.commit(request, groupId, identity, items, transactions),
     );
   },
 });

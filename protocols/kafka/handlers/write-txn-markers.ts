@@ -55,6 +55,6 @@ async function writeToPartition(
   const partition = hub.topics.partition(topic, index);
   if (partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   if (topic === transactionalOffsets.topic) return transactionalOffsets.endTransaction(index, end);
-  const { refused } = await partition.endTransaction(end);
-  return refused === undefined ? ERROR_CODES.NONE : APPEND_ERROR_CODES[refused];
+  const { refused: failure } = await partition.endTransaction(end);
+  return failure === undefined ? ERROR_CODES.NONE : APPEND_ERROR_CODES[failure];
 }

@@ -86,7 +86,7 @@ export function batchOptionsOf(
 
 /** Safe to share, because `writeRecords` is synchronous. */
 const recordReader = new RecordReader();
-const NO_FAULTS: readonly RecordFault[] = [];
+const NO_ERRORS: readonly RecordFault[] = [];
 
 export interface WriteOptions {
   /** Replaces the producer's timestamps when the topic uses LogAppendTime. */
@@ -119,8 +119,8 @@ export function writeRecords(
   else reader.reset(section, 0, section.length, batch.recordCount);
   const shift = writer.stage(section);
   const source = writer.staged;
-  let keyErrors: readonly RecordFault[] = NO_FAULTS;
-  let timestampFaults: readonly RecordFault[] = NO_FAULTS;
+  let keyErrors: readonly RecordFault[] = NO_ERRORS;
+  let timestampErrors: readonly RecordFault[] = NO_ERRORS;
   for (let index = 0; reader.next(); index++) {
     if (reader.offsetDelta !== index)
       throw invalidRecord(`Record ${index} has invalid offset delta ${reader.offsetDelta}`);
@@ -132,12 +132,12 @@ export function writeRecords(
       logAppendTimeMs >= 0
         ? presumesAppendTime
         : timestampMs > latestTimestampMs || (timestampMs < earliestTimestampMs && timestampMs >= 0);
-    if (isWrongTime && timestampFaults.length < RECORD_ERRORS_MAX) {
+    if (isWrongTime && timestampErrors.length < RECORD_ERRORS_MAX) {
       const side = timestampMs > latestTimestampMs ? 'in the future' : 'in the past';
       const message = presumesAppendTime
         ? 'Producer should not set timestamp type to LogAppendTime'
         : `Timestamp ${timestampMs} is too far ${side}`;
-      timestampFaults = [...timestampFaults, { recordIndex: index, message }];
+      timestampErrors = [...timestampErrors, { recordIndex: index, message }];
     }
     if (requireKeys && reader.keyStart < 0 && keyErrors.length < RECORD_ERRORS_MAX) {
       keyErrors = [...keyErrors, { recordIndex: index, message: 'Compacted topic requires a key' }];
@@ -161,9 +161,9 @@ export function writeRecords(
     if (valueStart < 0) writer.endRecord(source, -1, -1, null);
     else writer.endRecord(source, valueStart + shift, reader.valueEnd + shift, null);
   }
-  if (timestampFaults.length > 0)
+  if (timestampErrors.length > 0)
     throw new RecordsError('invalid-timestamp', 'One or more records have an invalid timestamp', {
-      faults: timestampFaults,
+      faults: timestampErrors,
     });
   if (keyErrors.length > 0)
     throw new RecordsError('invalid-record', 'Compacted topic cannot accept message without key', {

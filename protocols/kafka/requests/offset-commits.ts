@@ -25,13 +25,13 @@ interface CommitResponse {
 export async function commitOffsets(
   request: CommitRequest,
   call: Call,
-  commit: (claim: CommitClaim, items: readonly CommitItem[]) => Promise<readonly ErrorCode[]>,
+  commit: (identity: CommitClaim, items: readonly CommitItem[]) => Promise<readonly ErrorCode[]>,
 ): Promise<CommitResponse> {
   const { memberId, groupInstanceId, generationIdOrMemberEpoch: generation } = request;
   const deniedTopics = new Set(
     request.topics.map(({ name }) => name).filter((name) => !allows(call, 'read', 'topic', name)),
   );
-  const claim = {
+  const identity = {
     memberId,
     groupInstanceId,
     generation,
@@ -41,7 +41,7 @@ export async function commitOffsets(
   const items = request.topics
     .filter(({ name }) => !deniedTopics.has(name))
     .flatMap(({ name, partitions }) => partitions.map((partition) => itemOf(name, partition)));
-  const codes = await commit(claim, items);
+  const codes = await commit(identity, items);
   let next = 0;
   return respond(request, (topic) =>
     deniedTopics.has(topic)

@@ -1,12 +1,12 @@
 // Bounds response amplification: a partition takes 4 bytes in a request and about 100 in the response.
 
-const ASKED_PARTITIONS_MAX = 200_000;
+const PARTITIONS_MAX = 200_000;
 
 /** @param counts the partition count of each requested topic */
 export function asksTooMuch(counts: Iterable<number>): boolean {
-  let asked = 0;
-  for (const count of counts) asked += count;
-  return asked > ASKED_PARTITIONS_MAX;
+  let requested = 0;
+  for (const count of counts) requested += count;
+  return requested > PARTITIONS_MAX;
 }
 
-export const TOO_MUCH_ASKED = `A request can name at most ${ASKED_PARTITIONS_MAX} partitions.`;
+export const TOO_MUCH_ASKED = `A request can name at most ${PARTITIONS_MAX} partitions.`;

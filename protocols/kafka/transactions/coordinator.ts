@@ -117,10 +117,10 @@ export class TransactionCoordinator implements TransactionVerification {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     if (timeoutMs <= 0 || timeoutMs > this.#settings.timeoutMaxMs)
       return errorResult(ERROR_CODES.INVALID_TRANSACTION_TIMEOUT);
-    const answer = await this.#whenIdle(transactionalId, async (entry) => {
+    const result = await this.#whenIdle(transactionalId, async (entry) => {
       const decision = initialize(entry?.transaction, request, freshId, this.#hub.clock.now());
       switch (decision.kind) {
-        case 'refuse':
+        case 'reject':
           return errorResult(decision.errorCode);
         case 'allocate':
           return this.#withFreshId((allocated) => this.initProducerId(request, client, allocated));
@@ -133,7 +133,7 @@ export class TransactionCoordinator implements TransactionVerification {
           throw new Error('unreachable');
       }
     });
-    return typeof answer === 'number' ? errorResult(answer) : answer;
+    return typeof result === 'number' ? errorResult(result) : result;
   }
 
   async #abortFirst(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerAnswer> {
@@ -205,13 +205,13 @@ export class TransactionCoordinator implements TransactionVerification {
   /** Resolves once the decision is durable. It is then completed even after a crash. */
   async end(transactionalId: string, request: EndRequest, freshId?: number): Promise<ProducerAnswer> {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
-    const answer = await this.#whenIdle(transactionalId, async (entry) => {
+    const result = await this.#whenIdle(transactionalId, async (entry) => {
       if (entry?.transaction === undefined) return errorResult(ERROR_CODES.INVALID_PRODUCER_ID_MAPPING);
       const decision = end(entry.transaction, request, freshId, this.#hub.clock.now());
       switch (decision.kind) {
-        case 'refuse':
+        case 'reject':
           return errorResult(decision.errorCode);
-        case 'nothing':
+        case 'empty-commit':
           return errorResult(nothingCode(entry));
         case 'done':
           return { errorCode: ERROR_CODES.NONE, ...toldIdentity(entry.transaction) };
@@ -227,7 +227,7 @@ export class TransactionCoordinator implements TransactionVerification {
           throw new Error('unreachable');
       }
     });
-    return typeof answer === 'number' ? errorResult(answer) : answer;
+    return typeof result === 'number' ? errorResult(result) : result;
   }
 
   /** Aborts the open transaction, fences its producer and awaits completion. Returns undefined if none is open. */
@@ -269,8 +269,8 @@ export class TransactionCoordinator implements TransactionVerification {
     return this.#whenIdle<Result | ErrorCode>(transactionalId, (entry) => {
       const transaction = entry?.transaction;
       if (entry === undefined || transaction === undefined) return ERROR_CODES.INVALID_PRODUCER_ID_MAPPING;
-      const fault = claimFault(transaction, producer);
-      return fault === ERROR_CODES.NONE ? act(entry, transaction) : fault;
+      const error = claimFault(transaction, producer);
+      return error === ERROR_CODES.NONE ? act(entry, transaction) : error;
     });
   }
 

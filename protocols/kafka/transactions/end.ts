@@ -22,17 +22,17 @@ export interface EndRequest {
 }
 
 export type EndDecision =
-  | { readonly kind: 'refuse'; readonly errorCode: ErrorCode }
+  | { readonly kind: 'reject'; readonly errorCode: ErrorCode }
   | { readonly kind: 'allocate' }
   /** A commit with no open transaction; see `emptyCommitCode`. */
-  | { readonly kind: 'nothing' }
+  | { readonly kind: 'empty-commit' }
   /** The transaction has already ended with this outcome. */
   | { readonly kind: 'done' }
   | { readonly kind: 'next'; readonly next: Transaction };
 
 const TRANSACTIONS_V2 = 2;
 
-const reject = (errorCode: ErrorCode): EndDecision => ({ kind: 'refuse', errorCode });
+const reject = (errorCode: ErrorCode): EndDecision => ({ kind: 'reject', errorCode });
 
 /** @param freshId an unused producer id, supplied after an 'allocate' decision */
 export function end(
@@ -42,8 +42,8 @@ export function end(
   nowMs: number,
 ): EndDecision {
   const isRetry = request.clientVersion >= TRANSACTIONS_V2 && hasPreviousEpoch(current, request);
-  const fault = claimFault(current, request);
-  if (fault !== ERROR_CODES.NONE && !isRetry) return reject(fault);
+  const error = claimFault(current, request);
+  if (error !== ERROR_CODES.NONE && !isRetry) return reject(error);
   const isSame = outcomeOf(current) === request.outcome;
   switch (current.state) {
     case 'ongoing':
@@ -96,7 +96,7 @@ function endEmpty(
   nowMs: number,
 ): EndDecision {
   if (request.clientVersion < TRANSACTIONS_V2) return reject(ERROR_CODES.INVALID_TXN_STATE);
-  if (request.outcome === 'commit') return { kind: 'nothing' };
+  if (request.outcome === 'commit') return { kind: 'empty-commit' };
   const empty = { ...current, partitions: NO_PARTITIONS, groups: NO_GROUPS, startedAtMs: nowMs };
   return prepared(empty, request, freshId, nowMs);
 }

@@ -19,7 +19,7 @@ export interface InitRequest {
 }
 
 export type InitDecision =
-  | { readonly kind: 'refuse'; readonly errorCode: ErrorCode }
+  | { readonly kind: 'reject'; readonly errorCode: ErrorCode }
   /** Allocate a producer id and decide again. */
   | { readonly kind: 'allocate' }
   /** Write this state, then respond. */
@@ -38,11 +38,11 @@ export function initialize(
     return freshId === undefined
       ? { kind: 'allocate' }
       : { kind: 'next', next: initialState(request, freshId, nowMs) };
-  if (!isValidProducerId(current, request)) return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
+  if (!isValidProducerId(current, request)) return { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
   switch (current.state) {
     case 'prepare-commit':
     case 'prepare-abort':
-      return { kind: 'refuse', errorCode: ERROR_CODES.CONCURRENT_TRANSACTIONS };
+      return { kind: 'reject', errorCode: ERROR_CODES.CONCURRENT_TRANSACTIONS };
     case 'ongoing':
       // The fencing epoch is never given to a client. The retry gets the one after it.
       return { kind: 'abort', next: fenced(current, nowMs) };
@@ -73,7 +73,7 @@ function bumpEpoch(
   const { producerEpoch, lastProducerEpoch } = current;
   const isCurrent = expected === undefined || expected.producerEpoch === producerEpoch;
   if (!isCurrent && expected.producerEpoch !== lastProducerEpoch)
-    return { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
+    return { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
   const next: Transaction = {
     ...current,
     state: 'empty',

@@ -89,8 +89,8 @@ export class MarkerWriter {
     const { transactionalId, producerId, producerEpoch, partitions } = transaction;
     const end = { producerId, producerEpoch, outcome: outcomeOf(transaction), coordinatorEpoch };
     const written: Promise<boolean>[] = [];
-    for (const [topic, ofTopic] of partitions)
-      for (const partition of ofTopic)
+    for (const [topic, indexes] of partitions)
+      for (const partition of indexes)
         written.push(
           this.#writeWithRetry({ transactionalId, topic, partition }, () =>
             this.#writeOnce(topic, partition, end),
@@ -110,9 +110,9 @@ export class MarkerWriter {
 
   /** Makes one attempt. Resolves to undefined once the marker is durable. Never rejects. */
   async #writeOnce(topic: string, partition: number, end: TransactionEnd): ReturnType<Attempt> {
-    const refused = await this.#append(topic, partition, end);
-    if (refused === undefined) this.counters.markersWritten++;
-    return refused;
+    const rejection = await this.#append(topic, partition, end);
+    if (rejection === undefined) this.counters.markersWritten++;
+    return rejection;
   }
 
   async #append(topic: string, partition: number, end: TransactionEnd): ReturnType<Attempt> {
@@ -129,11 +129,12 @@ export class MarkerWriter {
   async again(logFields: object, attempt: Attempt): Promise<boolean> {
     let isReported = false;
     for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS)) {
-      const refused = await attempt();
-      if (refused === undefined) return true;
-      const action = typeof refused === 'string' ? ACTION_BY_REJECTION[refused] : ACTION_BY_CODE.get(refused);
+      const rejection = await attempt();
+      if (rejection === undefined) return true;
+      const action =
+        typeof rejection === 'string' ? ACTION_BY_REJECTION[rejection] : ACTION_BY_CODE.get(rejection);
       if (action === 'skip' || action === 'abandon') {
-        this.#drop(logFields, refused, action);
+        this.#drop(logFields, rejection, action);
         return true;
       }
       if (this.#isClosed) return false;
@@ -141,21 +142,21 @@ export class MarkerWriter {
       // Log only once: a full disk or a corrupt log can last a long time.
       if (backoffMs === BACKOFF_MAX_MS && !isReported) {
         isReported = true;
-        this.#hub.log.error('transaction-not-ended', { ...logFields, refused });
+        this.#hub.log.error('transaction-not-ended', { ...logFields, refused: rejection });
       }
       await this.#backoff(backoffMs);
       if (this.#isClosed) return false;
     }
   }
 
-  #drop(logFields: object, refused: ErrorCode | Refused['refused'], action: 'skip' | 'abandon'): void {
+  #drop(logFields: object, rejection: ErrorCode | Refused['refused'], action: 'skip' | 'abandon'): void {
     if (action === 'skip') {
       this.counters.markersOfGoneTopics++;
       this.#hub.log.info('transaction-marker-without-topic', logFields);
       return;
     }
     this.counters.markersGivenUp++;
-    this.#hub.log.warn('transaction-marker-given-up', { ...logFields, refused });
+    this.#hub.log.warn('transaction-marker-given-up', { ...logFields, refused: rejection });
   }
 
   #backoff(delayMs: number): Promise<void> {

@@ -6,7 +6,7 @@ import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';
 import { assertLegal, bytesOf, isPrepared, type Transaction } from './transaction.ts';
 
-export const TRANSACTIONS_TOPIC = '__transaction_state';
+const TRANSACTIONS_TOPIC = '__transaction_state';
 
 export interface TransactionEntry {
   readonly transactionalId: string;

@@ -68,8 +68,8 @@ export const NO_PARTITIONS: ReadonlyMap<string, ReadonlySet<number>> = new Map()
 export const NO_GROUPS: ReadonlySet<string> = new Set();
 
 export function assertLegal(before: Transaction | undefined, after: Transaction): void {
-  const isLegal = PREDECESSORS[after.state].includes(before?.state);
-  assert(isLegal, `transaction ${after.transactionalId}: ${before?.state ?? 'unknown'} → ${after.state}`);
+  const isValid = PREDECESSORS[after.state].includes(before?.state);
+  assert(isValid, `transaction ${after.transactionalId}: ${before?.state ?? 'unknown'} → ${after.state}`);
 }
 
 /** Checks the producer id and then the epoch, as Kafka does. */

@@ -165,7 +165,7 @@ function bytesField<V, I, O extends boolean>(
         if (!(isChunked || value instanceof Uint8Array)) throw unrepresentable(`${value} is not bytes`);
         if (flexible) writer.unsignedVarint(value.length + 1);
         else writer.int32(value.length);
-        if (isChunked) writePieces(writer, value);
+        if (isChunked) writeChunks(writer, value);
         else writer.raw(value);
       },
       byteLengthMin: flexible ? 1 : 4,
@@ -174,8 +174,8 @@ function bytesField<V, I, O extends boolean>(
   });
 }
 
-function writePieces(writer: WireWriter, { lasting: shared, passing: tail }: RecordPieces): void {
-  for (const piece of shared) writer.lend(piece);
+function writeChunks(writer: WireWriter, { lasting: shared, passing: tail }: RecordPieces): void {
+  for (const chunk of shared) writer.lend(chunk);
   writer.raw(tail);
 }
 

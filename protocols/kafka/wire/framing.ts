@@ -25,7 +25,7 @@ export class FrameReader {
   #gathered: Buffer = EMPTY;
   #gatheredBytes = 0;
   #frameLength = -1;
-  #fault: FramingFault | undefined;
+  #error: FramingFault | undefined;
 
   /** @param frameBytesMax maximum frame size, excluding the length prefix */
   constructor(frameBytesMax: number) {
@@ -34,7 +34,7 @@ export class FrameReader {
 
   /** Set after an invalid length. No more frames are returned. */
   get fault(): FramingFault | undefined {
-    return this.#fault;
+    return this.#error;
   }
 
   /** Declared length of the incomplete frame, or -1. */
@@ -63,7 +63,7 @@ export class FrameReader {
 
   /** The next frame without its length prefix, or undefined if it is incomplete or {@link error} is set. */
   next(): Buffer | undefined {
-    if (this.#fault !== undefined) return undefined;
+    if (this.#error !== undefined) return undefined;
     if (this.#frameLength < 0 && !this.#readLength()) return undefined;
     const available = this.#chunk.length - this.#position;
     if (this.#gatheredBytes === 0 && available >= this.#frameLength) {
@@ -90,9 +90,9 @@ export class FrameReader {
       length = this.#lengthBytes.readInt32BE(0);
     }
     this.#frameLength = length;
-    if (length < 0) this.#fault = 'negative-length';
-    else if (length > this.#frameBytesMax) this.#fault = 'too-large';
-    return this.#fault === undefined;
+    if (length < 0) this.#error = 'negative-length';
+    else if (length > this.#frameBytesMax) this.#error = 'too-large';
+    return this.#error === undefined;
   }
 
   #gather(bytes: number): Buffer | undefined {

@@ -47,9 +47,9 @@ export function message<const F extends Fields>(
     if (!Number.isInteger(version) || version < versionMin || version > versionMax) {
       throw new WireError('unsupported-version', `${name} does not support version ${version}`);
     }
-    const made = structCodec(fields, version, version >= flexibleFrom);
-    compiled[version] = made;
-    return made;
+    const created = structCodec(fields, version, version >= flexibleFrom);
+    compiled[version] = created;
+    return created;
   }
 
   return {

@@ -35,67 +35,67 @@ import {
 } from './group.ts';
 import { rebalance, startSession } from './rebalance.ts';
 
-export function joinGroup(group: Group, request: JoinRequest, ticket: number, turn: Turn): void {
+export function joinGroup(group: Group, request: JoinRequest, ticket: number, ctx: Turn): void {
   const { memberId } = request;
   if (group.state === 'dead') {
-    refuseJoin(turn, ticket, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, memberId);
-  } else if (isFull(group, request, turn)) {
-    refuseJoin(turn, ticket, ERROR_CODES.GROUP_MAX_SIZE_REACHED, '');
+    refuseJoin(ctx, ticket, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, memberId);
+  } else if (isFull(group, request, ctx)) {
+    refuseJoin(ctx, ticket, ERROR_CODES.GROUP_MAX_SIZE_REACHED, '');
   } else if (!suitsProtocols(group, request)) {
-    refuseJoin(turn, ticket, ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL, memberId);
+    refuseJoin(ctx, ticket, ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL, memberId);
   } else if (memberId === '') {
-    joinWithoutId(group, request, ticket, turn);
+    joinWithoutId(group, request, ticket, ctx);
   } else if (group.pendingMembers.has(memberId) && request.groupInstanceId === null) {
-    admit(group, createMember(memberId, request), request, ticket, turn);
+    admit(group, createMember(memberId, request), request, ticket, ctx);
   } else {
-    rejoin(group, request, ticket, turn);
+    rejoin(group, request, ticket, ctx);
   }
 }
 
 /** Pending members count too; otherwise they would be unbounded. */
-function isFull(group: Group, request: JoinRequest, turn: Turn): boolean {
+function isFull(group: Group, request: JoinRequest, ctx: Turn): boolean {
   if (group.members.has(request.memberId) || group.pendingMembers.has(request.memberId)) return false;
   if (request.groupInstanceId !== null && group.staticMembers.has(request.groupInstanceId)) return false;
-  return group.members.size + group.pendingMembers.size >= turn.settings.membersMax;
+  return group.members.size + group.pendingMembers.size >= ctx.settings.membersMax;
 }
 
-function joinWithoutId(group: Group, request: JoinRequest, ticket: number, turn: Turn): void {
+function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: Turn): void {
   const { newMemberId, groupInstanceId } = request;
   if (groupInstanceId !== null) {
     const holder = group.members.get(group.staticMembers.get(groupInstanceId) ?? '');
-    if (holder === undefined) admit(group, createMember(newMemberId, request), request, ticket, turn);
-    else takeOver(group, holder, request, ticket, turn);
+    if (holder === undefined) admit(group, createMember(newMemberId, request), request, ticket, ctx);
+    else takeOver(group, holder, request, ticket, ctx);
   } else if (request.requiresKnownMemberId) {
     group.pendingMembers.add(newMemberId);
-    turn.effects.push({
+    ctx.effects.push({
       kind: 'set-timer',
       key: memberTimer(newMemberId),
       delayMs: request.sessionTimeoutMs,
     });
-    refuseJoin(turn, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
+    refuseJoin(ctx, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
   } else {
-    admit(group, createMember(newMemberId, request), request, ticket, turn);
+    admit(group, createMember(newMemberId, request), request, ticket, ctx);
   }
 }
 
-function admit(group: Group, member: Member, request: JoinRequest, ticket: number, turn: Turn): void {
+function admit(group: Group, member: Member, request: JoinRequest, ticket: number, ctx: Turn): void {
   member.isNew = true;
   member.joinTicket = ticket;
   addMember(group, member, request.protocolType);
   if (group.state === 'preparing-rebalance') group.hasNewMember = true;
-  turn.effects.push({
+  ctx.effects.push({
     kind: 'set-timer',
     key: memberTimer(member.memberId),
     delayMs: NEW_MEMBER_JOIN_TIMEOUT_MS,
   });
-  rebalance(group, turn);
+  rebalance(group, ctx);
 }
 
-function rejoin(group: Group, request: JoinRequest, ticket: number, turn: Turn): void {
-  const fault = memberFault(group, request.memberId, request.groupInstanceId);
+function rejoin(group: Group, request: JoinRequest, ticket: number, ctx: Turn): void {
+  const error = memberFault(group, request.memberId, request.groupInstanceId);
   const member = group.members.get(request.memberId);
-  if (fault !== ERROR_CODES.NONE || member === undefined) {
-    refuseJoin(turn, ticket, fault, request.memberId);
+  if (error !== ERROR_CODES.NONE || member === undefined) {
+    refuseJoin(ctx, ticket, error, request.memberId);
     return;
   }
   const isLeader = group.leaderId === member.memberId;
@@ -105,19 +105,19 @@ function rejoin(group: Group, request: JoinRequest, ticket: number, turn: Turn):
   const isRetry =
     isUnchanged && (group.state === 'completing-rebalance' || (group.state === 'stable' && !isLeader));
   if (isRetry) {
-    const answer = currentRound(group, member.memberId, isLeader && group.state === 'completing-rebalance');
-    turn.effects.push({ kind: 'join-answer', ticket, answer });
-    startSession(member, turn);
+    const result = currentRound(group, member.memberId, isLeader && group.state === 'completing-rebalance');
+    ctx.effects.push({ kind: 'join-result', ticket, answer: result });
+    startSession(member, ctx);
     return;
   }
-  updateMember(member, request, ticket, turn);
-  rebalance(group, turn);
+  updateMember(member, request, ticket, ctx);
+  rebalance(group, ctx);
 }
 
-function updateMember(member: Member, request: JoinRequest, ticket: number, turn: Turn): void {
+function updateMember(member: Member, request: JoinRequest, ticket: number, ctx: Turn): void {
   // A member has at most one pending join. The earlier one may belong to a lost connection.
   if (member.joinTicket !== undefined)
-    refuseJoin(turn, member.joinTicket, ERROR_CODES.REBALANCE_IN_PROGRESS, member.memberId);
+    refuseJoin(ctx, member.joinTicket, ERROR_CODES.REBALANCE_IN_PROGRESS, member.memberId);
   member.protocols = request.protocols;
   member.sessionTimeoutMs = request.sessionTimeoutMs;
   member.rebalanceTimeoutMs = request.rebalanceTimeoutMs;
@@ -128,24 +128,24 @@ function updateMember(member: Member, request: JoinRequest, ticket: number, turn
  * Replaces a static member that returns without its member id. If the group is stable and keeps its protocol, the new
  * id is persisted first and there is no rebalance.
  */
-function takeOver(group: Group, holder: Member, request: JoinRequest, ticket: number, turn: Turn): void {
+function takeOver(group: Group, holder: Member, request: JoinRequest, ticket: number, ctx: Turn): void {
   const member = createMember(request.newMemberId, request);
   const groupInstanceId = holder.groupInstanceId ?? '';
-  dropReplacement(group, groupInstanceId, turn);
+  dropReplacement(group, groupInstanceId, ctx);
   if (group.state === 'stable' && keepsProtocol(group, holder, member)) {
     group.replacements.set(groupInstanceId, { member, ticket, request, oldLeaderId: group.leaderId ?? '' });
-    turn.effects.push({
+    ctx.effects.push({
       kind: 'record',
-      record: withReplacements(group, recordOf(group, turn.nowMs)),
+      record: withReplacements(group, recordOf(group, ctx.nowMs)),
       purpose: { kind: 'static-member', groupInstanceId, memberId: member.memberId },
     });
     return;
   }
-  fence(holder, turn);
+  fence(holder, ctx);
   replaceStaticMember(group, holder.memberId, member);
   member.joinTicket = ticket;
-  startSession(member, turn);
-  rebalance(group, turn);
+  startSession(member, ctx);
+  rebalance(group, ctx);
 }
 
 function keepsProtocol(group: Group, holder: Member, member: Member): boolean {
@@ -178,20 +178,20 @@ function withReplacements(group: Group, record: GroupRecord): GroupRecord {
 }
 
 /** Fails the pending requests of the previous holder of an instance id. */
-function fence(holder: Member, turn: Turn): void {
-  turn.effects.push({ kind: 'clear-timer', key: memberTimer(holder.memberId) });
+function fence(holder: Member, ctx: Turn): void {
+  ctx.effects.push({ kind: 'clear-timer', key: memberTimer(holder.memberId) });
   if (holder.joinTicket !== undefined)
-    refuseJoin(turn, holder.joinTicket, ERROR_CODES.FENCED_INSTANCE_ID, holder.memberId);
-  if (holder.syncTicket !== undefined) refuseSync(turn, holder.syncTicket, ERROR_CODES.FENCED_INSTANCE_ID);
+    refuseJoin(ctx, holder.joinTicket, ERROR_CODES.FENCED_INSTANCE_ID, holder.memberId);
+  if (holder.syncTicket !== undefined) refuseSync(ctx, holder.syncTicket, ERROR_CODES.FENCED_INSTANCE_ID);
   holder.joinTicket = undefined;
   holder.syncTicket = undefined;
 }
 
-function dropReplacement(group: Group, groupInstanceId: string, turn: Turn): void {
+function dropReplacement(group: Group, groupInstanceId: string, ctx: Turn): void {
   const earlier = group.replacements.get(groupInstanceId);
   if (earlier === undefined) return;
   group.replacements.delete(groupInstanceId);
-  refuseJoin(turn, earlier.ticket, ERROR_CODES.FENCED_INSTANCE_ID, earlier.member.memberId);
+  refuseJoin(ctx, earlier.ticket, ERROR_CODES.FENCED_INSTANCE_ID, earlier.member.memberId);
 }
 
 /**
@@ -201,13 +201,13 @@ function dropReplacement(group: Group, groupInstanceId: string, turn: Turn): voi
 export function answerReplacement(
   group: Group,
   { member, ticket, request, oldLeaderId }: Replacement,
-  turn: Turn,
+  ctx: Turn,
 ): void {
   const isLeader = group.leaderId === member.memberId;
   const skipAssignment = isLeader && request.supportsSkippingAssignment;
   const current = currentRound(group, member.memberId, skipAssignment);
   const leaderId = request.supportsSkippingAssignment ? current.leaderId : oldLeaderId;
-  const answer: JoinAnswer = { ...current, leaderId, skipAssignment };
-  turn.effects.push({ kind: 'join-answer', ticket, answer });
-  startSession(member, turn);
+  const result: JoinAnswer = { ...current, leaderId, skipAssignment };
+  ctx.effects.push({ kind: 'join-result', ticket, answer: result });
+  startSession(member, ctx);
 }

@@ -33,43 +33,44 @@ const COMMIT_CODES: Readonly<Record<GroupState, ErrorCode>> = {
   dead: ERROR_CODES.COORDINATOR_NOT_AVAILABLE,
 };
 
-export function heartbeat(group: Group, claim: MemberClaim, turn: Turn): ErrorCode {
-  return checkMember(group, claim, HEARTBEAT_CODES, turn);
+export function heartbeat(group: Group, identity: MemberClaim, ctx: Turn): ErrorCode {
+  return checkMember(group, identity, HEARTBEAT_CODES, ctx);
 }
 
 /** Validates an offset commit. A commit without a member and generation requires an empty group. */
-export function checkCommit(group: Group, claim: MemberClaim, turn: Turn): ErrorCode {
-  const isAnonymous = claim.generation < 0 && claim.memberId === '' && claim.groupInstanceId === null;
-  if (claim.generation < 0 && group.state === 'empty') return ERROR_CODES.NONE;
+export function checkCommit(group: Group, identity: MemberClaim, ctx: Turn): ErrorCode {
+  const isAnonymous =
+    identity.generation < 0 && identity.memberId === '' && identity.groupInstanceId === null;
+  if (identity.generation < 0 && group.state === 'empty') return ERROR_CODES.NONE;
   if (isAnonymous) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-  return checkMember(group, claim, COMMIT_CODES, turn);
+  return checkMember(group, identity, COMMIT_CODES, ctx);
 }
 
 /**
  * Validates a transactional offset commit (KIP-447). Older producers send no member identity and are accepted. A
  * rebalance in progress is not an error, because the offsets take effect only when the transaction ends.
  */
-export function transactionalCommitFault(group: Group, claim: MemberClaim): ErrorCode {
+export function transactionalCommitFault(group: Group, identity: MemberClaim): ErrorCode {
   if (group.state === 'dead') return COMMIT_CODES.dead;
-  const isAnonymous = claim.memberId === '' && claim.groupInstanceId === null;
-  if (claim.generation < 0 && (group.state === 'empty' || isAnonymous)) return ERROR_CODES.NONE;
-  const fault = memberFault(group, claim.memberId, claim.groupInstanceId);
-  if (fault !== ERROR_CODES.NONE) return fault;
-  return claim.generation === group.generation ? ERROR_CODES.NONE : ERROR_CODES.ILLEGAL_GENERATION;
+  const isAnonymous = identity.memberId === '' && identity.groupInstanceId === null;
+  if (identity.generation < 0 && (group.state === 'empty' || isAnonymous)) return ERROR_CODES.NONE;
+  const error = memberFault(group, identity.memberId, identity.groupInstanceId);
+  if (error !== ERROR_CODES.NONE) return error;
+  return identity.generation === group.generation ? ERROR_CODES.NONE : ERROR_CODES.ILLEGAL_GENERATION;
 }
 
 function checkMember(
   group: Group,
-  claim: MemberClaim,
+  identity: MemberClaim,
   codes: Readonly<Record<GroupState, ErrorCode>>,
-  turn: Turn,
+  ctx: Turn,
 ): ErrorCode {
   if (group.state === 'dead') return codes.dead;
-  const fault = memberFault(group, claim.memberId, claim.groupInstanceId);
-  if (fault !== ERROR_CODES.NONE) return fault;
-  if (claim.generation !== group.generation) return ERROR_CODES.ILLEGAL_GENERATION;
-  const member = group.members.get(claim.memberId);
-  if (member !== undefined && !member.isNew) startSession(member, turn);
+  const error = memberFault(group, identity.memberId, identity.groupInstanceId);
+  if (error !== ERROR_CODES.NONE) return error;
+  if (identity.generation !== group.generation) return ERROR_CODES.ILLEGAL_GENERATION;
+  const member = group.members.get(identity.memberId);
+  if (member !== undefined && !member.isNew) startSession(member, ctx);
   return codes[group.state];
 }
 
@@ -80,28 +81,28 @@ export interface Leaver {
 }
 
 /** Removes the members with a single rebalance. Returns one code per member. */
-export function leaveGroup(group: Group, leavers: readonly Leaver[], turn: Turn): ErrorCode[] {
+export function leaveGroup(group: Group, leavers: readonly Leaver[], ctx: Turn): ErrorCode[] {
   if (group.state === 'dead') return leavers.map(() => ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
   const membersBefore = group.members.size;
-  const codes = leavers.map((leaver) => leave(group, leaver, turn));
+  const codes = leavers.map((leaver) => leave(group, leaver, ctx));
   // Removing a pending member starts no rebalance, but may complete one that was waiting for it.
-  if (group.members.size < membersBefore || group.state === 'preparing-rebalance') rebalance(group, turn);
+  if (group.members.size < membersBefore || group.state === 'preparing-rebalance') rebalance(group, ctx);
   return codes;
 }
 
-function leave(group: Group, { memberId, groupInstanceId }: Leaver, turn: Turn): ErrorCode {
+function leave(group: Group, { memberId, groupInstanceId }: Leaver, ctx: Turn): ErrorCode {
   if (memberId === '') {
     const holder = groupInstanceId === null ? undefined : group.staticMembers.get(groupInstanceId);
     if (holder === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-    removeMember(group, holder, turn);
+    removeMember(group, holder, ctx);
     return ERROR_CODES.NONE;
   }
   if (group.pendingMembers.has(memberId)) {
     dropMember(group, memberId);
-    turn.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
+    ctx.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
     return ERROR_CODES.NONE;
   }
-  const fault = memberFault(group, memberId, groupInstanceId);
-  if (fault === ERROR_CODES.NONE) removeMember(group, memberId, turn);
-  return fault;
+  const error = memberFault(group, memberId, groupInstanceId);
+  if (error === ERROR_CODES.NONE) removeMember(group, memberId, ctx);
+  return error;
 }

@@ -15,113 +15,113 @@ import {
 } from './group.ts';
 
 /** Call after a membership change. Starts a rebalance, or completes the join phase if all members have joined. */
-export function rebalance(group: Group, turn: Turn): void {
-  if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, turn);
-  else prepareRebalance(group, turn);
+export function rebalance(group: Group, ctx: Turn): void {
+  if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, ctx);
+  else prepareRebalance(group, ctx);
 }
 
-function prepareRebalance(group: Group, turn: Turn): void {
+function prepareRebalance(group: Group, ctx: Turn): void {
   // Members waiting for the previous generation's assignment must rejoin.
-  if (group.state === 'completing-rebalance') refuseEverySync(group, turn, ERROR_CODES.REBALANCE_IN_PROGRESS);
-  turn.effects.push({ kind: 'clear-timer', key: 'sync' });
+  if (group.state === 'completing-rebalance') refuseEverySync(group, ctx, ERROR_CODES.REBALANCE_IN_PROGRESS);
+  ctx.effects.push({ kind: 'clear-timer', key: 'sync' });
   group.pendingSync.clear();
   group.isInitialRound = group.state === 'empty';
-  transition(group, 'preparing-rebalance', turn.nowMs);
+  transition(group, 'preparing-rebalance', ctx.nowMs);
   if (!group.isInitialRound) {
-    if (everyoneJoined(group)) completeJoin(group, turn);
-    else turn.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
+    if (everyoneJoined(group)) completeJoin(group, ctx);
+    else ctx.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
     return;
   }
   // A new group waits for more members (KIP-134). The delay is extended while they keep arriving.
-  const delayMs = turn.settings.initialRebalanceDelayMs;
+  const delayMs = ctx.settings.initialRebalanceDelayMs;
   group.initialDelayLeftMs = Math.max(0, rebalanceTimeoutMs(group) - delayMs);
   group.hasNewMember = false;
-  turn.effects.push({ kind: 'set-timer', key: 'join', delayMs });
+  ctx.effects.push({ kind: 'set-timer', key: 'join', delayMs });
 }
 
-export function refuseEverySync(group: Group, turn: Turn, errorCode: Parameters<typeof refuseSync>[2]): void {
+export function refuseEverySync(group: Group, ctx: Turn, errorCode: Parameters<typeof refuseSync>[2]): void {
   group.isRecordingAssignment = false;
   for (const member of group.members.values()) {
     member.assignment = NO_ASSIGNMENT;
     if (member.syncTicket === undefined) continue;
-    refuseSync(turn, member.syncTicket, errorCode);
+    refuseSync(ctx, member.syncTicket, errorCode);
     member.syncTicket = undefined;
-    startSession(member, turn);
+    startSession(member, ctx);
   }
 }
 
-function maybeCompleteJoin(group: Group, turn: Turn): void {
-  if (!group.isInitialRound && everyoneJoined(group)) completeJoin(group, turn);
+function maybeCompleteJoin(group: Group, ctx: Turn): void {
+  if (!group.isInitialRound && everyoneJoined(group)) completeJoin(group, ctx);
 }
 
-export function joinTimerFired(group: Group, turn: Turn): void {
+export function joinTimerFired(group: Group, ctx: Turn): void {
   if (group.state !== 'preparing-rebalance') return;
   if (group.isInitialRound && group.hasNewMember && group.initialDelayLeftMs > 0) {
-    const delayMs = Math.min(turn.settings.initialRebalanceDelayMs, group.initialDelayLeftMs);
+    const delayMs = Math.min(ctx.settings.initialRebalanceDelayMs, group.initialDelayLeftMs);
     group.hasNewMember = false;
     group.initialDelayLeftMs -= delayMs;
-    turn.effects.push({ kind: 'set-timer', key: 'join', delayMs });
+    ctx.effects.push({ kind: 'set-timer', key: 'join', delayMs });
     return;
   }
-  completeJoin(group, turn);
+  completeJoin(group, ctx);
 }
 
-function completeJoin(group: Group, turn: Turn): void {
-  turn.effects.push({ kind: 'clear-timer', key: 'join' });
+function completeJoin(group: Group, ctx: Turn): void {
+  ctx.effects.push({ kind: 'clear-timer', key: 'join' });
   for (const member of [...group.members.values()]) {
     // A static member remains until its session expires (KIP-345).
     if (member.joinTicket !== undefined || member.groupInstanceId !== null) continue;
     dropMember(group, member.memberId);
-    turn.effects.push({ kind: 'clear-timer', key: memberTimer(member.memberId) });
+    ctx.effects.push({ kind: 'clear-timer', key: memberTimer(member.memberId) });
   }
   if (group.members.size > 0 && !electJoinedLeader(group)) {
     // Only absent static members remain. Wait until they rejoin or their sessions expire.
-    turn.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
+    ctx.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
     return;
   }
   group.generation = group.generation === 0x7fffffff ? 1 : group.generation + 1;
   group.isInitialRound = false;
   group.pendingSync.clear();
-  if (group.members.size === 0) becomeEmpty(group, turn);
-  else beginSync(group, turn);
+  if (group.members.size === 0) becomeEmpty(group, ctx);
+  else beginSync(group, ctx);
 }
 
-function becomeEmpty(group: Group, turn: Turn): void {
+function becomeEmpty(group: Group, ctx: Turn): void {
   group.protocolName = null;
   group.leaderId = null;
-  transition(group, 'empty', turn.nowMs);
-  turn.effects.push({ kind: 'record', record: recordOf(group, turn.nowMs), purpose: { kind: 'empty' } });
+  transition(group, 'empty', ctx.nowMs);
+  ctx.effects.push({ kind: 'record', record: recordOf(group, ctx.nowMs), purpose: { kind: 'empty' } });
 }
 
-function beginSync(group: Group, turn: Turn): void {
+function beginSync(group: Group, ctx: Turn): void {
   group.protocolName = selectProtocol(group);
-  transition(group, 'completing-rebalance', turn.nowMs);
-  turn.effects.push({ kind: 'set-timer', key: 'sync', delayMs: rebalanceTimeoutMs(group) });
+  transition(group, 'completing-rebalance', ctx.nowMs);
+  ctx.effects.push({ kind: 'set-timer', key: 'sync', delayMs: rebalanceTimeoutMs(group) });
   for (const member of group.members.values()) {
     group.pendingSync.add(member.memberId);
     member.isNew = false;
-    startSession(member, turn);
+    startSession(member, ctx);
     if (member.joinTicket === undefined) continue;
-    const answer = currentRound(group, member.memberId, member.memberId === group.leaderId);
-    turn.effects.push({ kind: 'join-answer', ticket: member.joinTicket, answer });
+    const result = currentRound(group, member.memberId, member.memberId === group.leaderId);
+    ctx.effects.push({ kind: 'join-result', ticket: member.joinTicket, answer: result });
     member.joinTicket = undefined;
   }
 }
 
 /** Removes members that joined but did not send SyncGroup in time. */
-export function syncTimerFired(group: Group, turn: Turn): void {
+export function syncTimerFired(group: Group, ctx: Turn): void {
   if (group.pendingSync.size === 0) return;
   if (group.state !== 'completing-rebalance' && group.state !== 'stable') return;
   for (const memberId of [...group.pendingSync]) {
-    removeMember(group, memberId, turn);
+    removeMember(group, memberId, ctx);
   }
-  rebalance(group, turn);
+  rebalance(group, ctx);
 }
 
 /** Handles the expiry of a session, a new member's first join, or a pending member id. */
-export function memberTimerFired(group: Group, memberId: string, turn: Turn): void {
+export function memberTimerFired(group: Group, memberId: string, ctx: Turn): void {
   if (group.pendingMembers.delete(memberId)) {
-    if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, turn);
+    if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, ctx);
     return;
   }
   const member = group.members.get(memberId);
@@ -129,22 +129,22 @@ export function memberTimerFired(group: Group, memberId: string, turn: Turn): vo
   // A member with a pending request is alive. The response restarts its session.
   const isWaiting = member.joinTicket !== undefined || member.syncTicket !== undefined;
   if (isWaiting && !member.isNew) return;
-  removeMember(group, memberId, turn);
-  rebalance(group, turn);
+  removeMember(group, memberId, ctx);
+  rebalance(group, ctx);
 }
 
 /** Removes a member and fails its pending requests. The caller must then call `rebalance`. */
-export function removeMember(group: Group, memberId: string, turn: Turn): void {
+export function removeMember(group: Group, memberId: string, ctx: Turn): void {
   const member = group.members.get(memberId);
-  turn.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
+  ctx.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
   if (member?.joinTicket !== undefined)
-    refuseJoin(turn, member.joinTicket, ERROR_CODES.UNKNOWN_MEMBER_ID, memberId);
-  if (member?.syncTicket !== undefined) refuseSync(turn, member.syncTicket, ERROR_CODES.UNKNOWN_MEMBER_ID);
+    refuseJoin(ctx, member.joinTicket, ERROR_CODES.UNKNOWN_MEMBER_ID, memberId);
+  if (member?.syncTicket !== undefined) refuseSync(ctx, member.syncTicket, ERROR_CODES.UNKNOWN_MEMBER_ID);
   dropMember(group, memberId);
 }
 
-export function startSession(member: Member, turn: Turn): void {
-  turn.effects.push({
+export function startSession(member: Member, ctx: Turn): void {
+  ctx.effects.push({
     kind: 'set-timer',
     key: memberTimer(member.memberId),
     delayMs: member.sessionTimeoutMs,

@@ -33,19 +33,19 @@ export interface SyncRequest {
   readonly assignments: ReadonlyMap<string, Buffer>;
 }
 
-export function syncGroup(group: Group, request: SyncRequest, ticket: number, turn: Turn): void {
-  const fault = validateSync(group, request);
+export function syncGroup(group: Group, request: SyncRequest, ticket: number, ctx: Turn): void {
+  const error = validateSync(group, request);
   const member = group.members.get(request.memberId);
-  if (fault !== ERROR_CODES.NONE || member === undefined) {
-    refuseSync(turn, ticket, fault);
+  if (error !== ERROR_CODES.NONE || member === undefined) {
+    refuseSync(ctx, ticket, error);
     return;
   }
   group.pendingSync.delete(member.memberId);
   if (group.state === 'stable') {
-    respondToSync(group, member, ticket, turn);
+    respondToSync(group, member, ticket, ctx);
     return;
   }
-  if (member.syncTicket !== undefined) refuseSync(turn, member.syncTicket, ERROR_CODES.REBALANCE_IN_PROGRESS);
+  if (member.syncTicket !== undefined) refuseSync(ctx, member.syncTicket, ERROR_CODES.REBALANCE_IN_PROGRESS);
   member.syncTicket = ticket;
   if (group.leaderId !== member.memberId || group.isRecordingAssignment) return;
   group.isRecordingAssignment = true;
@@ -53,15 +53,15 @@ export function syncGroup(group: Group, request: SyncRequest, ticket: number, tu
   for (const memberId of group.members.keys()) {
     assignments.set(memberId, request.assignments.get(memberId) ?? NO_ASSIGNMENT);
   }
-  const record = recordOf(group, turn.nowMs, assignments);
-  turn.effects.push({ kind: 'record', record, purpose: { kind: 'assignment' } });
+  const record = recordOf(group, ctx.nowMs, assignments);
+  ctx.effects.push({ kind: 'record', record, purpose: { kind: 'assignment' } });
 }
 
 /** The order of the checks matches Kafka's. */
 function validateSync(group: Group, request: SyncRequest): ErrorCode {
   if (group.state === 'dead') return ERROR_CODES.COORDINATOR_NOT_AVAILABLE;
-  const fault = memberFault(group, request.memberId, request.groupInstanceId);
-  if (fault !== ERROR_CODES.NONE) return fault;
+  const error = memberFault(group, request.memberId, request.groupInstanceId);
+  if (error !== ERROR_CODES.NONE) return error;
   if (request.generation !== group.generation) return ERROR_CODES.ILLEGAL_GENERATION;
   const differs = (requested: string | null, chosen: string | null): boolean =>
     requested !== null && requested !== chosen;
@@ -71,11 +71,11 @@ function validateSync(group: Group, request: SyncRequest): ErrorCode {
   return group.state === 'empty' ? ERROR_CODES.UNKNOWN_MEMBER_ID : ERROR_CODES.NONE;
 }
 
-function respondToSync(group: Group, member: Member, ticket: number, turn: Turn): void {
+function respondToSync(group: Group, member: Member, ticket: number, ctx: Turn): void {
   const { protocolType, protocolName } = group;
-  const answer = { errorCode: ERROR_CODES.NONE, protocolType, protocolName, assignment: member.assignment };
-  turn.effects.push({ kind: 'sync-answer', ticket, answer });
-  startSession(member, turn);
+  const result = { errorCode: ERROR_CODES.NONE, protocolType, protocolName, assignment: member.assignment };
+  ctx.effects.push({ kind: 'sync-result', ticket, answer: result });
+  startSession(member, ctx);
 }
 
 /**
@@ -140,22 +140,22 @@ function memberOfRecord(record: GroupRecord, recorded: RecordedMember): Member {
 }
 
 /** Responds to the requests that were waiting for a record, once it is durable and applied. */
-export function groupRecorded(group: Group, record: GroupRecord, purpose: RecordPurpose, turn: Turn): void {
+export function groupRecorded(group: Group, record: GroupRecord, purpose: RecordPurpose, ctx: Turn): void {
   if (purpose.kind === 'static-member') {
     const replacement = takeReplacement(group, purpose);
     if (replacement === undefined) return;
     // If a rebalance started during the write, process the join again.
-    if (group.members.has(purpose.memberId)) answerReplacement(group, replacement, turn);
-    else joinGroup(group, replacement.request, replacement.ticket, turn);
+    if (group.members.has(purpose.memberId)) answerReplacement(group, replacement, ctx);
+    else joinGroup(group, replacement.request, replacement.ticket, ctx);
     return;
   }
   if (purpose.kind === 'empty' || group.state !== 'stable' || group.generation !== record.generation) return;
-  turn.effects.push({ kind: 'clear-timer', key: 'sync' });
+  ctx.effects.push({ kind: 'clear-timer', key: 'sync' });
   if (group.pendingSync.size > 0)
-    turn.effects.push({ kind: 'set-timer', key: 'sync', delayMs: rebalanceTimeoutMs(group) });
+    ctx.effects.push({ kind: 'set-timer', key: 'sync', delayMs: rebalanceTimeoutMs(group) });
   for (const member of group.members.values()) {
     if (member.syncTicket === undefined) continue;
-    respondToSync(group, member, member.syncTicket, turn);
+    respondToSync(group, member, member.syncTicket, ctx);
     member.syncTicket = undefined;
   }
 }
@@ -166,18 +166,18 @@ export function groupNotRecorded(
   record: GroupRecord,
   purpose: RecordPurpose,
   errorCode: ErrorCode,
-  turn: Turn,
+  ctx: Turn,
 ): void {
   if (purpose.kind === 'static-member') {
     const replacement = takeReplacement(group, purpose);
-    if (replacement !== undefined) refuseJoin(turn, replacement.ticket, errorCode, '');
+    if (replacement !== undefined) refuseJoin(ctx, replacement.ticket, errorCode, '');
     return;
   }
   // Safe to ignore: a restart restores the last members, whose sessions then expire.
   if (purpose.kind === 'empty') return;
   if (group.state !== 'completing-rebalance' || group.generation !== record.generation) return;
-  refuseEverySync(group, turn, errorCode);
-  rebalance(group, turn);
+  refuseEverySync(group, ctx, errorCode);
+  rebalance(group, ctx);
 }
 
 function takeReplacement(

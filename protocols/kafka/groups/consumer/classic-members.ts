@@ -28,33 +28,33 @@ import {
   write,
 } from './transition.ts';
 
-export function joinClassic(group: ConsumerGroup, request: JoinRequest, turn: ConsumerTurn): JoinAnswer {
+export function joinClassic(group: ConsumerGroup, request: JoinRequest, ctx: ConsumerTurn): JoinAnswer {
   const memberId = request.memberId === '' ? request.newMemberId : request.memberId;
   const subscription = decodeSubscription(request.protocols[0]?.metadata ?? Buffer.alloc(0));
-  const code = joinFault(group, request, subscription, turn);
+  const code = checkJoin(group, request, subscription, ctx);
   if (code !== ERROR_CODES.NONE || subscription === undefined) return failedJoin(code, request.memberId);
   if (request.memberId === '' && request.groupInstanceId === null && request.requiresKnownMemberId)
     return failedJoin(ERROR_CODES.MEMBER_ID_REQUIRED, memberId);
   const holderId =
     request.groupInstanceId === null ? undefined : group.staticMembers.get(request.groupInstanceId);
-  if (holderId !== undefined && holderId !== memberId) replaceStaticMember(group, holderId, memberId, turn);
+  if (holderId !== undefined && holderId !== memberId) replaceStaticMember(group, holderId, memberId, ctx);
   const before = group.members.get(memberId);
   const after = classicMember(memberId, request, request.protocols, subscription);
-  write(group, turn, { kind: 'member', memberId, value: after });
-  dropUnusedRegex(group, before?.topicRegex ?? null, turn);
-  refreshTarget(group, before === undefined || subscriptionKey(before) !== subscriptionKey(after), turn);
-  const { epoch } = reconcile(group, memberId, assignmentOf(subscription, turn.topics), turn);
-  clearTimer(turn, 'join', memberId);
-  setTimer(turn, 'session', memberId, request.sessionTimeoutMs);
-  setTimer(turn, 'sync', memberId, request.rebalanceTimeoutMs);
+  write(group, ctx, { kind: 'member', memberId, value: after });
+  dropUnusedRegex(group, before?.topicRegex ?? null, ctx);
+  refreshTarget(group, before === undefined || subscriptionKey(before) !== subscriptionKey(after), ctx);
+  const { epoch } = reconcile(group, memberId, assignmentOf(subscription, ctx.topics), ctx);
+  clearTimer(ctx, 'join', memberId);
+  setTimer(ctx, 'session', memberId, request.sessionTimeoutMs);
+  setTimer(ctx, 'sync', memberId, request.rebalanceTimeoutMs);
   return joined(after, epoch);
 }
 
-function joinFault(
+function checkJoin(
   group: ConsumerGroup,
   request: JoinRequest,
   subscription: Subscription | undefined,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): ErrorCode {
   const { memberId, groupInstanceId, protocolType, protocols } = request;
   const isCommon = commonProtocols(group, memberId);
@@ -67,7 +67,7 @@ function joinFault(
     if (holderId !== memberId) return ERROR_CODES.FENCED_INSTANCE_ID;
   }
   const isMember = holderId !== undefined || group.members.has(memberId);
-  const isFull = !isMember && group.members.size >= turn.settings.membersMax;
+  const isFull = !isMember && group.members.size >= ctx.settings.membersMax;
   return isFull ? ERROR_CODES.GROUP_MAX_SIZE_REACHED : ERROR_CODES.NONE;
 }
 
@@ -119,23 +119,23 @@ function joined({ memberId, classic }: ConsumerMember, epoch: number): JoinAnswe
   };
 }
 
-export function syncClassic(group: ConsumerGroup, request: SyncRequest, turn: ConsumerTurn): SyncAnswer {
+export function syncClassic(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTurn): SyncAnswer {
   const { memberId } = request;
   const classic = group.members.get(memberId)?.classic;
-  const code = syncFault(group, request, turn);
+  const code = checkSync(group, request, ctx);
   if (code !== ERROR_CODES.NONE || classic === undefined || classic === null)
     return { errorCode: code, protocolType: null, protocolName: null, assignment: Buffer.alloc(0) };
-  clearTimer(turn, 'sync', memberId);
-  setTimer(turn, 'session', memberId, classic.sessionTimeoutMs);
+  clearTimer(ctx, 'sync', memberId);
+  setTimer(ctx, 'session', memberId, classic.sessionTimeoutMs);
   return {
     errorCode: ERROR_CODES.NONE,
     protocolType: CONSUMER_PROTOCOL_TYPE,
     protocolName: classic.protocols[0]?.name ?? null,
-    assignment: classicAssignment(group, memberId, turn.topics),
+    assignment: classicAssignment(group, memberId, ctx.topics),
   };
 }
 
-function syncFault(group: ConsumerGroup, request: SyncRequest, turn: ConsumerTurn): ErrorCode {
+function checkSync(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTurn): ErrorCode {
   const { memberId, groupInstanceId, generation, protocolType, protocolName } = request;
   const code = checkClassicMember(group, { memberId, groupInstanceId, generation });
   const member = group.members.get(memberId);
@@ -147,19 +147,19 @@ function syncFault(group: ConsumerGroup, request: SyncRequest, turn: ConsumerTur
   const { epoch, state } = currentOf(group, memberId);
   // A member that is revoking partitions rejoins afterwards, and gets the new epoch then.
   if (groupEpochOf(group) <= epoch || state === 'unrevoked') return ERROR_CODES.NONE;
-  ensureTimer(turn, 'join', memberId, member.rebalanceTimeoutMs);
+  ensureTimer(ctx, 'join', memberId, member.rebalanceTimeoutMs);
   return ERROR_CODES.REBALANCE_IN_PROGRESS;
 }
 
 /** Returns REBALANCE_IN_PROGRESS if there is a new epoch, or partitions to revoke or acquire. */
-export function heartbeatClassic(group: ConsumerGroup, claim: MemberClaim, turn: ConsumerTurn): ErrorCode {
-  const code = checkClassicMember(group, claim);
-  const member = group.members.get(claim.memberId);
+export function heartbeatClassic(group: ConsumerGroup, identity: MemberClaim, ctx: ConsumerTurn): ErrorCode {
+  const code = checkClassicMember(group, identity);
+  const member = group.members.get(identity.memberId);
   if (code !== ERROR_CODES.NONE || member === undefined) return code;
   const { memberId, rebalanceTimeoutMs, classic } = member;
-  setTimer(turn, 'session', memberId, classic?.sessionTimeoutMs ?? turn.settings.sessionTimeoutMs);
+  setTimer(ctx, 'session', memberId, classic?.sessionTimeoutMs ?? ctx.settings.sessionTimeoutMs);
   // Topic changes are picked up lazily, by the next heartbeat.
-  refreshTarget(group, false, turn);
+  refreshTarget(group, false, ctx);
   const { epoch, state } = currentOf(group, memberId);
   const isComplete = epoch === groupEpochOf(group) && state === 'stable';
   if (
@@ -167,7 +167,7 @@ export function heartbeatClassic(group: ConsumerGroup, claim: MemberClaim, turn:
     (state === 'unreleased' && epoch === groupEpochOf(group) && waitsForOthers(group, memberId))
   )
     return ERROR_CODES.NONE;
-  ensureTimer(turn, 'join', memberId, rebalanceTimeoutMs);
+  ensureTimer(ctx, 'join', memberId, rebalanceTimeoutMs);
   return ERROR_CODES.REBALANCE_IN_PROGRESS;
 }
 
@@ -175,7 +175,7 @@ export function heartbeatClassic(group: ConsumerGroup, claim: MemberClaim, turn:
 export function leaveClassic(
   group: ConsumerGroup,
   leavers: readonly Leaver[],
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): ErrorCode[] {
   const leaving: string[] = [];
   const codes = leavers.map(({ memberId, groupInstanceId }) => {
@@ -187,13 +187,13 @@ export function leaveClassic(
     leaving.push(holderId);
     return ERROR_CODES.NONE;
   });
-  if (leaving.length > 0) removeMembers(group, leaving, turn);
+  if (leaving.length > 0) removeMembers(group, leaving, ctx);
   return codes;
 }
 
 /** The order of the checks matches Kafka's. */
-function checkClassicMember(group: ConsumerGroup, claim: MemberClaim): ErrorCode {
-  const { memberId, groupInstanceId, generation } = claim;
+function checkClassicMember(group: ConsumerGroup, identity: MemberClaim): ErrorCode {
+  const { memberId, groupInstanceId, generation } = identity;
   if (groupInstanceId !== null) {
     const holderId = group.staticMembers.get(groupInstanceId);
     if (holderId === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;

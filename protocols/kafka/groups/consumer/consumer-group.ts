@@ -218,18 +218,19 @@ function heldBy(current: CurrentAssignment | null): readonly Assignment[] {
 
 function own({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
   for (const [topicId, partitions] of assignment) {
-    const ofTopic = owners.get(topicId) ?? new Map<number, string>();
-    owners.set(topicId, ofTopic);
-    for (const partition of partitions) ofTopic.set(partition, memberId);
+    const byPartition = owners.get(topicId) ?? new Map<number, string>();
+    owners.set(topicId, byPartition);
+    for (const partition of partitions) byPartition.set(partition, memberId);
   }
 }
 
 function disown({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
   for (const [topicId, partitions] of assignment) {
-    const ofTopic = owners.get(topicId);
-    if (ofTopic === undefined) continue;
-    for (const partition of partitions) if (ofTopic.get(partition) === memberId) ofTopic.delete(partition);
-    if (ofTopic.size === 0) owners.delete(topicId);
+    const byPartition = owners.get(topicId);
+    if (byPartition === undefined) continue;
+    for (const partition of partitions)
+      if (byPartition.get(partition) === memberId) byPartition.delete(partition);
+    if (byPartition.size === 0) owners.delete(topicId);
   }
 }
 

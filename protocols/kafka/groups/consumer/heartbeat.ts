@@ -46,17 +46,17 @@ export interface HeartbeatAnswer {
 export function heartbeat(
   group: ConsumerGroup,
   request: HeartbeatRequest,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): HeartbeatAnswer | Fault {
-  const rejection = heartbeatFault(group, request, turn);
+  const rejection = heartbeatFault(group, request, ctx);
   if (rejection !== undefined) return rejection;
   const { memberId } = request;
-  const isNew = prepareMember(group, request, turn);
+  const isNew = prepareMember(group, request, ctx);
   const before = currentOf(group, memberId);
-  const isChanged = updateMember(group, request, turn) || isNew;
-  refreshTarget(group, isChanged, turn);
-  const after = reconcile(group, memberId, request.owned, turn);
-  setTimer(turn, 'session', memberId, turn.settings.sessionTimeoutMs);
+  const isChanged = updateMember(group, request, ctx) || isNew;
+  refreshTarget(group, isChanged, ctx);
+  const after = reconcile(group, memberId, request.owned, ctx);
+  setTimer(ctx, 'session', memberId, ctx.settings.sessionTimeoutMs);
   return { memberId, memberEpoch: after.epoch, assignment: assignmentToSend(request, before, after) };
 }
 
@@ -64,16 +64,16 @@ export function heartbeat(
 export function heartbeatFault(
   group: ConsumerGroup,
   request: HeartbeatRequest,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): Fault | undefined {
   const { memberId, memberEpoch, instanceId } = request;
   const isMember = group.members.has(memberId);
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
   const isReplacement = holderId !== undefined && holderId !== memberId;
-  if (!isMember && !isReplacement && group.members.size >= turn.settings.membersMax)
+  if (!isMember && !isReplacement && group.members.size >= ctx.settings.membersMax)
     return fault(
       'GROUP_MAX_SIZE_REACHED',
-      `The consumer group has reached its maximum capacity of ${turn.settings.membersMax} members.`,
+      `The consumer group has reached its maximum capacity of ${ctx.settings.membersMax} members.`,
     );
   if (memberEpoch === 0) {
     // A classic member cannot announce a temporary leave, so it can be replaced at any time.
@@ -87,11 +87,11 @@ export function heartbeatFault(
   if (isReplacement)
     return fault('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
   if (!isMember) return fault('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
-  return epochFault(currentOf(group, memberId), request);
+  return checkEpoch(currentOf(group, memberId), request);
 }
 
 /** Tolerates a lost response: the previous epoch is accepted if the member owns only assigned partitions. */
-function epochFault(current: CurrentAssignment, { memberEpoch, owned }: HeartbeatRequest): Fault | undefined {
+function checkEpoch(current: CurrentAssignment, { memberEpoch, owned }: HeartbeatRequest): Fault | undefined {
   if (memberEpoch === current.epoch) return undefined;
   if (memberEpoch === current.previousEpoch && owned !== null && isSubset(owned, current.assigned))
     return undefined;
@@ -103,8 +103,8 @@ function epochFault(current: CurrentAssignment, { memberEpoch, owned }: Heartbea
 
 function isSubset(owned: Assignment, assigned: Assignment): boolean {
   for (const [topicId, partitions] of owned) {
-    const ofTopic = assigned.get(topicId);
-    if (ofTopic === undefined || !partitions.every((partition) => ofTopic.includes(partition))) return false;
+    const indexes = assigned.get(topicId);
+    if (indexes === undefined || !partitions.every((partition) => indexes.includes(partition))) return false;
   }
   return true;
 }
@@ -113,28 +113,28 @@ function isSubset(owned: Assignment, assigned: Assignment): boolean {
 function prepareMember(
   group: ConsumerGroup,
   { memberId, instanceId }: HeartbeatRequest,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): boolean {
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
   if (holderId === undefined || holderId === memberId) return !group.members.has(memberId);
-  replaceStaticMember(group, holderId, memberId, turn);
+  replaceStaticMember(group, holderId, memberId, ctx);
   return false;
 }
 
 /** Returns whether the subscription changed. */
-function updateMember(group: ConsumerGroup, request: HeartbeatRequest, turn: ConsumerTurn): boolean {
+function updateMember(group: ConsumerGroup, request: HeartbeatRequest, ctx: ConsumerTurn): boolean {
   const before = group.members.get(request.memberId);
   const after = updated(before, request);
   if (before !== undefined && isSame(before, after)) return false;
-  write(group, turn, { kind: 'member', memberId: after.memberId, value: after });
+  write(group, ctx, { kind: 'member', memberId: after.memberId, value: after });
   const { topicRegex } = after;
   if (topicRegex !== null && !group.regexes.has(topicRegex))
-    write(group, turn, {
+    write(group, ctx, {
       kind: 'regex',
       regex: topicRegex,
-      value: { topics: request.matchedTopics, resolvedAtMs: turn.nowMs },
+      value: { topics: request.matchedTopics, resolvedAtMs: ctx.nowMs },
     });
-  if (before !== undefined) dropUnusedRegex(group, before.topicRegex, turn);
+  if (before !== undefined) dropUnusedRegex(group, before.topicRegex, ctx);
   return before === undefined || subscriptionKey(before) !== subscriptionKey(after);
 }
 

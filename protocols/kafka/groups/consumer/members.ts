@@ -30,7 +30,7 @@ export interface LeaveRequest {
   readonly memberEpoch: number;
 }
 
-export function leave(group: ConsumerGroup, request: LeaveRequest, turn: ConsumerTurn): LeaveRequest | Fault {
+export function leave(group: ConsumerGroup, request: LeaveRequest, ctx: ConsumerTurn): LeaveRequest | Fault {
   const { memberId, instanceId, memberEpoch } = request;
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
   if (instanceId !== null && holderId === undefined)
@@ -39,13 +39,13 @@ export function leave(group: ConsumerGroup, request: LeaveRequest, turn: Consume
     return fault('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
   if (!group.members.has(memberId))
     return fault('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
-  if (memberEpoch === STATIC_LEAVE_EPOCH) leaveTemporarily(group, memberId, turn);
-  else removeMembers(group, [memberId], turn);
+  if (memberEpoch === STATIC_LEAVE_EPOCH) leaveTemporarily(group, memberId, ctx);
+  else removeMembers(group, [memberId], ctx);
   return request;
 }
 
 /** The member keeps its partitions until it returns or its session expires. */
-function leaveTemporarily(group: ConsumerGroup, memberId: string, turn: ConsumerTurn): void {
+function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerTurn): void {
   const current = currentOf(group, memberId);
   const { epoch, assigned } = current;
   const since = [...assigned].map(
@@ -64,25 +64,25 @@ function leaveTemporarily(group: ConsumerGroup, memberId: string, turn: Consumer
     assigned,
     sinceEpochs: new Map(since),
   };
-  write(group, turn, { kind: 'current', memberId, value: { ...value, pendingRevocation: NO_PARTITIONS } });
-  clearTimer(turn, 'rebalance', memberId);
+  write(group, ctx, { kind: 'current', memberId, value: { ...value, pendingRevocation: NO_PARTITIONS } });
+  clearTimer(ctx, 'rebalance', memberId);
 }
 
-export function removeMembers(group: ConsumerGroup, memberIds: readonly string[], turn: ConsumerTurn): void {
+export function removeMembers(group: ConsumerGroup, memberIds: readonly string[], ctx: ConsumerTurn): void {
   for (const memberId of memberIds) {
     const member = group.members.get(memberId);
-    deleteMember(group, memberId, turn);
-    dropUnusedRegex(group, member?.topicRegex ?? null, turn);
+    deleteMember(group, memberId, ctx);
+    dropUnusedRegex(group, member?.topicRegex ?? null, ctx);
   }
   // A downgraded group keeps its epoch, which classic members use as the generation in offset commits.
-  if (!isClassicAgain(group)) refreshTarget(group, true, turn);
+  if (!isClassicAgain(group)) refreshTarget(group, true, ctx);
 }
 
-function deleteMember(group: ConsumerGroup, memberId: string, turn: ConsumerTurn): void {
-  clearTimers(turn, memberId);
-  if (group.currents.has(memberId)) write(group, turn, { kind: 'current', memberId, value: null });
-  if (group.targets.has(memberId)) write(group, turn, { kind: 'target', memberId, value: null });
-  write(group, turn, { kind: 'member', memberId, value: null });
+function deleteMember(group: ConsumerGroup, memberId: string, ctx: ConsumerTurn): void {
+  clearTimers(ctx, memberId);
+  if (group.currents.has(memberId)) write(group, ctx, { kind: 'current', memberId, value: null });
+  if (group.targets.has(memberId)) write(group, ctx, { kind: 'target', memberId, value: null });
+  write(group, ctx, { kind: 'member', memberId, value: null });
 }
 
 /** Transfers the old member's assignment to the new id, without a rebalance. */
@@ -90,39 +90,39 @@ export function replaceStaticMember(
   group: ConsumerGroup,
   oldMemberId: string,
   memberId: string,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): void {
   const member = group.members.get(oldMemberId);
   if (member === undefined) return;
   const target = group.targets.get(oldMemberId);
   const current = currentOf(group, oldMemberId);
-  deleteMember(group, oldMemberId, turn);
-  write(group, turn, { kind: 'member', memberId, value: { ...member, memberId } });
-  if (target !== undefined) write(group, turn, { kind: 'target', memberId, value: target });
-  write(group, turn, { kind: 'current', memberId, value: { ...current, epoch: 0, previousEpoch: 0 } });
+  deleteMember(group, oldMemberId, ctx);
+  write(group, ctx, { kind: 'member', memberId, value: { ...member, memberId } });
+  if (target !== undefined) write(group, ctx, { kind: 'target', memberId, value: target });
+  write(group, ctx, { kind: 'current', memberId, value: { ...current, epoch: 0, previousEpoch: 0 } });
 }
 
-export function dropUnusedRegex(group: ConsumerGroup, before: string | null, turn: ConsumerTurn): void {
+export function dropUnusedRegex(group: ConsumerGroup, before: string | null, ctx: ConsumerTurn): void {
   if (before === null || !group.regexes.has(before)) return;
   for (const { topicRegex } of group.members.values()) if (topicRegex === before) return;
-  write(group, turn, { kind: 'regex', regex: before, value: null });
+  write(group, ctx, { kind: 'regex', regex: before, value: null });
 }
 
 /** Stores new results for the regexes that are still in use. */
 export function regexesResolved(
   group: ConsumerGroup,
   topicsByRegex: ReadonlyMap<string, readonly string[]>,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): void {
   const used = new Set([...group.members.values()].map(({ topicRegex }) => topicRegex));
   let isChanged = false;
   for (const [regex, topics] of topicsByRegex) {
     const before = group.regexes.get(regex)?.topics;
     if (!used.has(regex) || (before !== undefined && before.join() === topics.join())) continue;
-    write(group, turn, { kind: 'regex', regex, value: { topics, resolvedAtMs: turn.nowMs } });
+    write(group, ctx, { kind: 'regex', regex, value: { topics, resolvedAtMs: ctx.nowMs } });
     if (topics.length > 0 || before !== undefined) isChanged = true;
   }
-  if (isChanged) refreshTarget(group, true, turn);
+  if (isChanged) refreshTarget(group, true, ctx);
 }
 
 /** Removes a member whose session, revocation, join or sync timed out. */
@@ -130,19 +130,19 @@ export function timerFired(
   group: ConsumerGroup,
   kind: ConsumerTimerKind,
   memberId: string,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): void {
   if (!group.members.has(memberId)) return;
   if (kind === 'rebalance' && currentOf(group, memberId).state !== 'unrevoked') return;
-  removeMembers(group, [memberId], turn);
+  removeMembers(group, [memberId], ctx);
 }
 
 /** Gives every member a full session timeout after a restart. */
-export function startSessions(group: ConsumerGroup, turn: ConsumerTurn): void {
+export function startSessions(group: ConsumerGroup, ctx: ConsumerTurn): void {
   for (const { memberId, classic, rebalanceTimeoutMs } of group.members.values()) {
-    setTimer(turn, 'session', memberId, classic?.sessionTimeoutMs ?? turn.settings.sessionTimeoutMs);
+    setTimer(ctx, 'session', memberId, classic?.sessionTimeoutMs ?? ctx.settings.sessionTimeoutMs);
     if (classic === null && currentOf(group, memberId).state === 'unrevoked')
-      setTimer(turn, 'rebalance', memberId, rebalanceTimeoutMs);
+      setTimer(ctx, 'rebalance', memberId, rebalanceTimeoutMs);
   }
 }
 
@@ -166,29 +166,29 @@ export interface ClaimedPartition {
  */
 export function commitFault(
   group: ConsumerGroup,
-  claim: EpochClaim,
+  identity: EpochClaim,
   version: number,
   partitions: readonly ClaimedPartition[],
 ): ErrorCode {
-  if (claim.epoch < 0 && group.members.size === 0) return ERROR_CODES.NONE;
-  const member = group.members.get(claim.memberId);
+  if (identity.epoch < 0 && group.members.size === 0) return ERROR_CODES.NONE;
+  const member = group.members.get(identity.memberId);
   if (member === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
   if (member.classic === null && version < EPOCH_VERSION_MIN) return ERROR_CODES.UNSUPPORTED_VERSION;
-  const fault = epochFault(group, claim);
-  if (fault !== ERROR_CODES.STALE_MEMBER_EPOCH || claim.epoch < 0) return fault;
-  const current = currentOf(group, claim.memberId);
+  const error = checkEpoch(group, identity);
+  if (error !== ERROR_CODES.STALE_MEMBER_EPOCH || identity.epoch < 0) return error;
+  const current = currentOf(group, identity.memberId);
   const isStillOwned = ({ topicId, partition }: ClaimedPartition): boolean =>
-    claim.epoch >= (sinceEpochOf(current, topicId, partition) ?? Number.POSITIVE_INFINITY);
-  return claim.epoch < current.epoch && partitions.every(isStillOwned) ? ERROR_CODES.NONE : fault;
+    identity.epoch >= (sinceEpochOf(current, topicId, partition) ?? Number.POSITIVE_INFINITY);
+  return identity.epoch < current.epoch && partitions.every(isStillOwned) ? ERROR_CODES.NONE : error;
 }
 
 /** Validates an offset fetch. A member must use its current epoch. */
-export function fetchFault(group: ConsumerGroup, claim: EpochClaim): ErrorCode {
-  if (!group.members.has(claim.memberId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-  return epochFault(group, claim);
+export function fetchFault(group: ConsumerGroup, identity: EpochClaim): ErrorCode {
+  if (!group.members.has(identity.memberId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
+  return checkEpoch(group, identity);
 }
 
-function epochFault(group: ConsumerGroup, { memberId, epoch }: EpochClaim): ErrorCode {
+function checkEpoch(group: ConsumerGroup, { memberId, epoch }: EpochClaim): ErrorCode {
   if (currentOf(group, memberId).epoch === epoch) return ERROR_CODES.NONE;
   const isClassic = group.members.get(memberId)?.classic !== null;
   return isClassic ? ERROR_CODES.ILLEGAL_GENERATION : ERROR_CODES.STALE_MEMBER_EPOCH;

@@ -21,12 +21,12 @@ export function upgradeProblem(group: Group, membersMax: number): string | undef
 }
 
 /** Imports the members and assignments of a classic group. */
-export function upgrade(from: Group, group: ConsumerGroup, turn: ConsumerTurn): void {
+export function upgrade(from: Group, group: ConsumerGroup, ctx: ConsumerTurn): void {
   const epoch = Math.max(1, from.generation);
   // Hash 0 means no topics, so the first refresh bumps the epoch.
-  write(group, turn, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
-  for (const member of from.members.values()) importMember(from, member, group, epoch, turn);
-  write(group, turn, { kind: 'target-epoch', value: epoch });
+  write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
+  for (const member of from.members.values()) importMember(from, member, group, epoch, ctx);
+  write(group, ctx, { kind: 'target-epoch', value: epoch });
 }
 
 function importMember(
@@ -34,20 +34,20 @@ function importMember(
   member: Member,
   group: ConsumerGroup,
   epoch: number,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): void {
   const { memberId, rebalanceTimeoutMs, sessionTimeoutMs } = member;
   const subscription = subscriptionOf(from, member);
   if (subscription === undefined) return;
-  const assigned = assignedTo(group, memberId, member.assignment, turn.topics);
+  const assigned = assignedTo(group, memberId, member.assignment, ctx.topics);
   const value = classicMember(memberId, member, protocolsOf(from, member), subscription);
-  write(group, turn, { kind: 'member', memberId, value });
-  write(group, turn, { kind: 'target', memberId, value: assigned });
+  write(group, ctx, { kind: 'member', memberId, value });
+  write(group, ctx, { kind: 'target', memberId, value: assigned });
   const current = { epoch, previousEpoch: epoch, state: 'stable' as const, assigned };
-  write(group, turn, { kind: 'current', memberId, value: { ...current, pendingRevocation: NO_PARTITIONS } });
-  setTimer(turn, 'session', memberId, sessionTimeoutMs);
+  write(group, ctx, { kind: 'current', memberId, value: { ...current, pendingRevocation: NO_PARTITIONS } });
+  setTimer(ctx, 'session', memberId, sessionTimeoutMs);
   // Every member must rejoin to receive the new epoch.
-  ensureTimer(turn, 'join', memberId, rebalanceTimeoutMs);
+  ensureTimer(ctx, 'join', memberId, rebalanceTimeoutMs);
 }
 
 function subscriptionOf(group: Group, member: Member) {

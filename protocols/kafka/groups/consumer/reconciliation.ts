@@ -23,17 +23,17 @@ export function reconcile(
   group: ConsumerGroup,
   memberId: string,
   owned: Assignment | null,
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
 ): CurrentAssignment {
   const before = currentOf(group, memberId);
   const after = nextAssignment(group, memberId, before, owned);
   if (after === before) return before;
-  write(group, turn, { kind: 'current', memberId, value: after });
+  write(group, ctx, { kind: 'current', memberId, value: after });
   const member = group.members.get(memberId);
   // Classic members revoke by rejoining, which has its own timers.
   if (member === undefined || member.classic !== null) return after;
-  if (after.state === 'unrevoked') setTimer(turn, 'rebalance', memberId, member.rebalanceTimeoutMs);
-  else clearTimer(turn, 'rebalance', memberId);
+  if (after.state === 'unrevoked') setTimer(ctx, 'rebalance', memberId, member.rebalanceTimeoutMs);
+  else clearTimer(ctx, 'rebalance', memberId);
   return after;
 }
 
@@ -64,8 +64,8 @@ function nextAssignment(
 function owns(owned: Assignment | null, partitions: Assignment): boolean {
   if (owned === null) return true;
   for (const [topicId, list] of partitions) {
-    const ofTopic = owned.get(topicId);
-    if (ofTopic !== undefined && list.some((partition) => ofTopic.includes(partition))) return true;
+    const byPartition = owned.get(topicId);
+    if (byPartition !== undefined && list.some((partition) => byPartition.includes(partition))) return true;
   }
   return false;
 }
@@ -115,13 +115,13 @@ function retainedEpochs(
   const kept = new Map<string, ReadonlyMap<number, number>>();
   for (const topicId of new Set([...next.assigned.keys(), ...next.pendingRevocation.keys()])) {
     const previous = epochsOf(current, topicId);
-    const ofTopic = new Map<number, number>();
+    const byPartition = new Map<number, number>();
     for (const assignment of [next.assigned, next.pendingRevocation])
       for (const partition of assignment.get(topicId) ?? []) {
         const epoch = previous.get(partition);
-        if (epoch !== undefined && epoch !== next.epoch) ofTopic.set(partition, epoch);
+        if (epoch !== undefined && epoch !== next.epoch) byPartition.set(partition, epoch);
       }
-    if (ofTopic.size > 0) kept.set(topicId, ofTopic);
+    if (byPartition.size > 0) kept.set(topicId, byPartition);
   }
   return kept;
 }

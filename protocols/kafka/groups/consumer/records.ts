@@ -243,12 +243,12 @@ function assignmentEpochsOf(
 ): SinceEpochs {
   const epochs = new Map<string, Map<number, number>>();
   for (const { topicId, partitions, assignmentEpochs } of list) {
-    const ofTopic = epochs.get(topicId) ?? new Map<number, number>();
+    const byPartition = epochs.get(topicId) ?? new Map<number, number>();
     for (const [index, partition] of partitions.entries()) {
       const epoch = assignmentEpochs[index] ?? memberEpoch;
-      if (epoch !== memberEpoch) ofTopic.set(partition, epoch);
+      if (epoch !== memberEpoch) byPartition.set(partition, epoch);
     }
-    if (ofTopic.size > 0) epochs.set(topicId, ofTopic);
+    if (byPartition.size > 0) epochs.set(topicId, byPartition);
   }
   return epochs;
 }

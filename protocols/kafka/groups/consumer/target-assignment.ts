@@ -32,14 +32,14 @@ const FIRST_EPOCH = 2;
  * Bumps the group epoch if `isChanged` is set or the topics changed, then updates the target assignment. Call it after
  * applying a request's changes and before reconciling the member.
  */
-export function refreshTarget(group: ConsumerGroup, isChanged: boolean, turn: ConsumerTurn): void {
-  const { metadataHash } = resolve(group, turn.topics);
+export function refreshTarget(group: ConsumerGroup, isChanged: boolean, ctx: ConsumerTurn): void {
+  const { metadataHash } = resolve(group, ctx.topics);
   const before = group.epoch;
   if (isChanged || before === null || before.metadataHash !== metadataHash) {
     const epoch = (before?.epoch ?? FIRST_EPOCH - 1) + 1;
-    write(group, turn, { kind: 'epoch', value: { epoch, metadataHash } });
+    write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash } });
   }
-  if (groupEpochOf(group) > targetEpochOf(group)) assign(group, turn);
+  if (groupEpochOf(group) > targetEpochOf(group)) assign(group, ctx);
 }
 
 /** The assignor requested by the most members, or the default. */
@@ -61,8 +61,8 @@ export function topicNamesOf(group: ConsumerGroup, member: ConsumerMember): read
   return matched === undefined ? member.topicNames : [...new Set([...member.topicNames, ...matched])].sort();
 }
 
-function assign(group: ConsumerGroup, turn: ConsumerTurn): void {
-  const { byKey } = resolve(group, turn.topics);
+function assign(group: ConsumerGroup, ctx: ConsumerTurn): void {
+  const { byKey } = resolve(group, ctx.topics);
   const members: AssignedMember[] = [];
   for (const member of group.members.values()) {
     const { memberId, instanceId } = member;
@@ -72,9 +72,9 @@ function assign(group: ConsumerGroup, turn: ConsumerTurn): void {
   const assignor = ASSIGNORS.get(assignorOf(group));
   for (const [memberId, target] of assignor?.(members) ?? []) {
     if (sameAssignment(target, group.targets.get(memberId) ?? NO_PARTITIONS)) continue;
-    write(group, turn, { kind: 'target', memberId, value: target });
+    write(group, ctx, { kind: 'target', memberId, value: target });
   }
-  write(group, turn, { kind: 'target-epoch', value: groupEpochOf(group) });
+  write(group, ctx, { kind: 'target-epoch', value: groupEpochOf(group) });
 }
 
 function resolve(group: ConsumerGroup, topics: TopicImage): ResolvedSubscriptions {

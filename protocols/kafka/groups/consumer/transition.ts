@@ -57,34 +57,34 @@ export function fault(name: Exclude<keyof typeof ERROR_CODES, 'NONE'>, errorMess
   return { errorCode: ERROR_CODES[name], errorMessage };
 }
 
-export function write(group: ConsumerGroup, turn: ConsumerTurn, record: ConsumerRecord): void {
-  turn.records.push(record);
-  turn.undo.push(applyRecord(group, record, turn.nowMs));
+export function write(group: ConsumerGroup, ctx: ConsumerTurn, record: ConsumerRecord): void {
+  ctx.records.push(record);
+  ctx.undo.push(applyRecord(group, record, ctx.nowMs));
 }
 
 export function setTimer(
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
   kind: ConsumerTimerKind,
   memberId: string,
   delayMs: number,
 ): void {
-  turn.timers.push({ kind, memberId, delayMs, keepsRunning: false });
+  ctx.timers.push({ kind, memberId, delayMs, keepsRunning: false });
 }
 
 /** Starts the timer unless it is running. */
 export function ensureTimer(
-  turn: ConsumerTurn,
+  ctx: ConsumerTurn,
   kind: ConsumerTimerKind,
   memberId: string,
   delayMs: number,
 ): void {
-  turn.timers.push({ kind, memberId, delayMs, keepsRunning: true });
+  ctx.timers.push({ kind, memberId, delayMs, keepsRunning: true });
 }
 
-export function clearTimer(turn: ConsumerTurn, kind: ConsumerTimerKind, memberId: string): void {
-  turn.timers.push({ kind, memberId, delayMs: undefined, keepsRunning: false });
+export function clearTimer(ctx: ConsumerTurn, kind: ConsumerTimerKind, memberId: string): void {
+  ctx.timers.push({ kind, memberId, delayMs: undefined, keepsRunning: false });
 }
 
-export function clearTimers(turn: ConsumerTurn, memberId: string): void {
-  for (const kind of ['session', 'rebalance', 'join', 'sync'] as const) clearTimer(turn, kind, memberId);
+export function clearTimers(ctx: ConsumerTurn, memberId: string): void {
+  for (const kind of ['session', 'rebalance', 'join', 'sync'] as const) clearTimer(ctx, kind, memberId);
 }

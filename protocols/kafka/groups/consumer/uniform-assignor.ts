@@ -94,7 +94,7 @@ function keepPrevious(shares: readonly Share[], states: ReadonlyMap<string, Topi
     const topicIds = subscribed.get(topics) ?? new Set(topics.map(({ topicId }) => topicId));
     subscribed.set(topics, topicIds);
     const stateOf = (topicId: string) => (topicIds.has(topicId) ? states.get(topicId) : undefined);
-    const count = countOfFree(previous, stateOf);
+    const count = countIfAllFree(previous, stateOf);
     if (count !== undefined) share.keep(previous, count);
     for (const [topicId, partitions] of previous) {
       const state = stateOf(topicId);
@@ -109,7 +109,7 @@ function keepPrevious(shares: readonly Share[], states: ReadonlyMap<string, Topi
 }
 
 /** Returns the partition count if all partitions exist and are sorted, unique and unassigned. */
-function countOfFree(
+function countIfAllFree(
   assignment: Assignment,
   stateOf: (topicId: string) => TopicState | undefined,
 ): number | undefined {

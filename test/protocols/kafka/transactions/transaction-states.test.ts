@@ -76,7 +76,7 @@ describe('states', () => {
     ];
     for (const decision of decisions) {
       if ('next' in decision) expect(() => assertLegal(current, decision.next)).not.toThrow();
-      else expect(['refuse', 'done', 'nothing']).toContain(decision.kind);
+      else expect(['reject', 'done', 'nothing']).toContain(decision.kind);
     }
   });
 });
@@ -124,7 +124,7 @@ describe('epochs', () => {
   test("the epoch beyond the last is nobody's: who asks for the end again is not told it, and who claims it has not got it", () => {
     const open = added(begun({ producerEpoch: 32_766 }), [place], [], 2, 1);
     const after = completed(fenced(open, 2), 3);
-    const refused = { kind: 'refuse', errorCode: ERROR_CODES.PRODUCER_FENCED };
+    const refused = { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
     expect(ended(after, 'abort', 2, 32_766)).toEqual(refused);
     for (const version of [0, 2] as const) expect(ended(after, 'abort', version, 32_767)).toEqual(refused);
     expect(claimFault(after, { producerId: 5, producerEpoch: 32_767 })).toBe(ERROR_CODES.PRODUCER_FENCED);

@@ -203,11 +203,11 @@ export class GroupSimulation {
 
   #carryOut(effect: Effect): void {
     switch (effect.kind) {
-      case 'join-answer':
+      case 'join-result':
         if (this.joins.has(effect.ticket)) throw new Error(`join ${effect.ticket} is answered twice`);
         this.joins.set(effect.ticket, effect.answer);
         break;
-      case 'sync-answer':
+      case 'sync-result':
         if (this.syncs.has(effect.ticket)) throw new Error(`sync ${effect.ticket} is answered twice`);
         this.syncs.set(effect.ticket, effect.answer);
         break;
