@@ -1,4 +1,4 @@
-// Finished clients over real sockets: kafkajs and @platformatic/kafka, from topic to committed offset.
+// End-to-end tests with kafkajs and @platformatic/kafka.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,10 +19,9 @@ import { kafkajsOn, npmKafkaClients, type PlainRecord } from '../../helpers/kafk
 import { openKafka, openTestKafka, type TestKafka } from './kafka-fixture.ts';
 
 const { CompressionCodecs, CompressionTypes } = kafkajs;
-const noDecompress = async (): Promise<Buffer> =>
-  Promise.reject(new Error('the hub sends nothing compressed'));
+const noDecompress = async (): Promise<Buffer> => Promise.reject(new Error('unexpected compressed response'));
 const codecs: Readonly<Record<number, (data: Buffer) => Promise<Buffer>>> = {
-  [CompressionTypes.Snappy]: async (data) => (await compress(data)) as Buffer, // bytes in, bytes out
+  [CompressionTypes.Snappy]: async (data) => (await compress(data)) as Buffer,
   [CompressionTypes.LZ4]: async (data) => compressFrameSync(data),
   [CompressionTypes.ZSTD]: (data) => new Encoder(3).encode(data),
 };
@@ -43,7 +42,7 @@ beforeAll(async () => {
 afterAll(() => kafka.close());
 
 describe.each(npmKafkaClients)('$name', (client) => {
-  test('produces to a topic that is made by first use, and consumes it in a group', async () => {
+  test('produces to an auto-created topic and consumes it in a group', async () => {
     const topic = `first-use-of-${client.name.replace(/\W/g, '')}`;
     const records: PlainRecord[] = [
       { key: text('k'), value: text('v'), headers: [['h', text('1')]] },
@@ -55,7 +54,7 @@ describe.each(npmKafkaClients)('$name', (client) => {
   });
 });
 
-/** Records as they arrive, and a promise for the moment when a condition holds. */
+/** Collects consumed records and waits for conditions on them. */
 class Arrivals {
   readonly values: string[] = [];
   readonly #waiting: { readonly isMet: (values: readonly string[]) => boolean; resolve(): void }[] = [];
@@ -133,7 +132,7 @@ describe('kafkajs', () => {
     await first.until((values) => values.filter((value) => value.startsWith('again')).length === 4);
   });
 
-  test('a group goes on behind what it committed, and may seek back', async () => {
+  test('a group resumes from its committed offset and can seek back', async () => {
     await kafka.createTopic('resumed');
     await produce('resumed', ['a', 'b', 'c', 'd']);
     const first = new Arrivals();
@@ -192,7 +191,7 @@ describe('kafkajs', () => {
       resources: [{ type, name: 'configured', configEntries }],
     });
     expect(await configValueOf('retention.ms')).toEqual(['7000']);
-    // AlterConfigs takes back what it does not name.
+    // AlterConfigs resets the configs that it omits.
     expect(await configValueOf('segment.ms')).toEqual(['604800000']);
     const unhonoured = [{ name: 'remote.storage.enable', value: 'true' }];
     await expect(
@@ -237,10 +236,10 @@ describe('kafkajs', () => {
     await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '2' }] });
     expect(await admin.fetchTopicOffsets(topic)).toMatchObject([{ low: '2', high: '3' }]);
     await admin.deleteGroups([groupId]);
-    expect((await admin.listGroups()).groups.map((each) => each.groupId)).not.toContain(groupId);
+    expect((await admin.listGroups()).groups.map((item) => item.groupId)).not.toContain(groupId);
   });
 
-  test('an offset is found by time, and a group set to it reads from there; another is reset to the start', async () => {
+  test('group offsets can be reset to a timestamp and to the start', async () => {
     const [topic, groupId] = ['timed', 'timing'];
     await kafka.createTopic(topic);
     const producer = kafkajsOn(kafka.port).producer({ retry: soon });
@@ -259,7 +258,7 @@ describe('kafkajs', () => {
     expect(await admin.fetchTopicOffsetsByTimestamp(topic, startMs + 21)).toEqual([
       { partition: 0, offset: '3' },
     ]);
-    // Each of the two takes the client five seconds of sleep.
+    // kafkajs sleeps for five seconds in each reset.
     await Promise.all([
       admin.setOffsets({ groupId, topic, partitions }),
       admin.resetOffsets({ groupId: 'resetting', topic, earliest: true }),
@@ -295,8 +294,8 @@ describe('@platformatic/kafka', () => {
     const connection = { clientId: 'test', bootstrapBrokers: [`127.0.0.1:${kafka.port}`] };
     const admin = new Admin(connection);
     onTestFinished(() => admin.close());
-    const made = await admin.createTopics({ topics: ['plain'], partitions: 2, replicas: 1 });
-    expect(made).toMatchObject([{ name: 'plain', partitions: 2 }]);
+    const created = await admin.createTopics({ topics: ['plain'], partitions: 2, replicas: 1 });
+    expect(created).toMatchObject([{ name: 'plain', partitions: 2 }]);
     const producer = new Producer({ ...connection, idempotent: true });
     onTestFinished(() => producer.close());
     await producer.send({ messages: [{ topic: 'plain', partition: 1, value: text('v') }] });
@@ -348,7 +347,7 @@ test('@platformatic/kafka admin: configs, partitions, offsets and log directorie
   expect(onBroker?.results).toMatchObject([{ logDir: kafka.directory, topics: [{ name: 'tuned' }] }]);
 });
 
-test('clients come back after the hub was started again, and go on', async () => {
+test('clients reconnect and resume after a broker restart', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-kafka-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const before = await openTestKafka({ directory });

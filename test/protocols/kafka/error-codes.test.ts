@@ -1,5 +1,3 @@
-// The table of error codes is whole and without doubles.
-
 import { expect, it } from 'vitest';
 import { ERROR_CODES, errorName } from '../../../protocols/kafka/error-codes.ts';
 
@@ -12,5 +10,3 @@ it('names codes, known and unknown', () => {
   expect(errorName(3)).toBe('UNKNOWN_TOPIC_OR_PARTITION');
   expect(errorName(9999)).toBe('ERROR_9999');
 });
-
-it('knows what clients try again', () => {});

@@ -1,4 +1,4 @@
-// A Kafka front end over a real hub and store on a free port, and a client that speaks it by the message schemas.
+// A Kafka front end with a real hub and store on a free port, and a minimal client built on the message schemas.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
@@ -26,7 +26,7 @@ export interface KafkaFixtureOptions extends KafkaOptions {
   readonly topics?: Partial<TopicDefaults>;
   readonly fileSystem?: FileSystem;
   readonly clock?: Clock;
-  /** Its data is kept when given. */
+  /** A data directory that is kept after closing. */
   readonly directory?: string;
 }
 
@@ -46,16 +46,16 @@ export interface TestKafka {
   close(): Promise<void>;
 }
 
-/** To be closed by the caller: for tests that share one. */
+/** The caller must close it. Use this to share a broker between tests. */
 export async function openKafka(options: KafkaFixtureOptions = {}): Promise<TestKafka> {
   const { topics, fileSystem, clock = SYSTEM_CLOCK, ...kafkaOptions } = options;
   const directory = options.directory ?? mkdtempSync(path.join(tmpdir(), 'polylog-kafka-'));
   const log = new TestLog();
-  const surroundings = { clock, random: SYSTEM_RANDOM, log };
+  const context = { clock, random: SYSTEM_RANDOM, log };
   const store = await openLogStore({
     directory,
     nodeId: 7,
-    ...surroundings,
+    ...context,
     ...(fileSystem === undefined ? {} : { fileSystem }),
   });
   const metaStore = await openMetaStore(path.join(directory, 'meta'));
@@ -67,9 +67,8 @@ export async function openKafka(options: KafkaFixtureOptions = {}): Promise<Test
     declaredTopics: [],
     advertised: new Map(),
     topics: { ...TOPIC_DEFAULTS, ...topics },
-    ...surroundings,
+    ...context,
   });
-  // No delay before a first round, unless a test is about it.
   const quick = { groupInitialRebalanceDelayMs: 0, groupMinSessionTimeoutMs: 50 };
   const frontEnd = await createKafkaFrontEnd(hub, { ...quick, ...kafkaOptions });
   const { port } = await frontEnd.listen({ name: 'kafka', host: '127.0.0.1', port: 0, connectionsMax: 50 });
@@ -90,8 +89,8 @@ export async function openKafka(options: KafkaFixtureOptions = {}): Promise<Test
     directory,
     connect: () => KafkaSocket.connect(port),
     async createTopic(name, config = {}, partitions = 1) {
-      const made = await hub.topics.create({ name, partitions, replicationFactor: -1, config });
-      if ('error' in made) throw new Error(`${made.error}: ${made.message}`);
+      const created = await hub.topics.create({ name, partitions, replicationFactor: -1, config });
+      if ('error' in created) throw new Error(`${created.error}: ${created.message}`);
       return hub.topics.partition(name, 0)!;
     },
     close: () => {
@@ -110,11 +109,11 @@ export async function openTestKafka(options: KafkaFixtureOptions = {}): Promise<
 
 interface Waiting {
   readonly correlationId: number;
-  resolve(answer: Buffer): void;
+  resolve(nextResponse: Buffer): void;
   reject(error: Error): void;
 }
 
-/** One connection. Requests may be pipelined: answers are expected in the order of the requests. */
+/** A client connection that supports pipelining and checks response order. */
 export class KafkaSocket {
   readonly socket: Socket;
   /** Resolves when the hub has closed the connection. */
@@ -122,7 +121,7 @@ export class KafkaSocket {
   readonly #frames = new FrameReader(1 << 30);
   readonly #waiting: Waiting[] = [];
   readonly #raw: Waiting[] = [];
-  /** Correlation ids of the answers, as they came. */
+  /** Correlation ids of the responses, in arrival order. */
   readonly answered: number[] = [];
   #correlationId = 0;
 
@@ -147,7 +146,7 @@ export class KafkaSocket {
     });
   }
 
-  /** The bytes of one request, its length included; its answer must be waited for with {@link answer}. */
+  /** Encodes a request frame. Await its response with {@link nextResponse}. */
   frame<Req extends Fields>(
     api: ApiMessages<Req, Fields>,
     version: number,
@@ -164,16 +163,16 @@ export class KafkaSocket {
     return writer.take();
   }
 
-  /** Sends a request; resolves with its answer, or rejects when the hub closes the connection first. */
+  /** Sends a request and returns its response. Rejects if the connection closes first. */
   async ask<Req extends Fields, Res extends Fields>(
     api: ApiMessages<Req, Res>,
     version: number,
     request: StructInput<Req>,
   ): Promise<StructValue<Res>> {
     const frame = this.frame(api, version, request);
-    const answer = this.answer();
+    const nextResponse = this.answer();
     this.socket.write(frame);
-    return readAnswer(api.response, version, await answer);
+    return readAnswer(api.response, version, await nextResponse);
   }
 
   /** Sends requests in one write. */
@@ -181,29 +180,29 @@ export class KafkaSocket {
     requests: readonly (readonly [ApiMessages<Req, Res>, number, StructInput<Req>])[],
   ): Promise<StructValue<Res>[]> {
     const frames: Buffer[] = [];
-    const answers = requests.map(async ([api, version, request]) => {
+    const responses = requests.map(async ([api, version, request]) => {
       frames.push(this.frame(api, version, request));
       return readAnswer(api.response, version, await this.answer());
     });
     this.socket.write(Buffer.concat(frames));
-    return Promise.all(answers);
+    return Promise.all(responses);
   }
 
-  /** Sends a request that has no answer. */
+  /** Sends a request that has no response. */
   tell<Req extends Fields>(api: ApiMessages<Req, Fields>, version: number, request: StructInput<Req>): void {
     this.socket.write(this.frame(api, version, request));
   }
 
-  /** The next answer that is not waited for yet, behind its correlation id. */
+  /** Awaits and decodes the next unclaimed response. */
   answer(): Promise<Buffer> {
-    const answer = new Promise<Buffer>((resolve, reject) => {
+    const nextResponse = new Promise<Buffer>((resolve, reject) => {
       this.#waiting.push({ correlationId: this.#correlationId, resolve, reject });
     });
-    answer.catch(() => undefined); // whoever waits for it hears of it
-    return answer;
+    nextResponse.catch(() => undefined); // avoid an unhandled rejection
+    return nextResponse;
   }
 
-  /** The next answer as it came, its correlation id included. */
+  /** Awaits the next raw response, including its correlation id. */
   answerRaw(): Promise<Buffer> {
     return new Promise((resolve, reject) => this.#raw.push({ correlationId: -1, resolve, reject }));
   }
@@ -219,9 +218,9 @@ export class KafkaSocket {
       const correlationId = frame.readInt32BE(0);
       this.answered.push(correlationId);
       const waiting = this.#waiting.shift();
-      if (waiting === undefined) throw new Error(`an answer ${correlationId} that nobody asked for`);
+      if (waiting === undefined) throw new Error(`unexpected response ${correlationId}`);
       if (waiting.correlationId !== correlationId)
-        waiting.reject(new Error(`answer ${correlationId} where ${waiting.correlationId} was due`));
+        waiting.reject(new Error(`expected response ${waiting.correlationId}, got ${correlationId}`));
       else waiting.resolve(Buffer.from(frame.subarray(4)));
     }
   }
@@ -241,17 +240,17 @@ export function readAnswer<Res extends Fields>(
   const reader = new WireReader(body);
   if (response.hasFlexibleHeader(version)) reader.skipTaggedFields();
   const value = response.read(reader, version);
-  if (reader.remaining > 0) throw new Error(`${reader.remaining} bytes behind ${response.name}`);
+  if (reader.remaining > 0) throw new Error(`${reader.remaining} trailing bytes in ${response.name}`);
   return value;
 }
 
-/** Resolves when the method is called next; what it does and returns stays. */
+/** Resolves on the next call of a method, without changing its behaviour. */
 export function whenCalled<Name extends string>(
   target: Readonly<Record<Name, unknown>>,
   name: Name,
 ): Promise<void> {
   return new Promise((resolve) => {
-    const method = target[name] as (...args: unknown[]) => unknown; // the name of a method, by its callers
+    const method = target[name] as (...args: unknown[]) => unknown;
     Object.defineProperty(target, name, {
       configurable: true,
       value: (...args: unknown[]) => {
@@ -263,7 +262,7 @@ export function whenCalled<Name extends string>(
   });
 }
 
-/** The real clock, but time can be skipped: what is due in it fires at once. */
+/** A real clock that can skip forward, firing the timers that become due. */
 export class SkippingClock implements Clock {
   #skippedMs = 0;
   readonly #timers = new Set<{ readonly dueMs: number; fire(): void }>();

@@ -1,4 +1,4 @@
-// The messages of every API under its name, and requests about one partition in a line.
+// Message schemas by API, and builders for single-partition requests.
 
 import * as addOffsetsToTxn from '../../../protocols/kafka/messages/add-offsets-to-txn.ts';
 import * as addPartitionsToTxn from '../../../protocols/kafka/messages/add-partitions-to-txn.ts';
@@ -242,7 +242,6 @@ export const api = {
   },
 };
 
-/** No names = an empty list. */
 export function metadataOf(...names: string[]) {
   return { topics: names.map((name) => ({ name })) };
 }

@@ -1,4 +1,4 @@
-// @platformatic/kafka over real sockets: codecs, groups and their rebalances, administration, places in the log.
+// End-to-end tests with @platformatic/kafka.
 
 import { Admin, Consumer, type ConsumerOptions, Producer } from '@platformatic/kafka';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -44,7 +44,7 @@ async function produce(topic: string, values: readonly string[], options: Produc
 }
 
 function openConsumer(groupId: string, options: Partial<TextConsumerOptions> = {}): TextConsumer {
-  // Of the two kinds of options only one can be told by its type.
+  // The options type is a union that TypeScript cannot narrow here.
   const consumer = new Consumer({
     ...connection(),
     groupId,
@@ -71,11 +71,11 @@ async function read(
   return values;
 }
 
-/** When the member has been given so many partitions. */
+/** Resolves when the member has `partitions` partitions. */
 function whenAssigned(consumer: TextConsumer, partitions: number): Promise<void> {
   return new Promise((resolve) => {
     const onJoin = (): void => {
-      const assigned = (consumer.assignments ?? []).flatMap((each) => each.partitions);
+      const assigned = (consumer.assignments ?? []).flatMap((item) => item.partitions);
       if (assigned.length !== partitions) return;
       consumer.off('consumer:group:join', onJoin);
       resolve();
@@ -84,7 +84,7 @@ function whenAssigned(consumer: TextConsumer, partitions: number): Promise<void>
   });
 }
 
-// It has zstd where Node.js has it, from 22.15 on.
+// The client supports zstd only on Node.js 22.15 and later.
 test.each(['none', 'gzip', 'snappy', 'lz4'] as const)('codec %s', async (compression) => {
   const topic = `codec-${compression}`;
   await kafka.createTopic(topic);
@@ -130,7 +130,7 @@ describe('a group', () => {
     expect([...new Set(values)].sort()).toEqual(expected.sort());
   });
 
-  test('goes on behind what it committed', async () => {
+  test('resumes from its committed offset', async () => {
     await kafka.createTopic('resumed');
     await produce('resumed', ['a', 'b', 'c', 'd']);
     const first = openConsumer('resuming', { autocommit: false });
@@ -142,7 +142,7 @@ describe('a group', () => {
     expect(await read(second, 'resumed', 2, { mode: 'committed' })).toEqual(['c', 'd']);
   });
 
-  test('of the consumer protocol (KIP-848) reads, and hands over when a member leaves', async () => {
+  test('consumes and rebalances with the consumer protocol (KIP-848)', async () => {
     await kafka.createTopic('served', {}, 2);
     const options = { groupProtocol: 'consumer' } as const;
     const one = openConsumer('serving', options);
@@ -157,8 +157,8 @@ describe('a group', () => {
   });
 });
 
-describe('places in the log', () => {
-  test('are sought by offset', async () => {
+describe('seeking', () => {
+  test('by offset', async () => {
     await kafka.createTopic('sought');
     await produce('sought', ['a', 'b', 'c', 'd']);
     const offsets = [{ topic: 'sought', partition: 0, offset: 2n }];
@@ -166,7 +166,7 @@ describe('places in the log', () => {
     expect(await read(consumer, 'sought', 2, { mode: 'manual', offsets })).toEqual(['c', 'd']);
   });
 
-  test('are found by time, at both ends and in between', async () => {
+  test('by timestamp, to the start and to the end', async () => {
     await kafka.createTopic('timed');
     const startMs = Date.now();
     const timestampsMs = [startMs, startMs + 10, startMs + 20];
@@ -197,7 +197,7 @@ describe('admin', () => {
     });
     expect((await admin.listGroups()).get('administering')).toMatchObject({ state: 'STABLE' });
     const described = (await admin.describeGroups({ groups: ['administering'] })).get('administering');
-    const assignments = [...(described?.members.values() ?? [])].map((each) => each.assignments);
+    const assignments = [...(described?.members.values() ?? [])].map((item) => item.assignments);
     expect(described?.state).toBe('STABLE');
     expect(assignments).toEqual([new Map([['administered', { topic: 'administered', partitions: [0] }]])]);
     await expect(admin.deleteGroups({ groups: ['administering'] })).rejects.toThrow();

@@ -1,5 +1,4 @@
-// Limits and listeners of the front end change while it runs: each is in effect, and connections stay. What a client can
-// ask for by Kafka's names is in broker-configs.test.ts.
+// Limits and listeners can change at runtime without dropping connections.
 
 import { expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
@@ -10,7 +9,7 @@ import { api, fetchOf, metadataOf, produceOf } from './kafka-requests.ts';
 
 const QUICK = { groupInitialRebalanceDelayMs: 0, groupMinSessionTimeoutMs: 50 };
 
-/** A front end with the defaults, a client that is there already, and then another configuration. */
+/** Starts with the defaults, connects a client, then applies `options`. */
 async function reconfigured(options: KafkaOptions): Promise<{ kafka: TestKafka; early: KafkaSocket }> {
   const kafka = await openTestKafka();
   const early = await kafka.connect();
@@ -37,26 +36,26 @@ const initOf = (transactionalId: string, transactionTimeoutMs = 1_000) => ({
   producerEpoch: -1,
 });
 
-test('connections of one address: those that were there count, and stay', async () => {
+test('the per-address connection limit counts and keeps existing connections', async () => {
   const { kafka, early } = await reconfigured({ connectionsPerAddressMax: 1 });
   await (await kafka.connect()).closed;
   expect(kafka.frontEnd.counters.addressLimitRefused).toBe(1);
   await early.ask(api.metadata, 1, metadataOf());
 });
 
-test('the longest request, of connections that come', async () => {
+test('the request size limit applies to new connections', async () => {
   const { kafka } = await reconfigured({ requestBytesMax: 1000 });
   const client = await kafka.connect();
   client.tell(api.produce, 7, produceOf('t', batch('v'.repeat(1000))));
   await client.closed;
 });
 
-test('how long a connection may be idle', async () => {
+test('reloads the idle timeout', async () => {
   const { early } = await reconfigured({ idleTimeoutMs: 40 });
   await early.closed;
 });
 
-test('how long a fetch waits, and how much it is answered', async () => {
+test('reloads the fetch wait and size limits', async () => {
   const { kafka, early } = await reconfigured({ fetchMaxWaitMs: 5, fetchBytesMax: 1 });
   await kafka.createTopic('t');
   const waiting = await early.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 600_000 }));
@@ -66,7 +65,7 @@ test('how long a fetch waits, and how much it is answered', async () => {
   expect(responses[0]?.partitions[0]?.records?.length).toBeLessThan(2 * batch('a').length);
 });
 
-test('fetch sessions', async () => {
+test('reloads the fetch session limit', async () => {
   const { kafka, early } = await reconfigured({ fetchSessionsMax: 0 });
   await kafka.createTopic('t');
   const full = { ...fetchOf('t', 0), sessionId: 0, sessionEpoch: 0 };
@@ -75,29 +74,29 @@ test('fetch sessions', async () => {
   expect((await early.ask(api.fetch, 11, full)).sessionId).not.toBe(0);
 });
 
-test('consumer groups, of all clients and of one address', async () => {
+test('reloads the total and per-address group limits', async () => {
   const { early } = await reconfigured({ groupsMax: 1 });
   await early.ask(api.joinGroup, 3, join('one'));
   const second = await early.ask(api.joinGroup, 3, join('two'));
   expect(second.errorCode).toBe(ERROR_CODES.POLICY_VIOLATION);
 });
 
-test('members of a group, and the session timeouts that they may ask for', async () => {
+test('reloads the group size and session timeout limits', async () => {
   const { kafka, early } = await reconfigured({ groupMembersMax: 1, groupMaxSessionTimeoutMs: 10_000 });
-  const asked = { ...join('g'), sessionTimeoutMs: 10_001 };
-  expect((await early.ask(api.joinGroup, 3, asked)).errorCode).toBe(ERROR_CODES.INVALID_SESSION_TIMEOUT);
+  const requested = { ...join('g'), sessionTimeoutMs: 10_001 };
+  expect((await early.ask(api.joinGroup, 3, requested)).errorCode).toBe(ERROR_CODES.INVALID_SESSION_TIMEOUT);
   await early.ask(api.joinGroup, 3, join('g'));
   const other = await kafka.connect();
   expect((await other.ask(api.joinGroup, 3, join('g'))).errorCode).toBe(ERROR_CODES.GROUP_MAX_SIZE_REACHED);
 });
 
-test('transactional ids, of all clients and of one address', async () => {
+test('reloads the total and per-address transactional id limits', async () => {
   const { early } = await reconfigured({ transactionalIdsMax: 2 });
   expect((await early.ask(api.initProducerId, 1, initOf('a'))).errorCode).toBe(ERROR_CODES.NONE);
   expect((await early.ask(api.initProducerId, 1, initOf('b'))).errorCode).toBe(ERROR_CODES.POLICY_VIOLATION);
 });
 
-test('how long a transaction may last, and how often that is looked at', async () => {
+test('reloads the transaction timeout and its check interval', async () => {
   const { kafka, early } = await reconfigured({ transactionTimeoutMaxMs: 100, transactionAbortCheckMs: 5 });
   await kafka.createTopic('t');
   const tooLong = await early.ask(api.initProducerId, 1, initOf('a', 101));
@@ -114,19 +113,19 @@ test('how long a transaction may last, and how often that is looked at', async (
   await vi.waitFor(() => expect(kafka.log.events('warn')).toContain('transaction-timed-out'));
 });
 
-test('how many connections a listener takes; others stay', async () => {
+test('reloads the connection limit of a listener', async () => {
   const { kafka, early } = await reconfigured({});
   kafka.frontEnd.changeListener({ ...kafka.frontEnd.listeners()[0]!, connectionsMax: 1 });
   await (await kafka.connect()).closed;
   await early.ask(api.metadata, 1, metadataOf());
 });
 
-test('a listener is opened and closed while another goes on; its clients are answered first', async () => {
+test('closing a listener drains its clients and leaves other listeners running', async () => {
   const { kafka, early } = await reconfigured({});
   await kafka.createTopic('t');
   const { port } = await kafka.frontEnd.listen({ name: 'b', host: '127.0.0.1', port: 0, connectionsMax: 10 });
   const client = await KafkaSocket.connect(port);
-  // In one write: when the first is answered, the second has come.
+  // One write, so the first response proves that the second request has arrived.
   const first = [client.frame(api.metadata, 1, metadataOf()), client.answer()] as const;
   const second = [
     client.frame(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 600_000 })),

@@ -1,4 +1,4 @@
-// What the node tells of itself by Kafka's names: each is what the hub does, or what Kafka has and the hub is.
+// DescribeConfigs reports the broker's effective settings under Kafka's names.
 
 import { expect, test } from 'vitest';
 import { BROKER_NAMES } from '../../../../protocols/kafka/configs/broker-configs.ts';
@@ -9,7 +9,7 @@ import { api } from '../kafka-requests.ts';
 const BROKER = 4;
 const NODE = '7';
 
-/** Other numbers than the defaults, so that each is seen to come through. */
+/** Non-default values, to show that each one is reported. */
 const SETTINGS = {
   connectionsPerAddressMax: 11,
   fetchBytesMax: 1_000_001,
@@ -31,7 +31,7 @@ const SETTINGS = {
 
 const TOPICS = { partitions: 3, autoCreate: false, config: { 'segment.ms': '3600000' } };
 
-/** What the front end and the hub were told at the start counts as what they are told later. */
+/** Starts with the defaults, then applies the settings at runtime. */
 async function reconfigured(): Promise<TestKafka> {
   const kafka = await openTestKafka();
   kafka.frontEnd.reconfigure(SETTINGS);
@@ -43,7 +43,7 @@ async function reconfigured(): Promise<TestKafka> {
 test.each([
   ['from the start', () => openTestKafka({ ...SETTINGS, topics: TOPICS })],
   ['after a change', reconfigured],
-])('every config of the node is what the hub does, or what it is in words of Kafka: %s', async (_, open) => {
+])('broker configs match the effective settings %s', async (_, open) => {
   const kafka = await open();
   const { settings } = kafka.hub;
   const address = `kafka://127.0.0.1:${kafka.port}`;
@@ -54,7 +54,7 @@ test.each([
   });
   const expected = {
     ...Object.fromEntries(ofTopics),
-    // What the hub does.
+    // Configured values.
     'auto.create.topics.enable': 'false',
     'connections.max.idle.ms': `${SETTINGS.idleTimeoutMs}`,
     'fetch.max.bytes': `${SETTINGS.fetchBytesMax}`,
@@ -77,14 +77,14 @@ test.each([
     'transaction.max.timeout.ms': `${SETTINGS.transactionTimeoutMaxMs}`,
     'transaction.state.log.num.partitions': statePartitions,
     'transactional.id.expiration.ms': `${SETTINGS.transactionalIdExpirationMs}`,
-    // What it is.
+    // Node identity.
     'advertised.listeners': address,
     'broker.id': NODE,
     'broker.rack': null,
     listeners: address,
     'log.dirs': kafka.directory,
     'node.id': NODE,
-    // What cannot be otherwise here, and means the same to Kafka.
+    // Fixed values.
     'default.replication.factor': '1',
     'delete.topic.enable': 'true',
     'group.consumer.assignors': 'uniform,range',

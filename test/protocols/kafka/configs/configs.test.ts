@@ -1,4 +1,4 @@
-// DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, CreatePartitions and what configs do, over a socket.
+// The config APIs, CreatePartitions, and the effects of topic configs.
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
@@ -60,26 +60,23 @@ async function alter(
 }
 
 describe('DescribeConfigs', () => {
-  test.each([1, 2, 3, 4])(
-    'version %i shows every config of a topic with where it comes from',
-    async (version) => {
-      const { name, client } = await topicOf({ 'retention.ms': '5000' });
-      const { errorCode, configs } = await describeOf(client, TOPIC, name, { version });
-      expect(errorCode).toBe(0);
-      expect(configs).toHaveLength(37);
-      const shown = configs.map((each) => [each.name, each.value, each.configSource, each.readOnly]);
-      expect(shown).toContainEqual(['retention.ms', '5000', 1, false]);
-      expect(shown).toContainEqual(['segment.ms', '3600000', 4, false]);
-      expect(shown).toContainEqual(['cleanup.policy', 'delete', 5, false]);
-      expect(shown).toContainEqual(['preallocate', 'false', 5, false]);
-    },
-  );
+  test.each([1, 2, 3, 4])('version %i returns every topic config with its source', async (version) => {
+    const { name, client } = await topicOf({ 'retention.ms': '5000' });
+    const { errorCode, configs } = await describeOf(client, TOPIC, name, { version });
+    expect(errorCode).toBe(0);
+    expect(configs).toHaveLength(37);
+    const shown = configs.map((item) => [item.name, item.value, item.configSource, item.readOnly]);
+    expect(shown).toContainEqual(['retention.ms', '5000', 1, false]);
+    expect(shown).toContainEqual(['segment.ms', '3600000', 4, false]);
+    expect(shown).toContainEqual(['cleanup.policy', 'delete', 5, false]);
+    expect(shown).toContainEqual(['preallocate', 'false', 5, false]);
+  });
 
-  test('types and documentation are told from version 3 on, the latter when asked for', async () => {
+  test('version 3 adds types and optional documentation', async () => {
     const { name, client } = await topicOf();
     const typesOf = async (version: number) =>
       (await describeOf(client, TOPIC, name, { version, documentation: true })).configs
-        .filter((each) => ['cleanup.policy', 'retention.ms', 'preallocate'].includes(each.name))
+        .filter((item) => ['cleanup.policy', 'retention.ms', 'preallocate'].includes(item.name))
         .map(({ configType, documentation }) => [configType, (documentation ?? '').length > 10]);
     expect(await typesOf(3)).toEqual([
       [7, true],
@@ -90,7 +87,7 @@ describe('DescribeConfigs', () => {
     expect(silent.configs[0]?.documentation).toBeNull();
   });
 
-  test('synonyms are what would count if the value before were not there', async () => {
+  test('lists synonyms in order of precedence', async () => {
     const { name, client } = await topicOf({ 'segment.ms': '5' });
     const { configs } = await describeOf(client, TOPIC, name, { keys: ['segment.ms'], synonyms: true });
     expect(configs[0]?.synonyms).toEqual([
@@ -107,19 +104,19 @@ describe('DescribeConfigs', () => {
   test('a resource named twice is described once', async () => {
     const { name, client } = await topicOf();
     const resource = { resourceType: TOPIC, resourceName: name, configurationKeys: null };
-    const asked = { resources: [resource, resource], includeSynonyms: false };
-    expect((await client.ask(api.describeConfigs, 2, asked)).results).toHaveLength(1);
+    const requested = { resources: [resource, resource], includeSynonyms: false };
+    expect((await client.ask(api.describeConfigs, 2, requested)).results).toHaveLength(1);
   });
 
-  test('keys choose; unknown ones are not there; none is all', async () => {
+  test('filters by key, ignores unknown keys and returns all for an empty list', async () => {
     const { name, client } = await topicOf();
     const namesOf = async (keys: string[] | null) =>
-      (await describeOf(client, TOPIC, name, { keys })).configs.map((each) => each.name);
+      (await describeOf(client, TOPIC, name, { keys })).configs.map((item) => item.name);
     expect(await namesOf(['retention.ms', 'no.such'])).toEqual(['retention.ms']);
     expect(await namesOf([])).toEqual(await namesOf(null));
   });
 
-  test('the node is described with what is true, and nothing of it can be changed', async () => {
+  test('describes the broker with read-only configs', async () => {
     const client = await kafka.connect();
     const { configs } = await describeOf(client, BROKER, NODE);
     expect(configs.every(({ readOnly }) => readOnly)).toBe(true);
@@ -151,9 +148,9 @@ describe('DescribeConfigs', () => {
     [32, '', ERROR_CODES.INVALID_REQUEST],
     [0, 'x', ERROR_CODES.INVALID_REQUEST],
     [99, 'x', ERROR_CODES.INVALID_REQUEST],
-  ])('resource type %i "%s" is answered with %i', async (resourceType, name, code) => {
-    const answer = await describeOf(await kafka.connect(), resourceType, name);
-    expect(answer).toMatchObject({ errorCode: code, errorMessage: expect.any(String), configs: [] });
+  ])('resource type %i "%s" returns code %i', async (resourceType, name, code) => {
+    const response = await describeOf(await kafka.connect(), resourceType, name);
+    expect(response).toMatchObject({ errorCode: code, errorMessage: expect.any(String), configs: [] });
   });
 });
 
@@ -177,11 +174,11 @@ describe('IncrementalAlterConfigs', () => {
     ['an unknown name', [['no.such', SET, '1']], ERROR_CODES.INVALID_CONFIG],
     ['a value out of range', [['retention.ms', SET, 'soon']], ERROR_CODES.INVALID_CONFIG],
     ['tiered storage', [['remote.storage.enable', SET, 'true']], ERROR_CODES.INVALID_CONFIG],
-    ['an addition to a number', [['retention.ms', APPEND, '5']], ERROR_CODES.INVALID_CONFIG],
+    ['appending to a number', [['retention.ms', APPEND, '5']], ERROR_CODES.INVALID_CONFIG],
     ['no value', [['retention.ms', SET, null]], ERROR_CODES.INVALID_REQUEST],
     ['an unknown operation', [['retention.ms', 9, '5']], ERROR_CODES.INVALID_REQUEST],
     [
-      'a name twice',
+      'a duplicate key',
       [
         ['retention.ms', SET, '5'],
         ['retention.ms', DELETE, null],
@@ -189,7 +186,7 @@ describe('IncrementalAlterConfigs', () => {
       ERROR_CODES.INVALID_REQUEST,
     ],
     [
-      'one of two that is wrong',
+      'one invalid change among two',
       [
         ['retention.ms', SET, '5'],
         ['no.such', SET, '1'],
@@ -210,7 +207,7 @@ describe('IncrementalAlterConfigs', () => {
     expect(kafka.hub.topics.get(name)?.record.config).toEqual({});
   });
 
-  test('a deletion of what nobody set, an empty change and a validation change nothing', async () => {
+  test('deleting an unset config, an empty change and validateOnly change nothing', async () => {
     const { name, client } = await topicOf();
     expect((await alter(client, TOPIC, name, [['no.such', DELETE, null]])).errorCode).toBe(0);
     expect((await alter(client, TOPIC, name, [])).errorCode).toBe(0);
@@ -230,19 +227,19 @@ describe('IncrementalAlterConfigs', () => {
     [16, 'x', ERROR_CODES.INVALID_REQUEST],
     [32, 'g', ERROR_CODES.INVALID_REQUEST],
     [77, 'x', ERROR_CODES.INVALID_REQUEST],
-  ])('resource type %i "%s" is refused with %i', async (resourceType, name, code) => {
-    const answer = await alter(await kafka.connect(), resourceType, name, [['retention.ms', SET, '5']]);
-    expect(answer).toMatchObject({ errorCode: code, errorMessage: expect.any(String) });
+  ])('resource type %i "%s" is rejected with %i', async (resourceType, name, code) => {
+    const response = await alter(await kafka.connect(), resourceType, name, [['retention.ms', SET, '5']]);
+    expect(response).toMatchObject({ errorCode: code, errorMessage: expect.any(String) });
   });
 
-  test('taking back what no broker can have is no change, and no fault', async () => {
+  test('deleting a broker config is a no-op', async () => {
     const client = await kafka.connect();
     const throttle = ['leader.replication.throttled.rate', DELETE, null] as const;
     expect((await alter(client, BROKER, NODE, [throttle])).errorCode).toBe(0);
     expect((await alter(client, BROKER, NODE, [throttle, ['num.partitions', SET, '3']])).errorCode).toBe(42);
   });
 
-  test('a resource named twice is changed by neither, the others are', async () => {
+  test('rejects a duplicate resource and alters the others', async () => {
     const { name, client } = await topicOf();
     const other = await topicOf();
     const resourceOf = (resourceName: string) => ({
@@ -260,7 +257,7 @@ describe('IncrementalAlterConfigs', () => {
   });
 });
 
-test.each([0, 1, 2])('AlterConfigs %i: what is not named goes back to its default', async (version) => {
+test.each([0, 1, 2])('AlterConfigs v%i resets omitted configs to their defaults', async (version) => {
   const { name, client } = await topicOf({ 'retention.ms': '5', 'max.message.bytes': '4000' });
   const replace = async (configs: { name: string; value: string | null }[]) => {
     const resources = [{ resourceType: TOPIC, resourceName: name, configs }];
@@ -282,7 +279,7 @@ describe('a config in effect', () => {
     return responses[0]?.partitionResponses[0];
   }
 
-  test('max.message.bytes counts from the answer on', async () => {
+  test('max.message.bytes applies immediately', async () => {
     const { name, client } = await topicOf();
     expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 0 });
     await alter(client, TOPIC, name, [['max.message.bytes', SET, '1000']]);
@@ -310,7 +307,7 @@ describe('a config in effect', () => {
     expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 0, baseOffset: 0 });
   });
 
-  test('message.timestamp.before.max.ms and after.max.ms bound what producers say (KIP-937)', async () => {
+  test('message.timestamp.{before,after}.max.ms limit producer timestamps (KIP-937)', async () => {
     const { name, client } = await topicOf({
       'message.timestamp.before.max.ms': '60000',
       'message.timestamp.after.max.ms': '120000',
@@ -321,11 +318,11 @@ describe('a config in effect', () => {
     expect(await codeAt(90_000)).toBe(0);
     expect(await codeAt(-90_000)).toBe(ERROR_CODES.INVALID_TIMESTAMP);
     expect(await codeAt(150_000)).toBe(ERROR_CODES.INVALID_TIMESTAMP);
-    const answer = await produceCode(client, name, -1, Date.now() - 90_000);
-    expect(answer?.recordErrors).toMatchObject([{ batchIndex: 0 }]);
+    const response = await produceCode(client, name, -1, Date.now() - 90_000);
+    expect(response?.recordErrors).toMatchObject([{ batchIndex: 0 }]);
   });
 
-  test('an empty cleanup.policy takes records without a key', async () => {
+  test('an empty cleanup.policy accepts records without a key', async () => {
     const { name, client } = await topicOf({ 'cleanup.policy': '' });
     expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 0 });
   });
@@ -362,12 +359,12 @@ describe('CreatePartitions', () => {
   });
 
   test.each<[string, number, readonly number[][] | null, number]>([
-    ['as many as there are', 2, null, 37],
+    ['the current count', 2, null, 37],
     ['fewer', 1, null, 37],
     ['none', 0, null, 37],
     ['a negative number', -1, null, 37],
     ['more than the limit', 20_000, null, 44],
-    ['one here', 3, [[7]], 0],
+    ['an assignment to this node', 3, [[7]], 0],
     ['fewer assignments', 4, [[7]], 39],
     ['more assignments', 3, [[7], [7]], 39],
     ['another node', 3, [[4711]], 39],
@@ -380,10 +377,10 @@ describe('CreatePartitions', () => {
     expect(kafka.hub.topics.get(name)?.partitions).toHaveLength(code === 0 ? count : 2);
   });
 
-  test('each topic has its own result; one named twice is refused; a validation makes nothing', async () => {
+  test('returns per-topic results, rejects duplicates and honours validateOnly', async () => {
     const { name, client } = await topicOf();
     const twice = await topicOf();
-    const asked = [
+    const requested = [
       [name, 2],
       [twice.name, 2],
       ['nope', 2],
@@ -398,14 +395,14 @@ describe('CreatePartitions', () => {
       ['a/b', 3],
       ['__consumer_offsets', 42],
     ];
-    expect(await extend(client, asked, { validateOnly: true })).toEqual(expected);
+    expect(await extend(client, requested, { validateOnly: true })).toEqual(expected);
     expect(kafka.hub.topics.get(name)?.partitions).toHaveLength(1);
-    expect(await extend(client, asked)).toEqual(expected);
+    expect(await extend(client, requested)).toEqual(expected);
     expect(kafka.hub.topics.get(name)?.partitions).toHaveLength(2);
     expect(kafka.hub.topics.get(twice.name)?.partitions).toHaveLength(1);
   });
 
-  test('a limit of the configuration is told as a policy', async () => {
+  test('reports a configured limit as POLICY_VIOLATION', async () => {
     const { connect, createTopic } = await openTestKafka({ topics: { partitionsMax: 4 } });
     await createTopic('t');
     expect(await extend(await connect(), [['t', 5]])).toEqual([['t', ERROR_CODES.POLICY_VIOLATION]]);

@@ -1,5 +1,4 @@
-// Fetch from a compacted log: offsets whose records are gone, batches without any, and logs that end with such (the
-// contract of Fetch in Kafka's protocol guide: records at or behind the offset asked for; KIP-74).
+// Fetching from a compacted log: offset gaps, empty batches and an empty tail (KIP-74).
 import { describe, expect, test } from 'vitest';
 import type { Partition } from '../../../../protocols/port/index.ts';
 import type { PlainRecord } from '../../../helpers/kafka-clients.ts';
@@ -22,7 +21,7 @@ interface Compacted {
   readonly partition: Partition;
   /** One batch. A value of null is a tombstone. */
   produce(...records: readonly (readonly [key: string, value: string | null])[]): Promise<void>;
-  /** All that was produced is compacted, tombstones too. */
+  /** Compacts the whole log, including tombstones. */
   compact(): Promise<void>;
   fetch(
     offset: number,
@@ -52,15 +51,15 @@ async function compactedTopic(): Promise<Compacted> {
       // A segment is closed when it is older than a millisecond.
       const startedAt = performance.now();
       while (performance.now() - startedAt < 2) await new Promise((resolve) => setImmediate(resolve));
-      // The second round takes the tombstones that the first one left.
+      // The second pass removes the tombstones.
       for (let round = 0; round < 2; round++) await kafka.store.maintain();
       expect([...kafka.log.events('error'), ...kafka.log.events('warn')]).toEqual([]);
     },
     async fetch(offset, options = {}) {
       const { responses } = await client.ask(api.fetch, 11, fetchOf('compacted', offset, options));
-      const answer = responses[0]!.partitions[0]!;
-      expect(answer.errorCode).toBe(0);
-      const batches = await readBatches(answer.records ?? Buffer.alloc(0));
+      const response = responses[0]!.partitions[0]!;
+      expect(response.errorCode).toBe(0);
+      const batches = await readBatches(response.records ?? Buffer.alloc(0));
       const { batch } = batches.at(-1) ?? {};
       return {
         records: batches
@@ -68,14 +67,14 @@ async function compactedTopic(): Promise<Compacted> {
           .filter((record) => record.offset >= offset)
           .map((record) => `${record.offset}:${record.key}=${record.value}`),
         nextOffset: batch === undefined ? offset : batch.baseOffset + batch.lastOffsetDelta + 1,
-        bytes: answer.records?.length ?? 0,
+        bytes: response.records?.length ?? 0,
       };
     },
   };
 }
 
 describe('a fetch from a compacted log', () => {
-  test('gives the next record, from an offset in a hole and from the middle of a batch', async () => {
+  test('returns the next record from a gap or from the middle of a batch', async () => {
     const { produce, compact, fetch } = await compactedTopic();
     await produce(['a', '1'], ['b', '1'], ['c', '1'], ['a', '2']);
     await produce(['d', '1']);
@@ -91,7 +90,7 @@ describe('a fetch from a compacted log', () => {
     }
   });
 
-  test('passes over a stretch of empty batches, however long, to the next record', async () => {
+  test('skips any number of empty batches', async () => {
     const { produce, compact, fetch, partition } = await compactedTopic();
     const key = Buffer.from('a');
     // The newest batch of each producer stays, so that its sequence is known.
@@ -110,7 +109,7 @@ describe('a fetch from a compacted log', () => {
     expect((await fetch(123)).records).toEqual(['500:a=last', '501:b=1']);
   });
 
-  test('moves its reader to the end when nothing is left there, and does not wake it for that', async () => {
+  test('advances over an empty tail without ending the wait early', async () => {
     const { produce, compact, fetch, partition } = await compactedTopic();
     await produce(['a', '1']);
     await produce(['b', '1']);
@@ -126,7 +125,7 @@ describe('a fetch from a compacted log', () => {
   });
 
   for (const client of npmKafkaClients) {
-    test(`${client.name} reads all of it, and goes on behind the end`, async () => {
+    test(`${client.name} reads the whole log and then new records`, async () => {
       const { kafka, produce, compact } = await compactedTopic();
       for (let round = 0; round < 30; round++) {
         await produce([`key-${round % 7}`, `${round}`.padEnd(100)], ['gone', `${round}`]);
@@ -149,7 +148,7 @@ describe('a fetch from a compacted log', () => {
     });
   }
 
-  test('kafkajs that begins behind the last record waits at the end, and gets what comes', async () => {
+  test('kafkajs receives new records after starting in an empty tail', async () => {
     const { kafka, produce, compact } = await compactedTopic();
     await produce(['a', '1']);
     await produce(['b', '1']);

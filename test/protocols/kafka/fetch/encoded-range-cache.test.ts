@@ -1,4 +1,4 @@
-// Fetch encodes once what many read: the same records as without, within a bound, and never what another log had.
+// The encoded range cache and prefetching.
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { KafkaContext } from '../../../../protocols/kafka/api.ts';
 import {
@@ -15,30 +15,30 @@ import { TestClock } from '../../../helpers/store-fixture.ts';
 import { type KafkaSocket, openTestKafka, SkippingClock } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
 
-const STRETCH_BYTES = 64 * 1024;
-const KEPT_MAX = 4;
+const RANGE_BYTES = 64 * 1024;
+const CACHE_MAX = 4;
 const NO_TIMER: Timer = { cancel() {} };
 
-describe('kept', () => {
-  let stretches: EncodedStretches;
+describe('the cache', () => {
+  let rangeCache: EncodedStretches;
   let partition: { leaderEpoch: number; compactionCount: number };
   let end: number;
   let nowMs: number;
   beforeEach(() => {
     nowMs = 0;
-    stretches = new EncodedStretches(
+    rangeCache = new EncodedStretches(
       { monotonic: () => nowMs, setTimer: () => NO_TIMER },
-      KEPT_MAX * STRETCH_BYTES,
+      CACHE_MAX * RANGE_BYTES,
     );
     partition = { leaderEpoch: 1, compactionCount: 0 };
     end = 1000;
   });
 
-  const asPartition = (): Partition => partition as unknown as Partition; // what is looked at is there
+  const asPartition = (): Partition => partition as unknown as Partition;
 
-  function offer(firstOffset: number, length = STRETCH_BYTES, leaderEpoch = 1): EncodedStretch | undefined {
+  function offer(firstOffset: number, length = RANGE_BYTES, leaderEpoch = 1): EncodedStretch | undefined {
     const bytes = Buffer.alloc(length, firstOffset);
-    const stretch = {
+    const range = {
       firstOffset,
       nextOffset: firstOffset + 10,
       bytes,
@@ -47,71 +47,71 @@ describe('kept', () => {
       leaderEpoch,
       compactionCount: 0,
     };
-    return stretches.offer(asPartition(), 'highWatermark', stretch);
+    return rangeCache.offer(asPartition(), 'highWatermark', range);
   }
   const find = (offset: number, bytesMax = Number.POSITIVE_INFINITY) =>
-    stretches.find(asPartition(), 'highWatermark', { offset, end, bytesMax });
-  /** Two readers have begun there. */
+    rangeCache.find(asPartition(), 'highWatermark', { offset, end, bytesMax });
+  /** Simulates two consumers fetching at this offset. */
   function share(firstOffset: number): void {
     offer(firstOffset);
     offer(firstOffset);
   }
 
-  test('nothing, for one reader', () => {
+  test('stores nothing for a single consumer', () => {
     for (let offset = 0; offset < 100; offset += 10) expect(offer(offset)).toBeUndefined();
     expect(find(0)).toBeUndefined();
   });
 
-  test('what a second reader began with, and all behind it', () => {
+  test('starts when a second consumer fetches the same offset', () => {
     share(0);
     expect(find(0)).toMatchObject({ firstOffset: 0, nextOffset: 10, records: 10 });
     expect(offer(10)).toBeDefined();
-    expect(find(10)?.bytes.equals(Buffer.alloc(STRETCH_BYTES, 10))).toBe(true);
+    expect(find(10)?.bytes.equals(Buffer.alloc(RANGE_BYTES, 10))).toBe(true);
     expect(find(5)).toBeUndefined();
   });
 
-  test('until no second reader comes for long', () => {
+  test('stops after many insertions without a hit', () => {
     share(0);
     const offered = Array.from({ length: 100 }, (_, index) => offer(10 * index + 10));
-    expect(offered.filter((each) => each !== undefined)).toHaveLength(63);
+    expect(offered.filter((item) => item !== undefined)).toHaveLength(63);
   });
 
-  test('no longer for a reader that it is too large for', () => {
+  test('misses if the range exceeds the fetch limit', () => {
     share(0);
     for (let offset = 10; offset < 1000; offset += 10) {
-      expect(find(0, STRETCH_BYTES - 1)).toBeUndefined();
+      expect(find(0, RANGE_BYTES - 1)).toBeUndefined();
       offer(offset);
     }
     expect(offer(2000)).toBeUndefined();
   });
 
-  test('within the bound, the oldest goes', () => {
+  test('evicts the oldest range when full', () => {
     for (let offset = 0; offset < 100; offset += 10) share(offset);
     expect([0, 50, 60, 70, 80, 90].map((offset) => find(offset) !== undefined)).toEqual(
-      [false, false, true, true, true, true], // four of the last
+      [false, false, true, true, true, true], // the newest four
     );
-    expect(offer(200, KEPT_MAX * STRETCH_BYTES + 1)).toBeUndefined();
+    expect(offer(200, CACHE_MAX * RANGE_BYTES + 1)).toBeUndefined();
   });
 
-  test('once, however often it is offered, with its last place in line', () => {
+  test('stores a repeatedly offered range once', () => {
     share(0);
     const first = find(0);
     for (let count = 0; count < 10; count++) expect(offer(0)).toBeUndefined();
     expect(find(0)).toBe(first);
-    expect(stretches.byteLength).toBe(STRETCH_BYTES);
+    expect(rangeCache.byteLength).toBe(RANGE_BYTES);
   });
 
-  test('the largest that begins there; one that is replaced gives up its memory and its place', () => {
+  test('replaces a range with a larger one at the same offset', () => {
     share(0);
-    expect(offer(0, STRETCH_BYTES / 2)).toBeUndefined();
-    for (let more = 1; more <= 100; more++) expect(offer(0, STRETCH_BYTES + more)).toBeDefined();
-    expect(find(0)?.bytes.length).toBe(STRETCH_BYTES + 100);
-    expect(stretches.byteLength).toBe(STRETCH_BYTES + 100);
-    for (const offset of [10, 20, 30]) offer(offset, STRETCH_BYTES - 100);
+    expect(offer(0, RANGE_BYTES / 2)).toBeUndefined();
+    for (let more = 1; more <= 100; more++) expect(offer(0, RANGE_BYTES + more)).toBeDefined();
+    expect(find(0)?.bytes.length).toBe(RANGE_BYTES + 100);
+    expect(rangeCache.byteLength).toBe(RANGE_BYTES + 100);
+    for (const offset of [10, 20, 30]) offer(offset, RANGE_BYTES - 100);
     expect([0, 10, 20, 30].every((offset) => find(offset) !== undefined)).toBe(true);
   });
 
-  test('for a minute: compaction may have changed what lies there', () => {
+  test('expires entries after a minute', () => {
     share(0);
     nowMs = 60_000;
     expect(find(0)).toBeDefined();
@@ -119,13 +119,13 @@ describe('kept', () => {
     nowMs++;
     expect(find(0)).toBeUndefined();
     offer(20);
-    expect(stretches.byteLength).toBe(2 * STRETCH_BYTES);
+    expect(rangeCache.byteLength).toBe(2 * RANGE_BYTES);
     expect(find(10)).toBeDefined();
     nowMs = 120_001;
-    expect(offer(10, STRETCH_BYTES / 2)?.bytes.length).toBe(STRETCH_BYTES / 2);
+    expect(offer(10, RANGE_BYTES / 2)?.bytes.length).toBe(RANGE_BYTES / 2);
   });
 
-  test('not for a log that is another by now, or ends before', () => {
+  test('misses if the leader epoch changed or the log ends earlier', () => {
     share(0);
     partition.leaderEpoch = 2;
     expect(find(0)).toBeUndefined();
@@ -134,27 +134,27 @@ describe('kept', () => {
     expect(find(0)).toBeUndefined();
     end = 10;
     expect(find(0)).toBeDefined();
-    expect(stretches.find(asPartition(), 'lastStable', { offset: 0, end, bytesMax: 1e9 })).toBeUndefined();
+    expect(rangeCache.find(asPartition(), 'lastStable', { offset: 0, end, bytesMax: 1e9 })).toBeUndefined();
   });
 
-  test('not when it was read from the log before', () => {
+  test('ignores a range read under an earlier leader epoch', () => {
     share(0);
     partition.leaderEpoch = 2;
-    expect(offer(10, STRETCH_BYTES, 1)).toBeUndefined();
-    expect(offer(0, STRETCH_BYTES / 2, 2)).toBeDefined();
+    expect(offer(10, RANGE_BYTES, 1)).toBeUndefined();
+    expect(offer(0, RANGE_BYTES / 2, 2)).toBeDefined();
     expect(find(0)).toMatchObject({ leaderEpoch: 2 });
   });
 });
 
-test('what is kept goes when it is old, though nobody asks for anything', () => {
+test('entries expire without any fetches', () => {
   const clock = new TestClock();
-  let keptBytes = 0;
-  const stretches = new EncodedStretches(clock, undefined, (bytes) => {
-    keptBytes += bytes;
+  let cachedBytes = 0;
+  const rangeCache = new EncodedStretches(clock, undefined, (bytes) => {
+    cachedBytes += bytes;
   });
-  const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition; // what is looked at is there
-  const bytes = Buffer.alloc(STRETCH_BYTES);
-  const stretch = {
+  const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition;
+  const bytes = Buffer.alloc(RANGE_BYTES);
+  const range = {
     firstOffset: 0,
     nextOffset: 10,
     bytes,
@@ -163,30 +163,30 @@ test('what is kept goes when it is old, though nobody asks for anything', () => 
     leaderEpoch: 1,
     compactionCount: 0,
   };
-  for (const _reader of [1, 2]) stretches.offer(partition, 'highWatermark', stretch);
+  for (const _reader of [1, 2]) rangeCache.offer(partition, 'highWatermark', range);
   clock.advance(60_000);
-  expect([stretches.byteLength, keptBytes]).toEqual([STRETCH_BYTES, STRETCH_BYTES]);
+  expect([rangeCache.byteLength, cachedBytes]).toEqual([RANGE_BYTES, RANGE_BYTES]);
   clock.advance(60_000);
-  expect([stretches.byteLength, keptBytes]).toEqual([0, 0]);
+  expect([rangeCache.byteLength, cachedBytes]).toEqual([0, 0]);
 });
 
-describe('ahead of a reader', () => {
-  const AHEAD_MAX = 8;
-  const bytesMax = STRETCH_BYTES;
-  let stretches: EncodedStretches;
-  const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition; // what is looked at is there
+describe('prefetching', () => {
+  const PREFETCH_MAX = 8;
+  const bytesMax = RANGE_BYTES;
+  let rangeCache: EncodedStretches;
+  const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition;
   beforeEach(() => {
-    stretches = new EncodedStretches(
+    rangeCache = new EncodedStretches(
       { monotonic: () => 0, setTimer: () => NO_TIMER },
-      AHEAD_MAX * STRETCH_BYTES,
+      PREFETCH_MAX * RANGE_BYTES,
     );
   });
 
   const begin = (offset: number): boolean =>
-    stretches.beginAhead(partition, 'highWatermark', offset, bytesMax);
+    rangeCache.beginAhead(partition, 'highWatermark', offset, bytesMax);
   function end(offset: number, leaderEpoch = 1): void {
-    const bytes = Buffer.alloc(STRETCH_BYTES, offset);
-    const stretch = {
+    const bytes = Buffer.alloc(RANGE_BYTES, offset);
+    const range = {
       firstOffset: offset,
       nextOffset: offset + 10,
       bytes,
@@ -195,14 +195,14 @@ describe('ahead of a reader', () => {
       leaderEpoch,
       compactionCount: 0,
     };
-    stretches.endAhead(partition, 'highWatermark', { offset, bytesMax }, stretch);
+    rangeCache.endAhead(partition, 'highWatermark', { offset, bytesMax }, range);
   }
   const find = (offset: number) =>
-    stretches.find(partition, 'highWatermark', { offset, end: 1e6, bytesMax: STRETCH_BYTES });
+    rangeCache.find(partition, 'highWatermark', { offset, end: 1e6, bytesMax: RANGE_BYTES });
 
-  test('who reads on from answer to answer is known by the third, whoever reads beside it', () => {
+  test('detects a sequential consumer on its third response, even among others', () => {
     const noted = (first: number, next: number): boolean =>
-      stretches.noteFull(partition, 'highWatermark', first, next);
+      rangeCache.noteFull(partition, 'highWatermark', first, next);
     expect([noted(0, 10), noted(500, 510), noted(10, 20), noted(300, 310)]).toEqual([
       false,
       false,
@@ -212,33 +212,32 @@ describe('ahead of a reader', () => {
     expect([noted(20, 30), noted(20, 30), noted(30, 40), noted(520, 530)]).toEqual([true, true, true, false]);
   });
 
-  test('nothing is encoded for who is given records that are larger than what he takes', () => {
+  test('is skipped for records that exceed the fetch limit', () => {
     const ends = { logStartOffset: 0, logEndOffset: 1e6, highWatermark: 1e6 };
     const next = (offset: number, bytesMax: number) => {
       const request = { fetchOffset: offset };
-      // What is looked at is there, here and below.
       const item = { partition: { ...partition, ...ends }, request } as unknown as FetchItem;
       const kafka = {
-        stretches: Object.assign(stretches, { noteFull: () => true }),
+        stretches: Object.assign(rangeCache, { noteFull: () => true }),
       } as unknown as KafkaContext;
-      const end = { offset: offset + 10, byteLength: STRETCH_BYTES, bytesMax };
+      const end = { offset: offset + 10, byteLength: RANGE_BYTES, bytesMax };
       return nextStretch(kafka, item, 'highWatermark', end);
     };
-    expect(next(0, STRETCH_BYTES)).toMatchObject({ offset: 10, bytesMax: STRETCH_BYTES });
-    for (const [index, limit] of [STRETCH_BYTES - 1, 1, 0, -1].entries())
+    expect(next(0, RANGE_BYTES)).toMatchObject({ offset: 10, bytesMax: RANGE_BYTES });
+    for (const [index, limit] of [RANGE_BYTES - 1, 1, 0, -1].entries())
       expect(next(10 * index, limit)).toBeUndefined();
   });
 
-  test('a stretch is encoded once, found once, and then gone', () => {
+  test('encodes a range once and evicts it on first use', () => {
     expect([begin(0), begin(0)]).toEqual([true, false]);
     end(0);
     expect(begin(0)).toBe(false);
-    expect(find(0)?.bytes.equals(Buffer.alloc(STRETCH_BYTES, 0))).toBe(true);
+    expect(find(0)?.bytes.equals(Buffer.alloc(RANGE_BYTES, 0))).toBe(true);
     expect(find(0)).toBeUndefined();
-    expect(stretches.byteLength).toBe(0);
+    expect(rangeCache.byteLength).toBe(0);
   });
 
-  test('a stretch stays for others where there are several readers', () => {
+  test('keeps the range if there are several consumers', () => {
     const shared = {
       firstOffset: 0,
       nextOffset: 10,
@@ -248,16 +247,16 @@ describe('ahead of a reader', () => {
       compactionCount: 0,
     };
     for (const _reader of [1, 2])
-      stretches.offer(partition, 'highWatermark', { ...shared, bytes: Buffer.alloc(STRETCH_BYTES) });
+      rangeCache.offer(partition, 'highWatermark', { ...shared, bytes: Buffer.alloc(RANGE_BYTES) });
     begin(10);
     end(10);
     expect([find(10) !== undefined, find(10) !== undefined]).toEqual([true, true]);
   });
 
-  test('is done without where there is no room, which comes back', () => {
-    const offsets = Array.from({ length: AHEAD_MAX + 1 }, (_, index) => 10 * index);
+  test('is skipped until capacity is available', () => {
+    const offsets = Array.from({ length: PREFETCH_MAX + 1 }, (_, index) => 10 * index);
     expect(offsets.map(begin)).toEqual([...offsets.slice(1).map(() => true), false]);
-    stretches.endAhead(partition, 'highWatermark', { offset: 0, bytesMax }, undefined);
+    rangeCache.endAhead(partition, 'highWatermark', { offset: 0, bytesMax }, undefined);
     end(10);
     expect(begin(1000)).toBe(true);
     expect(begin(1010)).toBe(false);
@@ -265,7 +264,7 @@ describe('ahead of a reader', () => {
     expect(begin(1010)).toBe(true);
   });
 
-  test('is in vain when another log has taken the place', () => {
+  test('discards the range if the leader epoch changed', () => {
     begin(0);
     end(0, 2);
     expect(find(0)).toBeUndefined();
@@ -273,7 +272,7 @@ describe('ahead of a reader', () => {
   });
 });
 
-/** Tells when so many Fetches wait. */
+/** Signals when a given number of fetches are waiting. */
 class WaitingClock extends SkippingClock {
   static readonly WAIT_MS = 12_345;
   #missing = 0;
@@ -313,7 +312,7 @@ describe('over sockets', () => {
       expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
   }
 
-  /** The records of an answer as they came. */
+  /** Returns the raw record batches of a response. */
   async function fetched(
     client: KafkaSocket,
     topic: string,
@@ -337,7 +336,7 @@ describe('over sockets', () => {
     return next;
   }
 
-  test('every reader gets what the first one got, with other limits too, and what comes later', async () => {
+  test('all consumers receive the same records, whatever their limits', async () => {
     const kafka = await openTestKafka();
     await kafka.createTopic('hot');
     const producer = await kafka.connect();
@@ -346,12 +345,14 @@ describe('over sockets', () => {
     for (const maxBytes of [200_000, 90_000, 200_000]) {
       let offset = 0;
       while (offset < BATCHES * BATCH_RECORDS) {
-        const answers = await Promise.all(readers.map((reader) => fetched(reader, 'hot', offset, maxBytes)));
-        for (const answer of answers) {
-          expect(answer.length).toBeLessThanOrEqual(maxBytes);
-          expect(answer.equals(answers[0]!)).toBe(true);
+        const responses = await Promise.all(
+          readers.map((reader) => fetched(reader, 'hot', offset, maxBytes)),
+        );
+        for (const response of responses) {
+          expect(response.length).toBeLessThanOrEqual(maxBytes);
+          expect(response.equals(responses[0]!)).toBe(true);
         }
-        offset = nextOffsetOf(answers[0]!);
+        offset = nextOffsetOf(responses[0]!);
       }
     }
     await fill(producer, 'hot');
@@ -359,32 +360,32 @@ describe('over sockets', () => {
     for (const reader of readers) expect(nextOffsetOf(await fetched(reader, 'hot', end, 1e7))).toBe(2 * end);
   });
 
-  test('what a single reader is going to ask for is encoded while it has not asked yet, and is what it gets', async () => {
+  test('a single consumer is served from prefetched ranges', async () => {
     const kafka = await openTestKafka();
     const partition = await kafka.createTopic('read');
     const [producer, reader] = [await kafka.connect(), await kafka.connect()];
     await fill(producer, 'read');
     const read = vi.spyOn(partition, 'read');
-    /** Where a read began that an answer begins with. */
+    /** Log reads that started at the first offset of a response. */
     const offsetsRead = () =>
       read.mock.calls.filter(([options]) => options.maxBytes === maxBytes).map(([options]) => options.offset);
     const maxBytes = 100_000;
     let offset = 0;
-    const pieces: Buffer[] = [];
+    const chunks: Buffer[] = [];
     while (offset < BATCHES * BATCH_RECORDS) {
-      pieces.push(await fetched(reader, 'read', offset, maxBytes));
-      expect(pieces.at(-1)!.length).toBeLessThanOrEqual(maxBytes);
-      offset = nextOffsetOf(pieces.at(-1)!);
-      const isAhead = pieces.length >= 3 && offset < BATCHES * BATCH_RECORDS;
-      if (isAhead) await vi.waitFor(() => expect(offsetsRead()).toContain(offset));
+      chunks.push(await fetched(reader, 'read', offset, maxBytes));
+      expect(chunks.at(-1)!.length).toBeLessThanOrEqual(maxBytes);
+      offset = nextOffsetOf(chunks.at(-1)!);
+      const isPrefetched = chunks.length >= 3 && offset < BATCHES * BATCH_RECORDS;
+      if (isPrefetched) await vi.waitFor(() => expect(offsetsRead()).toContain(offset));
     }
-    expect(pieces.length).toBeGreaterThan(5);
+    expect(chunks.length).toBeGreaterThan(5);
     expect(new Set(offsetsRead()).size).toBe(offsetsRead().length);
     const fresh = await openTestKafka();
     await fresh.createTopic('read');
     await fill(await fresh.connect(), 'read');
     const whole = await fetched(await fresh.connect(), 'read', 0, 1e8);
-    expect(valuesOf(Buffer.concat(pieces))).toEqual(valuesOf(whole));
+    expect(valuesOf(Buffer.concat(chunks))).toEqual(valuesOf(whole));
   });
 
   /** The first byte of each record's value, which are all of one length. */
@@ -399,7 +400,7 @@ describe('over sockets', () => {
     return values;
   }
 
-  test('a reader that never reads its answers changes nothing for others', async () => {
+  test('a stalled consumer does not affect others', async () => {
     const kafka = await openTestKafka();
     await kafka.createTopic('hot');
     const stuck = await kafka.connect();
@@ -416,7 +417,7 @@ describe('over sockets', () => {
     expect((await fetched(reader, 'hot', 0, 1e6)).equals(first)).toBe(true);
   });
 
-  test('what was deleted is not given any more', async () => {
+  test('deleted records are not served', async () => {
     const kafka = await openTestKafka();
     const partition = await kafka.createTopic('hot');
     const client = await kafka.connect();
@@ -427,7 +428,7 @@ describe('over sockets', () => {
     expect(responses[0]!.partitions[0]!.errorCode).toBe(1);
   });
 
-  test('readers that waited together share what comes', async () => {
+  test('consumers that wait together share one encoding', async () => {
     const clock = new WaitingClock();
     const kafka = await openTestKafka({ clock });
     await kafka.createTopic('hot');
@@ -438,13 +439,13 @@ describe('over sockets', () => {
     for (let offset = 0; offset < ROUNDS * BATCH_RECORDS; offset += BATCH_RECORDS) {
       const areWaiting = clock.waits(READERS);
       const wait = { maxWaitMs: WaitingClock.WAIT_MS };
-      const asked = readers.map((reader) => reader.ask(api.fetch, 11, fetchOf('hot', offset, wait)));
+      const requested = readers.map((reader) => reader.ask(api.fetch, 11, fetchOf('hot', offset, wait)));
       await areWaiting;
       await fill(producer, 'hot', 1);
-      for (const { responses } of await Promise.all(asked))
+      for (const { responses } of await Promise.all(requested))
         expect(nextOffsetOf(responses[0]!.partitions[0]!.records!)).toBe(offset + BATCH_RECORDS);
     }
-    // The second reader of all is the first who shows that there are several.
+    // Caching starts only with the second consumer.
     expect(staged).toHaveBeenCalledTimes(ROUNDS + 1);
   });
 });

@@ -23,7 +23,7 @@ async function topicOf(partitions = 1) {
   return { name, partition, client: await kafka.connect() };
 }
 
-/** One batch with a value of so many bytes. */
+/** Produces one batch with a value of `valueBytes` bytes. */
 async function fill(topic: string, valueBytes: number, partition = 0): Promise<void> {
   const record = { key: null, value: Buffer.alloc(valueBytes, 0x76), headers: [] };
   const client = await kafka.connect();
@@ -40,7 +40,6 @@ async function fetch(client: KafkaSocket, topic: string, offset: number, options
   return responses[0]!.partitions[0]!;
 }
 
-/** Base offsets of the batches in an answer. */
 function batchOffsets(records: Buffer | null): number[] {
   const offsets: number[] = [];
   for (let at = 0; records !== null && at < records.length; at += 12 + records.readInt32BE(at + 8))
@@ -48,7 +47,6 @@ function batchOffsets(records: Buffer | null): number[] {
   return offsets;
 }
 
-/** How many listeners a partition has. */
 function countListeners(partition: Partition): () => number {
   let count = 0;
   const onAdvance = partition.onAdvance.bind(partition);
@@ -79,7 +77,7 @@ describe('waiting', () => {
     expect(listeners()).toBe(0);
   });
 
-  test('goes on until min_bytes have come, of all partitions together', async () => {
+  test('continues until min_bytes have arrived across all partitions', async () => {
     const { name, partition, client } = await topicOf(2);
     const topics = [0, 1].map((index) => fetchOf(name, 0, { partition: index }).topics[0]!);
     const parked = whenCalled(partition, 'onAdvance');
@@ -95,7 +93,7 @@ describe('waiting', () => {
     expect(responses.map(({ partitions }) => partitions[0]?.highWatermark)).toEqual([2, 1]);
   });
 
-  test('holds nothing of what it has counted', async () => {
+  test('releases the buffers that it measures', async () => {
     const { name, partition, client } = await topicOf();
     let held = 0;
     const read = partition.read.bind(partition);
@@ -118,7 +116,7 @@ describe('waiting', () => {
     expect(held).toBe(0);
   });
 
-  test('ends with its time, and answers with what there is', async () => {
+  test('times out and returns the available records', async () => {
     const { name, client } = await topicOf();
     await fill(name, 10);
     const { records } = await fetch(client, name, 0, { maxWaitMs: 20, minBytes: 1_000_000 });
@@ -134,7 +132,7 @@ describe('waiting', () => {
     expect((await polled).errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   });
 
-  test('ends when the client is gone', async () => {
+  test('ends when the client disconnects', async () => {
     const { name, partition, client } = await topicOf();
     const listeners = countListeners(partition);
     const parked = whenCalled(partition, 'onAdvance');
@@ -145,7 +143,7 @@ describe('waiting', () => {
     await vi.waitFor(() => expect(listeners()).toBe(0));
   });
 
-  test('is not for answers with an error, nor for a request without partitions', async () => {
+  test('is skipped on an error or an empty request', async () => {
     const { name, client } = await topicOf();
     const wait = { maxWaitMs: FOREVER_MS, minBytes: 1 };
     expect((await fetch(client, 'nope', 0, wait)).errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
@@ -157,7 +155,7 @@ describe('waiting', () => {
 });
 
 describe('limits', () => {
-  test('the first batch comes whole, however large; the next request goes on behind it', async () => {
+  test('the first batch may exceed the limit, and the next fetch continues after it', async () => {
     const { name, client } = await topicOf();
     await fill(name, 1_000);
     await fill(name, 1_000);
@@ -180,7 +178,7 @@ describe('limits', () => {
     expect(responses[1]?.partitions[0]).toMatchObject({ errorCode: 0, highWatermark: 1 });
   });
 
-  test('the whole log comes in bites of any size', async () => {
+  test('the whole log can be read with any fetch size', async () => {
     const { name, client } = await topicOf();
     for (let index = 0; index < 12; index++) await fill(name, 50 * index);
     for (const maxBytes of [1, 700, 100_000]) {
@@ -194,7 +192,6 @@ describe('limits', () => {
   });
 });
 
-/** Offsets that the batches of an answer cover. */
 function recordOffsets(records: Buffer | null): number[] {
   const offsets: number[] = [];
   for (let at = 0; records !== null && at < records.length; at += 12 + records.readInt32BE(at + 8)) {
@@ -205,7 +202,7 @@ function recordOffsets(records: Buffer | null): number[] {
 }
 
 describe('bounds', () => {
-  test('the end is an empty success; beyond it and below the start are out of range', async () => {
+  test('the log end returns no records; offsets outside the log are out of range', async () => {
     const { name, client } = await topicOf();
     await fill(name, 10);
     const end = await fetch(client, name, 1);
@@ -220,7 +217,7 @@ describe('bounds', () => {
     }
   });
 
-  test('one faulty partition does not keep the others from being read', async () => {
+  test('an error in one partition does not affect the others', async () => {
     const { name, client } = await topicOf();
     await fill(name, 10);
     const topics = [fetchOf('nope', 0).topics[0]!, fetchOf(name, 0).topics[0]!];
@@ -232,7 +229,7 @@ describe('bounds', () => {
     expect(batchOffsets(responses[0]?.partitions[0]?.records ?? null)).toEqual([0]);
   });
 
-  test('a leader epoch that is not the current one is told apart (KIP-320)', async () => {
+  test('distinguishes fenced and unknown leader epochs (KIP-320)', async () => {
     const { name, partition, client } = await topicOf();
     const codeOf = async (currentLeaderEpoch: number) =>
       (await fetch(client, name, 0, { currentLeaderEpoch })).errorCode;
@@ -259,7 +256,7 @@ describe('versions', () => {
       partitions,
     }));
     const { responses } = await client.ask(api.fetch, 13, { maxWaitMs: 0, minBytes: 1, topics });
-    expect(responses.map(({ topicId, partitions: [answer] }) => [topicId, answer?.errorCode])).toEqual([
+    expect(responses.map(({ topicId, partitions: [response] }) => [topicId, response?.errorCode])).toEqual([
       [topics[0]?.topicId, 0],
       [topics[1]?.topicId, ERROR_CODES.UNKNOWN_TOPIC_ID],
     ]);
@@ -272,38 +269,38 @@ describe('versions', () => {
     expect(batchOffsets(responses[0]?.partitions[0]?.records ?? null)).toEqual([0]);
   });
 
-  test('a reader whose last epoch ended elsewhere is told where, at once (KIP-595)', async () => {
+  test('reports a diverging epoch immediately (KIP-595)', async () => {
     const { name, partition, client } = await topicOf();
     await fill(name, 10);
     const { leaderEpoch, topicId } = partition;
-    const ask = async (lastFetchedEpoch: number, fetchOffset: number) => {
+    const send = async (lastFetchedEpoch: number, fetchOffset: number) => {
       const wait = fetchOf(name, fetchOffset, { maxWaitMs: FOREVER_MS });
       const partitions = [{ ...wait.topics[0]!.partitions[0]!, lastFetchedEpoch }];
       const request = { ...wait, topics: [{ topicId, partitions }] };
       return (await client.ask(api.fetch, 17, request)).responses[0]!.partitions[0]!;
     };
-    const within = await ask(leaderEpoch, 0);
+    const within = await send(leaderEpoch, 0);
     expect(batchOffsets(within.records)).toEqual([0]);
     expect(within.divergingEpoch).toEqual({ epoch: -1, endOffset: -1 });
-    const beyond = await ask(leaderEpoch, 5);
+    const beyond = await send(leaderEpoch, 5);
     expect(beyond).toMatchObject({ errorCode: 0, divergingEpoch: { epoch: leaderEpoch, endOffset: 1 } });
     expect(batchOffsets(beyond.records)).toEqual([]);
-    expect((await ask(leaderEpoch + 1, 0)).errorCode).toBe(ERROR_CODES.OFFSET_OUT_OF_RANGE);
+    expect((await send(leaderEpoch + 1, 0)).errorCode).toBe(ERROR_CODES.OFFSET_OUT_OF_RANGE);
   });
 
-  test('a follower is told that there are none, and an old leader epoch who leads (KIP-951)', async () => {
+  test('rejects replica fetches and returns a leader hint for a stale epoch (KIP-951)', async () => {
     const { name, partition, client } = await topicOf();
     const { topicId, leaderEpoch } = partition;
     const topicsOf = (epoch: number) => [
       { topicId, partitions: fetchOf(name, 0, { currentLeaderEpoch: epoch }).topics[0]!.partitions },
     ];
     const replica = { ...fetchOf(name, 0), topics: topicsOf(-1), replicaState: { replicaId: 3 } };
-    const answer = await client.ask(api.fetch, 17, replica);
-    expect(answer.responses[0]?.partitions[0]).toMatchObject({
+    const response = await client.ask(api.fetch, 17, replica);
+    expect(response.responses[0]?.partitions[0]).toMatchObject({
       errorCode: ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
       currentLeader: { leaderId: 7, leaderEpoch },
     });
-    expect(answer.nodeEndpoints).toMatchObject([{ nodeId: 7, port: kafka.port }]);
+    expect(response.nodeEndpoints).toMatchObject([{ nodeId: 7, port: kafka.port }]);
     const unknown = await client.ask(api.fetch, 17, {
       ...fetchOf(name, 0),
       topics: topicsOf(leaderEpoch + 1),

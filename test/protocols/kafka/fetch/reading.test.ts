@@ -1,4 +1,4 @@
-// What a Fetch keeps of its partitions between reading and answering, where reading ends badly or the log changes under it.
+// Buffer ownership in a fetch when a read fails or the log changes.
 import { expect, test } from 'vitest';
 import { EncodedStretches } from '../../../../protocols/kafka/fetch/encoded-range-cache.ts';
 import {
@@ -12,19 +12,19 @@ import type { Partition, ReadResult, RecordCursor } from '../../../../protocols/
 
 const RANGE_BYTES = 100;
 const RANGE_OFFSETS = 10;
-const STRETCH_BYTES = 10_000;
-const REFUSED: ReadResult = { refused: 'storage', message: 'cannot be read' };
+const CACHED_BYTES = 10_000;
+const READ_ERROR: ReadResult = { refused: 'storage', message: 'cannot be read' };
 
-/** Stands on a record wherever it is asked. */
+/** A cursor that always finds a record. */
 const cursor = {
   reset: () => undefined,
   nextBatch: () => true,
   batchRecordCount: 1,
   batchBaseOffset: Number.MAX_SAFE_INTEGER,
   batchLastOffset: Number.MAX_SAFE_INTEGER,
-} as unknown as RecordCursor; // what is looked at is there
+} as unknown as RecordCursor;
 
-/** A fetch of one partition, whose reads are answered by `read`. */
+/** A single-partition fetch with stubbed reads. */
 function fetchOf(read: (range: ReadResult) => ReadResult) {
   let released = 0;
   const partition = {
@@ -43,14 +43,14 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
         release: () => void released++,
       }),
   };
-  const asked: FetchedPartition = {
+  const requested: FetchedPartition = {
     topic: { topic: 't', topicId: '' },
-    request: { partition: 0, fetchOffset: 0, partitionMaxBytes: 1e6 } as FetchItem['request'], // the rest is not read
+    request: { partition: 0, fetchOffset: 0, partitionMaxBytes: 1e6 } as FetchItem['request'],
   };
   const item: FetchItem = {
-    ...asked,
-    asked,
-    partition: partition as unknown as Partition, // as below
+    ...requested,
+    asked: requested,
+    partition: partition as unknown as Partition,
     errorCode: 0,
     diverging: undefined,
     encoded: [],
@@ -68,16 +68,15 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     cursor,
     stretches: new EncodedStretches({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
   };
-  // What is looked at is there, and may be changed.
   const known = partition as unknown as Partition;
   return { fetch, item, partition: known, released: () => released };
 }
 
-/** Two readers have encoded there. */
-function share({ stretches }: FetchReading, partition: Partition, firstOffset: number): void {
+/** Caches a range at this offset. */
+function share({ stretches: rangeCache }: FetchReading, partition: Partition, firstOffset: number): void {
   const nextOffset = firstOffset + RANGE_OFFSETS;
-  const bytes = Buffer.alloc(STRETCH_BYTES);
-  const stretch = {
+  const bytes = Buffer.alloc(CACHED_BYTES);
+  const range = {
     firstOffset,
     nextOffset,
     bytes,
@@ -86,12 +85,12 @@ function share({ stretches }: FetchReading, partition: Partition, firstOffset: n
     leaderEpoch: 1,
     compactionCount: 0,
   };
-  for (const _reader of [1, 2]) stretches.offer(partition, 'highWatermark', stretch);
+  for (const _reader of [1, 2]) rangeCache.offer(partition, 'highWatermark', range);
 }
 
-test('a partition that is refused in the middle lets go of what was read of it', async () => {
+test('a failed read releases the ranges already read', async () => {
   let reads = 0;
-  const { fetch, item, partition, released } = fetchOf((range) => (++reads === 3 ? REFUSED : range));
+  const { fetch, item, partition, released } = fetchOf((range) => (++reads === 3 ? READ_ERROR : range));
   share(fetch, partition, 0);
   expect(await readItems(fetch)).toBe(0);
   expect(item).toMatchObject({ encoded: [], ranges: [] });
@@ -99,7 +98,7 @@ test('a partition that is refused in the middle lets go of what was read of it',
   expect(released()).toBe(2);
 });
 
-test('what was read belongs to the leader epoch and compaction count of its reading', async () => {
+test('captures the leader epoch and compaction count before reading', async () => {
   const { fetch, item, partition } = fetchOf((range) => {
     Object.assign(partition, { leaderEpoch: 2, compactionCount: 1 });
     return range;
@@ -108,19 +107,19 @@ test('what was read belongs to the leader epoch and compaction count of its read
   expect(item).toMatchObject({ leaderEpoch: 1, compactionCount: 0 });
 });
 
-test('what was encoded before, and what was read behind it, is left out where it does not fit any more', async () => {
+test('drops cached ranges that no longer fit, and the data after them', async () => {
   const { fetch, item, partition, released } = fetchOf((range) => range);
   for (const offset of [0, 10, 20]) share(fetch, partition, offset);
   const cases = [
-    { bytesMax: 3 * STRETCH_BYTES, atLeastOne: false, stay: 3, ranges: 7 },
-    { bytesMax: 3 * STRETCH_BYTES - 1, atLeastOne: true, stay: 2, ranges: 0 },
-    { bytesMax: STRETCH_BYTES - 1, atLeastOne: true, stay: 1, ranges: 0 },
-    { bytesMax: STRETCH_BYTES - 1, atLeastOne: false, stay: 0, ranges: 0 },
+    { bytesMax: 3 * CACHED_BYTES, atLeastOne: false, stay: 3, ranges: 7 },
+    { bytesMax: 3 * CACHED_BYTES - 1, atLeastOne: true, stay: 2, ranges: 0 },
+    { bytesMax: CACHED_BYTES - 1, atLeastOne: true, stay: 1, ranges: 0 },
+    { bytesMax: CACHED_BYTES - 1, atLeastOne: false, stay: 0, ranges: 0 },
   ];
   for (const { bytesMax, atLeastOne, stay, ranges } of cases) {
     await readItems(fetch);
     const before = released();
-    expect(dropUnfit(item, bytesMax, atLeastOne)).toBe(stay * STRETCH_BYTES);
+    expect(dropUnfit(item, bytesMax, atLeastOne)).toBe(stay * CACHED_BYTES);
     expect(item).toMatchObject({ encodedUpTo: stay * RANGE_OFFSETS });
     expect([item.encoded.length, item.ranges.length]).toEqual([stay, ranges]);
     expect(released() - before).toBe(7 - ranges);

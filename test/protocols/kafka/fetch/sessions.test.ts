@@ -1,4 +1,4 @@
-// Fetch sessions (KIP-227), over a socket and as a value.
+// Fetch sessions (KIP-227).
 
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
@@ -29,7 +29,7 @@ async function put(client: KafkaSocket, topic: string, partition = 0): Promise<v
   await client.ask(api.produce, 7, produceOf(topic, batch, { partition }));
 }
 
-interface Ask {
+interface FetchSpec {
   readonly topic?: string;
   readonly topicId?: string;
   /** Partition to offset. */
@@ -38,8 +38,8 @@ interface Ask {
   readonly maxBytes?: number;
 }
 
-function requestOf(sessionId: number, sessionEpoch: number, ask: Ask = {}) {
-  const { topic = '', topicId = ZERO_UUID, offsets = {}, forget = [], maxBytes = 1 << 20 } = ask;
+function requestOf(sessionId: number, sessionEpoch: number, spec: FetchSpec = {}) {
+  const { topic = '', topicId = ZERO_UUID, offsets = {}, forget = [], maxBytes = 1 << 20 } = spec;
   const partitions = Object.entries(offsets).map(([partition, fetchOffset]) => ({
     partition: Number(partition),
     fetchOffset,
@@ -56,19 +56,23 @@ function requestOf(sessionId: number, sessionEpoch: number, ask: Ask = {}) {
   };
 }
 
-async function fetch(client: KafkaSocket, id: number, epoch: number, ask: Ask = {}, version = 11) {
-  const { errorCode, sessionId, responses } = await client.ask(api.fetch, version, requestOf(id, epoch, ask));
+async function fetch(client: KafkaSocket, id: number, epoch: number, spec: FetchSpec = {}, version = 11) {
+  const { errorCode, sessionId, responses } = await client.ask(
+    api.fetch,
+    version,
+    requestOf(id, epoch, spec),
+  );
   const answered = responses.flatMap(({ partitions }) => partitions);
   return {
     errorCode,
     sessionId,
     partitions: answered.map(({ partitionIndex }) => partitionIndex),
-    withRecords: answered.filter(({ records }) => records?.length).map((each) => each.partitionIndex),
+    withRecords: answered.filter(({ records }) => records?.length).map((item) => item.partitionIndex),
   };
 }
 
 describe('a session', () => {
-  test('answers with what is new: records, and bounds that moved', async () => {
+  test('returns only partitions with new records or changed offsets', async () => {
     const { name, client } = await topicOf(2);
     await put(client, name, 0);
     const full = await fetch(client, 0, 0, { topic: name, offsets: { 0: 0, 1: 0 } });
@@ -82,7 +86,7 @@ describe('a session', () => {
     expect(await fetch(client, id, 4, { topic: name, offsets: { 1: 1 } })).toMatchObject({ partitions: [] });
   });
 
-  test('forgets partitions, and ends with the last', async () => {
+  test('removes forgotten partitions and closes when empty', async () => {
     const { name, client } = await topicOf(2);
     await put(client, name, 0);
     const { sessionId: id } = await fetch(client, 0, 0, { topic: name, offsets: { 0: 0, 1: 0 } });
@@ -93,16 +97,16 @@ describe('a session', () => {
 
   test('is closed by epoch −1, replaced by epoch 0', async () => {
     const { name, client } = await topicOf();
-    const ask = { topic: name, offsets: { 0: 0 } };
-    const first = await fetch(client, 0, 0, ask);
-    const second = await fetch(client, first.sessionId, 0, ask);
+    const spec = { topic: name, offsets: { 0: 0 } };
+    const first = await fetch(client, 0, 0, spec);
+    const second = await fetch(client, first.sessionId, 0, spec);
     expect(second.sessionId).not.toBe(first.sessionId);
     expect((await fetch(client, first.sessionId, 1)).errorCode).toBe(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
-    expect(await fetch(client, second.sessionId, -1, ask)).toMatchObject({ sessionId: 0, partitions: [0] });
+    expect(await fetch(client, second.sessionId, -1, spec)).toMatchObject({ sessionId: 0, partitions: [0] });
     expect((await fetch(client, second.sessionId, 1)).errorCode).toBe(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
   });
 
-  test('refuses another epoch than the next, and topics named in the other way', async () => {
+  test('rejects a wrong epoch and a switch between topic names and ids', async () => {
     const { name, client } = await topicOf();
     const { sessionId: id } = await fetch(client, 0, 0, { topic: name, offsets: { 0: 0 } });
     expect(await fetch(client, id, 2)).toEqual({
@@ -121,48 +125,48 @@ describe('a session', () => {
     await put(client, name);
     expect(await fetch(await kafka.connect(), id, 1, {}, 17)).toMatchObject({ withRecords: [0] });
     await kafka.hub.topics.delete(name);
-    expect(await faultsOf(id, 2)).toEqual([ERROR_CODES.UNKNOWN_TOPIC_ID]);
+    expect(await errorsOf(id, 2)).toEqual([ERROR_CODES.UNKNOWN_TOPIC_ID]);
     await kafka.createTopic(name);
-    expect(await faultsOf(id, 3)).toEqual([ERROR_CODES.INCONSISTENT_TOPIC_ID]);
+    expect(await errorsOf(id, 3)).toEqual([ERROR_CODES.INCONSISTENT_TOPIC_ID]);
 
-    async function faultsOf(sessionId: number, epoch: number) {
+    async function errorsOf(sessionId: number, epoch: number) {
       const { responses } = await client.ask(api.fetch, 17, requestOf(sessionId, epoch));
       return responses.flatMap(({ partitions }) => partitions.map(({ errorCode }) => errorCode));
     }
   });
 
-  test('goes round its partitions, so that none starves', async () => {
+  test('rotates partitions to prevent starvation', async () => {
     const { name, client } = await topicOf(3);
     for (const partition of [0, 1, 2]) await put(client, name, partition);
-    const ask = { topic: name, offsets: { 0: 0, 1: 0, 2: 0 }, maxBytes: 1 };
-    const { sessionId: id, withRecords } = await fetch(client, 0, 0, ask);
+    const spec = { topic: name, offsets: { 0: 0, 1: 0, 2: 0 }, maxBytes: 1 };
+    const { sessionId: id, withRecords } = await fetch(client, 0, 0, spec);
     const served = [withRecords];
     for (const epoch of [1, 2, 3]) served.push((await fetch(client, id, epoch, { maxBytes: 1 })).withRecords);
     expect(served).toEqual([[0], [1], [2], [0]]);
   });
 
-  test('is not given for a request without it, nor before version 7', async () => {
+  test('is created only on request, from version 7', async () => {
     const { name, client } = await topicOf();
     expect(await fetch(client, 0, -1, { topic: name, offsets: { 0: 0 } })).toMatchObject({ sessionId: 0 });
     expect(await fetch(client, 0, 0, { topic: name, offsets: { 0: 0 } }, 6)).toMatchObject({ sessionId: 0 });
   });
 });
 
-describe('partitions of a session that wait at their ends', () => {
+describe('idle partitions of a session', () => {
   const FOREVER_MS = 60_000;
   const PARTITIONS = 20;
 
-  /** A session that knows all there is of each partition. */
+  /** Opens a session that is caught up on every partition. */
   async function openSession() {
     const { name, client } = await topicOf(PARTITIONS);
     const all = Array.from({ length: PARTITIONS }, (_, index) => kafka.hub.topics.partition(name, index)!);
-    /** So far, and those that are there. */
-    const made = all.map(() => 0);
+    /** Listeners ever registered, and currently registered. */
+    const created = all.map(() => 0);
     const listeners = all.map(() => 0);
     for (const [index, partition] of all.entries()) {
       const onAdvance = partition.onAdvance.bind(partition);
       vi.spyOn(partition, 'onAdvance').mockImplementation((listener) => {
-        made[index]!++;
+        created[index]!++;
         listeners[index]!++;
         const remove = onAdvance(listener);
         return () => {
@@ -174,9 +178,9 @@ describe('partitions of a session that wait at their ends', () => {
     const offsets = Object.fromEntries(all.map((_, index) => [index, 0]));
     const { sessionId } = await fetch(client, 0, 0, { topic: name, offsets });
     let epoch = 1;
-    const next = (ask: Ask = {}, more: object = {}, by = client) =>
-      by.ask(api.fetch, 11, { ...requestOf(sessionId, epoch++, ask), ...more });
-    return { name, client, all, sessionId, made, listeners, next };
+    const next = (spec: FetchSpec = {}, more: object = {}, by = client) =>
+      by.ask(api.fetch, 11, { ...requestOf(sessionId, epoch++, spec), ...more });
+    return { name, client, all, sessionId, made: created, listeners, next };
   }
   const partitionsOf = ({
     responses,
@@ -184,8 +188,8 @@ describe('partitions of a session that wait at their ends', () => {
     responses: readonly { partitions: readonly { partitionIndex: number }[] }[];
   }) => responses.flatMap(({ partitions }) => partitions.map(({ partitionIndex }) => partitionIndex));
 
-  test('are listened to once, however often the others have records', async () => {
-    const { name, made, listeners, next } = await openSession();
+  test('keep one listener while other partitions advance', async () => {
+    const { name, made: created, listeners, next } = await openSession();
     expect(listeners).toEqual(Array(PARTITIONS).fill(1));
     const producer = await kafka.connect();
     for (let round = 0; round < 5; round++) {
@@ -193,10 +197,10 @@ describe('partitions of a session that wait at their ends', () => {
       await put(producer, name, 3);
       expect(partitionsOf(await polled)).toEqual([3]);
     }
-    expect(made.toSpliced(3, 1)).toEqual(Array(PARTITIONS - 1).fill(1));
+    expect(created.toSpliced(3, 1)).toEqual(Array(PARTITIONS - 1).fill(1));
   });
 
-  test('are not listened to any more once they have advanced and nobody waits, nor when the session is over', async () => {
+  test('drop their listener after an unobserved advance or when the session closes', async () => {
     const { name, client, sessionId, listeners, next } = await openSession();
     await put(client, name, 5);
     await put(client, name, 5);
@@ -206,7 +210,7 @@ describe('partitions of a session that wait at their ends', () => {
     expect(listeners).toEqual(Array(PARTITIONS).fill(0));
   });
 
-  test('end the wait together, when they have min_bytes', async () => {
+  test('end the wait when they reach min_bytes in total', async () => {
     const { name, next } = await openSession();
     const polled = next({}, { maxWaitMs: FOREVER_MS, minBytes: 300 });
     const producer = await kafka.connect();
@@ -214,7 +218,7 @@ describe('partitions of a session that wait at their ends', () => {
     expect(partitionsOf(await polled)).toEqual([2, 9]);
   });
 
-  test('end it when their topic is deleted', async () => {
+  test('end the wait when their topic is deleted', async () => {
     const { name, next } = await openSession();
     const polled = next({}, { maxWaitMs: FOREVER_MS });
     await kafka.hub.topics.delete(name);
@@ -223,9 +227,9 @@ describe('partitions of a session that wait at their ends', () => {
     for (const { errorCode } of answered) expect(errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   });
 
-  test('end it when another request goes on with the session', async () => {
+  test('end the wait when another request uses the session', async () => {
     const { name, all, next } = await openSession();
-    // Has records and waits for more, so that it listens anew.
+    // This fetch has records but waits for more, so it registers a new listener.
     await put(await kafka.connect(), name, 0);
     const parked = whenCalled(all[0]!, 'onAdvance');
     const polled = next({}, { maxWaitMs: FOREVER_MS, minBytes: 1_000 });
@@ -234,18 +238,18 @@ describe('partitions of a session that wait at their ends', () => {
     expect((await polled).errorCode).toBe(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
   });
 
-  test('are told of when their log begins later', async () => {
+  test('are reported when the log start offset advances', async () => {
     const { name, all, next } = await openSession();
     await put(await kafka.connect(), name, 6);
     expect(partitionsOf(await next())).toEqual([6]);
     expect(partitionsOf(await next({ topic: name, offsets: { 6: 1 } }))).toEqual([]);
     await all[6]!.deleteRecords(1);
-    const [told] = (await next()).responses[0]!.partitions;
-    expect(told).toMatchObject({ partitionIndex: 6, errorCode: 0, logStartOffset: 1 });
+    const [returned] = (await next()).responses[0]!.partitions;
+    expect(returned).toMatchObject({ partitionIndex: 6, errorCode: 0, logStartOffset: 1 });
     expect(partitionsOf(await next())).toEqual([]);
   });
 
-  test('are looked at again by a reader with another isolation level', async () => {
+  test('are rechecked when the isolation level changes', async () => {
     const { name, client, next } = await openSession();
     await put(client, name, 1);
     expect(partitionsOf(await next())).toEqual([1]);
@@ -256,7 +260,7 @@ describe('partitions of a session that wait at their ends', () => {
   });
 });
 
-describe('all sessions together', () => {
+describe('the session cache', () => {
   const MINUTE_MS = 60_000;
   let nowMs = 0;
   const clock = { ...SYSTEM_CLOCK, monotonic: () => nowMs };
@@ -281,7 +285,7 @@ describe('all sessions together', () => {
     return FetchRequest.read(new WireReader(writer.take()), 11);
   }
 
-  test('have so many places; one unused for two minutes gives way', () => {
+  test('evicts a session unused for two minutes when full', () => {
     const { sessions, begin, open } = sessionsOf(2);
     const first = open(1);
     const second = open(1);
@@ -295,7 +299,7 @@ describe('all sessions together', () => {
     expect(sessions.counts).toMatchObject({ sessions: 2, evicted: 1 });
   });
 
-  test('a larger one takes the place of the smallest, unless that is new', () => {
+  test('evicts the smallest established session for a larger one', () => {
     const { begin, open } = sessionsOf(2);
     const small = open(1);
     const large = open(5);
@@ -308,7 +312,7 @@ describe('all sessions together', () => {
     expect(begin(large, 2, 0).kind).toBe('incremental');
   });
 
-  test('take so much memory and no more, and give all of it back', () => {
+  test('enforces its memory limit and frees closed sessions', () => {
     const { sessions, begin, open } = sessionsOf(100, 20 * 1024);
     expect(open(100)).toBe(0);
     const id = open(10);
@@ -320,7 +324,7 @@ describe('all sessions together', () => {
     expect(sessions.counts).toMatchObject({ sessions: 0, byteLength: 0 });
   });
 
-  test('are half of all for one address: it fills its own half, and drives out nobody else', () => {
+  test('limits one address to half of the slots, without evicting others', () => {
     const { sessions, begin, open } = sessionsOf(4, 1 << 20, 0.5);
     const other = open(1, '10.0.0.2');
     const own = [open(1), open(1)];
@@ -334,7 +338,7 @@ describe('all sessions together', () => {
     expect(sessions.counts).toMatchObject({ sessions: 4, evicted: 2 });
   });
 
-  test('of one address take half of the memory', () => {
+  test('limits one address to half of the memory', () => {
     const { sessions, begin, open } = sessionsOf(100, 40 * 1024, 0.5);
     const id = open(10);
     expect([id > 0, open(30)]).toEqual([true, 0]);

@@ -123,7 +123,7 @@ test('every partition is split, and only the first record of a response may exce
     topics: [{ topic: 't', partitions }],
   });
   const decoded = await Promise.all(responses[0]!.partitions.map(({ records }) => readBatches(records!)));
-  expect(decoded.map((each) => each.map(({ records }) => records.length))).toEqual([[1], [], [2]]);
+  expect(decoded.map((item) => item.map(({ records }) => records.length))).toEqual([[1], [], [2]]);
 });
 
 test('the parts of an oversized batch share one read from disk', async () => {

@@ -1,5 +1,4 @@
-// What a Fetch shows of transactions (KIP-98): up to where each isolation level reads, what was aborted, control batches
-// as Kafka's own brokers write them; and what ListOffsets and DescribeProducers say (KIP-664).
+// Transactions as consumers see them: isolation levels, aborted lists, markers (KIP-98) and producer state (KIP-664).
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Partition } from '../../../../protocols/port/index.ts';
@@ -56,14 +55,15 @@ class Log {
   }
 }
 
-/** `base offset: what`, of each batch. */
+/** Formats each batch as `baseOffset: content`. */
 function batchesOf(records: Buffer | null): string[] {
   const batches: string[] = [];
   for (let at = 0; records !== null && at < records.length; at += 12 + records.readInt32BE(at + 8)) {
     const attributes = records.readInt16BE(at + 21);
     const end = at + 12 + records.readInt32BE(at + 8);
-    const what = attributes & 0x20 ? records.toString('hex', at + 61, end) : attributes & 0x10 ? 'data' : '?';
-    batches.push(`${records.readBigInt64BE(at)}: ${what}`);
+    const label =
+      attributes & 0x20 ? records.toString('hex', at + 61, end) : attributes & 0x10 ? 'data' : '?';
+    batches.push(`${records.readBigInt64BE(at)}: ${label}`);
   }
   return batches;
 }
@@ -72,7 +72,7 @@ function batchesOf(records: Buffer | null): string[] {
 const COMMIT = '20000000080000000' + '10c00000000000500';
 const ABORT = '20000000080000000' + '00c00000000000500';
 
-test('what was aborted is told in order of first offsets, and batches come with their ends', async () => {
+test('returns markers, and aborted transactions ordered by first offset', async () => {
   const log = await Log.create();
   await log.send(1, 'void 1');
   await log.send(2, 'good');
@@ -92,11 +92,11 @@ test('what was aborted is told in order of first offsets, and batches come with 
   const uncommitted = await log.fetch(0, 0);
   expect(uncommitted.abortedTransactions).toBeNull();
   expect(uncommitted.records).toEqual(committed.records);
-  // Behind the last of their batches nothing is left that they could make void.
+  // Past their last batches, the aborted transactions are not listed.
   expect((await log.fetch(3)).abortedTransactions).toEqual([]);
 });
 
-test('an open transaction ends what is committed, and only there', async () => {
+test('an open transaction limits only read_committed consumers', async () => {
   const log = await Log.create();
   await log.send(1, 'good');
   await log.end(1, 'commit');
@@ -118,7 +118,7 @@ test('an open transaction ends what is committed, and only there', async () => {
   ]);
 });
 
-test('a fetch of ends alone moves its reader on', async () => {
+test('a response with only markers advances the consumer', async () => {
   const log = await Log.create();
   await log.send(1, 'void');
   await log.end(1, 'abort');

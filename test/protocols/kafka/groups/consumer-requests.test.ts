@@ -1,5 +1,4 @@
-// Groups of the consumer protocol (KIP-848) over a socket and a real store: heartbeats, descriptions, restarts,
-// expressions, failing disks, and groups that change their protocol.
+// Consumer groups (KIP-848) over a socket: heartbeats, regexes, restarts, disk failures and migration.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -37,7 +36,7 @@ const JOIN = {
   topicPartitions: [] as { topicId: string; partitions: number[] }[],
 };
 
-interface Beat {
+interface HeartbeatFields {
   readonly memberEpoch?: number;
   readonly instanceId?: string | null;
   readonly rebalanceTimeoutMs?: number;
@@ -47,17 +46,17 @@ interface Beat {
   readonly topicPartitions?: { topicId: string; partitions: number[] }[] | null;
 }
 
-function beat(client: KafkaSocket, groupId: string, memberId: string, request: Beat) {
+function sendHeartbeat(client: KafkaSocket, groupId: string, memberId: string, request: HeartbeatFields) {
   return client.ask(api.consumerGroupHeartbeat, 1, { groupId, memberId, memberEpoch: 0, ...request });
 }
 
-const joined = (client: KafkaSocket, groupId: string, memberId: string, more: Beat = {}) =>
-  beat(client, groupId, memberId, { ...JOIN, ...more });
+const joined = (client: KafkaSocket, groupId: string, memberId: string, more: HeartbeatFields = {}) =>
+  sendHeartbeat(client, groupId, memberId, { ...JOIN, ...more });
 
-const owning = (...partitions: number[]): Beat => ({ topicPartitions: [{ topicId, partitions }] });
+const owning = (...partitions: number[]): HeartbeatFields => ({ topicPartitions: [{ topicId, partitions }] });
 
-const partitionsOf = (answer: Awaited<ReturnType<typeof beat>>): number[] | undefined =>
-  answer.assignment?.topicPartitions.flatMap(({ partitions }) => [...partitions]);
+const partitionsOf = (response: Awaited<ReturnType<typeof sendHeartbeat>>): number[] | undefined =>
+  response.assignment?.topicPartitions.flatMap(({ partitions }) => [...partitions]);
 
 async function described(client: KafkaSocket, groupId: string) {
   return (
@@ -70,12 +69,12 @@ async function described(client: KafkaSocket, groupId: string) {
 
 test('group.version 1 and transaction.version 2 are features, at a level that old clients can read', async () => {
   const client = await kafka.connect();
-  const said = { clientSoftwareName: 'test', clientSoftwareVersion: '1' };
+  const reported = { clientSoftwareName: 'test', clientSoftwareVersion: '1' };
   for (const [version, minVersion] of [
     [3, 1],
     [4, 0],
   ] as const) {
-    expect(await client.ask(api.apiVersions, version, said)).toMatchObject({
+    expect(await client.ask(api.apiVersions, version, reported)).toMatchObject({
       supportedFeatures: [
         { name: 'group.version', minVersion, maxVersion: 1 },
         { name: 'transaction.version', minVersion, maxVersion: 2 },
@@ -98,10 +97,10 @@ describe('heartbeats', () => {
     expect(partitionsOf(first)).toEqual([0, 1, 2, 3]);
     expect(partitionsOf(await joined(client, groupId, 'b'))).toEqual([]);
     expect(await described(client, groupId)).toMatchObject({ groupState: 'Reconciling', groupEpoch: 3 });
-    await beat(client, groupId, 'a', { memberEpoch: 2 });
-    const given = await beat(client, groupId, 'a', { memberEpoch: 2, ...owning(0, 1) });
+    await sendHeartbeat(client, groupId, 'a', { memberEpoch: 2 });
+    const given = await sendHeartbeat(client, groupId, 'a', { memberEpoch: 2, ...owning(0, 1) });
     expect(given).toMatchObject({ memberEpoch: 3, assignment: null });
-    expect(partitionsOf(await beat(client, groupId, 'b', { memberEpoch: 3 }))).toEqual([2, 3]);
+    expect(partitionsOf(await sendHeartbeat(client, groupId, 'b', { memberEpoch: 3 }))).toEqual([2, 3]);
     const assignment = (...partitions: number[]) => ({
       topicPartitions: [{ topicId, topicName: 't', partitions }],
     });
@@ -131,14 +130,14 @@ describe('heartbeats', () => {
       generation: 3,
       protocol: 'uniform',
     });
-    expect(await beat(client, groupId, 'a', { memberEpoch: -1 })).toMatchObject({
+    expect(await sendHeartbeat(client, groupId, 'a', { memberEpoch: -1 })).toMatchObject({
       errorCode: 0,
       memberEpoch: -1,
     });
-    expect(await beat(client, groupId, 'b', { memberEpoch: 3 })).toMatchObject({ memberEpoch: 4 });
+    expect(await sendHeartbeat(client, groupId, 'b', { memberEpoch: 3 })).toMatchObject({ memberEpoch: 4 });
   });
 
-  test('version 0 gives out member ids', async () => {
+  test('version 0 generates member ids', async () => {
     const client = await kafka.connect();
     const { subscribedTopicNames, ...rest } = JOIN;
     const request = { groupId: newGroup(), memberId: '', subscribedTopicNames, ...rest };
@@ -147,7 +146,7 @@ describe('heartbeats', () => {
     expect(memberId).toMatch(/^[0-9a-f-]{36}$/);
   });
 
-  test.each<[string, number, string, string, Beat]>([
+  test.each<[string, number, string, string, HeartbeatFields]>([
     ['no group id', 42, '', 'm', JOIN],
     ['no member id', 42, 'g', '', JOIN],
     ['no rebalance timeout when joining', 42, 'g', 'm', { ...JOIN, rebalanceTimeoutMs: -1 }],
@@ -162,25 +161,13 @@ describe('heartbeats', () => {
     ['an epoch below −2', 42, 'g', 'm', { memberEpoch: -3 }],
     ['−2 without an instance id', 42, 'g', 'm', { memberEpoch: -2 }],
     ['an empty instance id', 42, 'g', 'm', { ...JOIN, instanceId: '' }],
-    [
-      'an assignor that there is not',
-      ERROR_CODES.UNSUPPORTED_ASSIGNOR,
-      'g',
-      'm',
-      { ...JOIN, serverAssignor: 'mine' },
-    ],
-    ['a group that there is not', ERROR_CODES.GROUP_ID_NOT_FOUND, 'nobody', 'm', { memberEpoch: 2 }],
-    ['leaving a group that there is not', ERROR_CODES.GROUP_ID_NOT_FOUND, 'nobody', 'm', { memberEpoch: -1 }],
-    ['an expression that is none', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: '(' }],
-    ['an expression with a look behind', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: '(?<=a)b' }],
-    [
-      'an expression that costs too much',
-      128,
-      'g',
-      'm',
-      { ...JOIN, subscribedTopicRegex: '(.*){1000}'.repeat(90) },
-    ],
-    ['an expression that is too long', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: 'a'.repeat(1_025) }],
+    ['an unknown assignor', ERROR_CODES.UNSUPPORTED_ASSIGNOR, 'g', 'm', { ...JOIN, serverAssignor: 'mine' }],
+    ['an unknown group', ERROR_CODES.GROUP_ID_NOT_FOUND, 'nobody', 'm', { memberEpoch: 2 }],
+    ['leaving an unknown group', ERROR_CODES.GROUP_ID_NOT_FOUND, 'nobody', 'm', { memberEpoch: -1 }],
+    ['an invalid regex', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: '(' }],
+    ['a regex with lookbehind', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: '(?<=a)b' }],
+    ['an overly complex regex', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: '(.*){1000}'.repeat(90) }],
+    ['an overly long regex', 128, 'g', 'm', { ...JOIN, subscribedTopicRegex: 'a'.repeat(1_025) }],
     [
       'too large a subscription',
       10,
@@ -188,20 +175,20 @@ describe('heartbeats', () => {
       'm',
       { ...JOIN, subscribedTopicNames: ['x'.repeat(30_000), 'y'.repeat(30_000), 'z'.repeat(30_000)] },
     ],
-  ])('%s is refused with %i', async (_title, code, groupId, memberId, request) => {
+  ])('%s is rejected with %i', async (_title, code, groupId, memberId, request) => {
     const client = await kafka.connect();
-    const answer = await beat(client, groupId, memberId, request);
-    expect(answer).toMatchObject({ errorCode: code, memberId: null });
-    expect(answer.errorMessage).toBeTruthy();
+    const response = await sendHeartbeat(client, groupId, memberId, request);
+    expect(response).toMatchObject({ errorCode: code, memberId: null });
+    expect(response.errorMessage).toBeTruthy();
     expect(kafka.frontEnd.groups?.get(groupId)).toBeUndefined();
   });
 
-  test('what is unknown, or a classic group, is not described', async () => {
+  test('unknown and classic groups are not described', async () => {
     const client = await kafka.connect();
     const { groupId } = await stableMember(client, newGroup());
     for (const unknown of ['nobody', groupId]) {
-      const answer = await described(client, unknown);
-      expect(answer).toMatchObject({ errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND, members: [] });
+      const response = await described(client, unknown);
+      expect(response).toMatchObject({ errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND, members: [] });
     }
     const consumer = newGroup();
     await joined(client, consumer, 'm');
@@ -209,7 +196,7 @@ describe('heartbeats', () => {
     expect(groups[0]).toMatchObject({ errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND, groupState: 'Dead' });
   });
 
-  test('offsets go by the epoch', async () => {
+  test('offset requests validate the member epoch', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
     await joined(client, groupId, 'm');
@@ -242,7 +229,7 @@ describe('heartbeats', () => {
     const deleteIt = async () =>
       (await client.ask(api.deleteGroups, 2, { groupsNames: [groupId] })).results[0]!;
     expect((await deleteIt()).errorCode).toBe(ERROR_CODES.NON_EMPTY_GROUP);
-    await beat(client, groupId, 'm', { memberEpoch: -1 });
+    await sendHeartbeat(client, groupId, 'm', { memberEpoch: -1 });
     const filter = { statesFilter: ['empty'], typesFilter: ['consumer'] };
     const { groups } = await client.ask(api.listGroups, 5, filter);
     const listed = { groupId, protocolType: 'consumer', groupState: 'Empty', groupType: 'consumer' };
@@ -252,8 +239,8 @@ describe('heartbeats', () => {
   });
 });
 
-describe('expressions', () => {
-  test('mean the topics that there are, and those that come', async () => {
+describe('regex subscriptions', () => {
+  test('match existing and new topics', async () => {
     const { connect, createTopic, hub } = await openTestKafka();
     await createTopic('log-a');
     await createTopic('other');
@@ -266,7 +253,7 @@ describe('expressions', () => {
     expect(await described(client, 'g')).toMatchObject({ members: [{ subscribedTopicRegex: 'log-[a-z]+' }] });
     await createTopic('log-b');
     const namesNow = async () => {
-      await beat(client, 'g', 'm', {
+      await sendHeartbeat(client, 'g', 'm', {
         memberEpoch: (await described(client, 'g')).members[0]!.memberEpoch,
         topicPartitions: [],
       });
@@ -279,7 +266,7 @@ describe('expressions', () => {
     await expect.poll(namesNow).toEqual(['log-b']);
   });
 
-  test('never mean internal topics', async () => {
+  test('never match internal topics', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
     await joined(client, groupId, 'm', { subscribedTopicNames: null, subscribedTopicRegex: '.*' });
@@ -288,14 +275,14 @@ describe('expressions', () => {
   });
 });
 
-describe('what is on disk', () => {
+describe('persistence', () => {
   function newDirectory(): string {
     const directory = mkdtempSync(path.join(tmpdir(), 'polylog-kafka-'));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     return directory;
   }
 
-  test('members go on with their epoch and partitions after a restart', async () => {
+  test('members keep their epoch and partitions after a restart', async () => {
     const directory = newDirectory();
     const before = await openTestKafka({ directory });
     await before.createTopic('t', {}, 4);
@@ -304,13 +291,16 @@ describe('what is on disk', () => {
     await joined(client, 'g', 'a', { instanceId: 'one' });
     await joined(client, 'g', 'b', { subscribedTopicRegex: 'log-.*' });
     await commit(client, 'g', 5, { memberId: 'b', generation: 3, version: 9 });
-    const told = await described(client, 'g');
-    expect(told.members).toHaveLength(2);
+    const returned = await described(client, 'g');
+    expect(returned.members).toHaveLength(2);
     await before.close();
     const after = await openTestKafka({ directory });
     const again = await after.connect();
-    expect(await described(again, 'g')).toEqual(told);
-    expect(await beat(again, 'g', 'b', { memberEpoch: 3 })).toMatchObject({ errorCode: 0, memberEpoch: 3 });
+    expect(await described(again, 'g')).toEqual(returned);
+    expect(await sendHeartbeat(again, 'g', 'b', { memberEpoch: 3 })).toMatchObject({
+      errorCode: 0,
+      memberEpoch: 3,
+    });
     expect(after.frontEnd.groups?.offsets('g')).toMatchObject([{ committed: 5 }]);
   });
 
@@ -320,18 +310,18 @@ describe('what is on disk', () => {
     await createTopic('t', {}, 2);
     const client = await connect();
     await joined(client, 'g', 'a');
-    const told = await described(client, 'g');
+    const returned = await described(client, 'g');
     faulty.failFlushes = true;
     const code = ERROR_CODES.COORDINATOR_NOT_AVAILABLE;
     expect(await joined(client, 'g', 'b')).toMatchObject({ errorCode: code });
     expect(await joined(client, 'h', 'b')).toMatchObject({ errorCode: code });
-    expect(await described(client, 'g')).toEqual(told);
+    expect(await described(client, 'g')).toEqual(returned);
     expect(frontEnd.groups?.get('h')).toBeUndefined();
-    expect(await beat(client, 'g', 'a', { memberEpoch: 2 })).toMatchObject({ errorCode: 0 });
+    expect(await sendHeartbeat(client, 'g', 'a', { memberEpoch: 2 })).toMatchObject({ errorCode: 0 });
     faulty.failFlushes = false;
   });
 
-  test('an empty group goes with its last offsets', async () => {
+  test('an empty group is removed with its last offsets', async () => {
     const clock = new SkippingClock();
     const hourMs = 3_600_000;
     const { connect, createTopic, frontEnd } = await openTestKafka({
@@ -343,14 +333,14 @@ describe('what is on disk', () => {
     const client = await connect();
     await joined(client, 'g', 'm');
     await commit(client, 'g', 5, { memberId: 'm', generation: 2, version: 9 });
-    await beat(client, 'g', 'm', { memberEpoch: -1 });
+    await sendHeartbeat(client, 'g', 'm', { memberEpoch: -1 });
     expect(frontEnd.groups?.get('g')).toMatchObject({ state: 'empty' });
     clock.skip(hourMs + 1);
     await expect.poll(() => frontEnd.groups?.get('g')).toBeUndefined();
   });
 });
 
-describe('a group that changes its protocol', () => {
+describe('protocol migration', () => {
   const protocols = [{ name: 'range', metadata: subscriptionTo('t') }];
 
   async function classicMember(client: KafkaSocket, groupId: string) {
@@ -362,7 +352,7 @@ describe('a group that changes its protocol', () => {
     return stableMember(client, groupId, { protocols }, assignment);
   }
 
-  test('is upgraded by the first member of the new one, and goes back with the last', async () => {
+  test('upgrades on the first consumer-protocol join and downgrades on the last leave', async () => {
     const [client, other] = [await kafka.connect(), await kafka.connect()];
     const { groupId, memberId, generationId } = await classicMember(client, newGroup());
     await commit(client, groupId, 7, { memberId, generation: generationId });
@@ -374,10 +364,10 @@ describe('a group that changes its protocol', () => {
         { memberId: 'new', memberType: 1 },
       ],
     });
-    const claim = { groupId, memberId, generationId };
-    const beatClassic = async () => (await client.ask(api.heartbeat, 4, claim)).errorCode;
-    expect(await beatClassic()).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
-    // An eager consumer gives everything up when it joins again.
+    const identity = { groupId, memberId, generationId };
+    const sendClassicHeartbeat = async () => (await client.ask(api.heartbeat, 4, identity)).errorCode;
+    expect(await sendClassicHeartbeat()).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
+    // An eager consumer revokes all partitions before it rejoins.
     const rejoined = await client.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     expect(rejoined).toMatchObject({ errorCode: 0, memberId, leader: '', members: [] });
     const synced = await client.ask(api.syncGroup, 3, {
@@ -388,13 +378,13 @@ describe('a group that changes its protocol', () => {
     });
     expect(decodeAssignment(synced.assignment)).toEqual([{ topic: 't', partitions: [0, 1] }]);
     const epoch = rejoined.generationId;
-    expect(partitionsOf(await beat(other, groupId, 'new', { memberEpoch: epoch }))).toEqual([2, 3]);
+    expect(partitionsOf(await sendHeartbeat(other, groupId, 'new', { memberEpoch: epoch }))).toEqual([2, 3]);
     expect(await commit(client, groupId, 8, { memberId, generation: epoch })).toBe(0);
     expect(await commit(client, groupId, 8, { memberId, generation: generationId })).toBe(
       ERROR_CODES.ILLEGAL_GENERATION,
     );
 
-    await beat(other, groupId, 'new', { memberEpoch: -1 });
+    await sendHeartbeat(other, groupId, 'new', { memberEpoch: -1 });
     expect(kafka.frontEnd.groups?.get(groupId)).toMatchObject({ state: 'preparing-rebalance' });
     const last = await client.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     expect(last).toMatchObject({ errorCode: 0, leader: memberId });
@@ -402,7 +392,7 @@ describe('a group that changes its protocol', () => {
     expect(kafka.frontEnd.groups?.offsets(groupId)).toMatchObject([{ committed: 8 }]);
   });
 
-  test('what happened is there after a restart', async () => {
+  test('survives a restart', async () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'polylog-kafka-'));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const before = await openTestKafka({ directory });
@@ -412,7 +402,7 @@ describe('a group that changes its protocol', () => {
     await joined(client, 'up', 'new');
     await classicMember(client, 'back');
     await joined(client, 'back', 'new');
-    await beat(client, 'back', 'new', { memberEpoch: -1 });
+    await sendHeartbeat(client, 'back', 'new', { memberEpoch: -1 });
     await before.close();
     const after = await openTestKafka({ directory });
     expect(await described(await after.connect(), 'up')).toMatchObject({
@@ -421,7 +411,7 @@ describe('a group that changes its protocol', () => {
     expect(after.frontEnd.groups?.get('back')).toMatchObject({ state: 'stable', protocol: 'range' });
   });
 
-  test('a member that waits in a round is told to join again', async () => {
+  test('makes a member with a pending join rejoin', async () => {
     const [client, waiting] = [await kafka.connect(), await kafka.connect()];
     const { groupId } = await classicMember(client, newGroup());
     const { memberId } = await waiting.ask(api.joinGroup, 5, joinOf(groupId, '', { protocols }));
@@ -433,18 +423,18 @@ describe('a group that changes its protocol', () => {
     expect(again).toMatchObject({ errorCode: 0, memberId });
   });
 
-  test('that is empty belongs to whoever comes', async () => {
+  test('lets either protocol reuse an empty group', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
     const { memberId } = await classicMember(client, groupId);
     await client.ask(api.leaveGroup, 3, { groupId, members: [{ memberId }] });
     expect(await joined(client, groupId, 'new')).toMatchObject({ errorCode: 0 });
-    await beat(client, groupId, 'new', { memberEpoch: -1 });
+    await sendHeartbeat(client, groupId, 'new', { memberEpoch: -1 });
     await classicMember(client, groupId);
     expect(kafka.frontEnd.groups?.get(groupId)).toMatchObject({ state: 'stable', protocol: 'range' });
   });
 
-  test('whose members are no consumers is refused to the new protocol', async () => {
+  test('is rejected for a non-consumer protocol type', async () => {
     const client = await kafka.connect();
     const { groupId } = await stableMember(client, newGroup(), { protocolType: 'connect' });
     expect(await joined(client, groupId, 'new')).toMatchObject({ errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND });
@@ -455,7 +445,7 @@ describe('a group that changes its protocol', () => {
   });
 });
 
-test('one client cannot make all the groups that there can be', async () => {
+test('one address cannot exhaust the group limit', async () => {
   const { connect, createTopic } = await openTestKafka({ groupsMax: 10, groupsPerClientMax: 1 });
   await createTopic('t');
   const client = await connect();

@@ -1,5 +1,4 @@
-// Groups as administrators see them: listed, described, deleted, their offsets deleted (FAULTS: an unknown group is
-// Dead, groups with offsets only are listed, what has members stays).
+// Listing, describing and deleting groups and offsets.
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
@@ -39,8 +38,8 @@ async function listed(version: number, filter: { statesFilter?: string[]; typesF
 const deleteGroups = async (...groupsNames: string[]) =>
   (await client.ask(api.deleteGroups, 2, { groupsNames })).results.map(({ errorCode }) => errorCode);
 
-async function deleteOffsets(groupId: string, places: Readonly<Record<string, number[]>>) {
-  const topics = Object.entries(places).map(([name, partitions]) => ({
+async function deleteOffsets(groupId: string, targets: Readonly<Record<string, number[]>>) {
+  const topics = Object.entries(targets).map(([name, partitions]) => ({
     name,
     partitions: partitions.map((partitionIndex) => ({ partitionIndex })),
   }));
@@ -51,7 +50,7 @@ async function deleteOffsets(groupId: string, places: Readonly<Record<string, nu
 }
 
 describe('DescribeGroups', () => {
-  test('a stable group, with what its members want and have', async () => {
+  test('returns subscriptions and assignments of a stable group', async () => {
     await connected();
     const metadata = subscriptionTo('t');
     const assignment = encodeAssignment(0, [{ topic: 't', partitions: [0, 1] }]);
@@ -78,7 +77,7 @@ describe('DescribeGroups', () => {
     }
   });
 
-  test('a group that is being joined shows members without metadata', async () => {
+  test('omits member metadata during a rebalance', async () => {
     await connected();
     const { groupId, memberId } = await stableMember(client, newGroup());
     const other = await kafka.connect();
@@ -104,12 +103,12 @@ describe('DescribeGroups', () => {
     expect(errorMessage).toBe('Group nobody not found.');
   });
 
-  test('what the client may do with it is told when asked for (KIP-430)', async () => {
+  test('returns authorized operations on request (KIP-430)', async () => {
     await connected();
     const groupId = newGroup();
     await commit(client, groupId, 1);
-    const asked = { groups: [groupId], includeAuthorizedOperations: true };
-    const { groups } = await client.ask(api.describeGroups, 3, asked);
+    const requested = { groups: [groupId], includeAuthorizedOperations: true };
+    const { groups } = await client.ask(api.describeGroups, 3, requested);
     expect(groups[0]).toMatchObject({ groupState: 'Empty', authorizedOperations: 0b1101_0100_1000 });
     expect((await describeGroup(groupId, 3)).authorizedOperations).toBe(-0x8000_0000);
   });
@@ -129,7 +128,7 @@ describe('ListGroups', () => {
     expect(of(await listed(5), withOffsets)).toMatchObject(whole);
   });
 
-  test('filters by state and type, whatever their case', async () => {
+  test('filters by state and type, ignoring case', async () => {
     await connected();
     const [stable, empty] = [newGroup(), newGroup()];
     await stableMember(client, stable);
@@ -147,7 +146,7 @@ describe('ListGroups', () => {
 });
 
 describe('DeleteGroups', () => {
-  test('a group without members goes, offsets included; others are told why not', async () => {
+  test('deletes an empty group and its offsets, and rejects others', async () => {
     await connected();
     const { groupId: busy } = await stableMember(client, newGroup());
     const idle = newGroup();
@@ -164,7 +163,7 @@ describe('DeleteGroups', () => {
     ]);
   });
 
-  test('a group whose last member left is deleted for good', async () => {
+  test('permanently deletes a group after its last member leaves', async () => {
     const { connect, createTopic, frontEnd } = await openTestKafka();
     await createTopic('t');
     client = await connect();
@@ -178,7 +177,7 @@ describe('DeleteGroups', () => {
 });
 
 describe('OffsetDelete', () => {
-  test('offsets go one by one; unknown places and groups have their codes', async () => {
+  test('deletes individual offsets and reports unknown partitions and groups', async () => {
     await connected();
     const groupId = newGroup();
     for (const partition of [0, 1]) await commit(client, groupId, 5, { partition });
@@ -191,13 +190,13 @@ describe('OffsetDelete', () => {
     expect(kafka.frontEnd.groups?.get(groupId)).toBeUndefined();
   });
 
-  test('what members are subscribed to stays', async () => {
+  test('keeps offsets of subscribed topics', async () => {
     await connected();
     const protocols = [{ name: 'range', metadata: subscriptionTo('t') }];
     const { groupId, memberId, generationId } = await stableMember(client, newGroup(), { protocols });
-    const claim = { memberId, generation: generationId };
-    await commit(client, groupId, 1, claim);
-    await commit(client, groupId, 1, { ...claim, topic: 'u' });
+    const identity = { memberId, generation: generationId };
+    await commit(client, groupId, 1, identity);
+    await commit(client, groupId, 1, { ...identity, topic: 'u' });
     expect(await deleteOffsets(groupId, { t: [0], u: [0] })).toEqual([
       ERROR_CODES.GROUP_SUBSCRIBED_TO_TOPIC,
       0,
@@ -205,7 +204,7 @@ describe('OffsetDelete', () => {
     expect(kafka.frontEnd.groups?.offsets(groupId)).toMatchObject([{ topic: 't' }]);
   });
 
-  test('members of another protocol, or who cannot be read, are taken to use everything', async () => {
+  test('keeps all offsets if a subscription cannot be decoded', async () => {
     await connected();
     const unreadable = await stableMember(client, newGroup());
     expect(await deleteOffsets(unreadable.groupId, { t: [0] })).toEqual([
@@ -216,7 +215,7 @@ describe('OffsetDelete', () => {
   });
 });
 
-test('OffsetCommit 9 says 69 to a generation of a group that does not exist, 8 says 22', async () => {
+test('a commit to an unknown group gets GROUP_ID_NOT_FOUND in v9, ILLEGAL_GENERATION in v8', async () => {
   await connected();
   const stranger = { memberId: 'm', generation: 5 };
   expect(await commit(client, newGroup(), 1, { ...stranger, version: 9 })).toBe(
@@ -228,7 +227,7 @@ test('OffsetCommit 9 says 69 to a generation of a group that does not exist, 8 s
   expect(await commit(client, newGroup(), 1, { version: 9 })).toBe(ERROR_CODES.NONE);
 });
 
-test('FindCoordinator 6 finds groups and transactions, and refuses share groups', async () => {
+test('FindCoordinator 6 finds groups and transactions, and rejects share groups', async () => {
   await connected();
   const codeOf = async (keyType: number) =>
     (await client.ask(api.findCoordinator, 6, { keyType, coordinatorKeys: ['k'] })).coordinators[0]!

@@ -1,4 +1,4 @@
-// What a classic consumer asks of its group, in a line each: join, settle, commit, fetch.
+// Request helpers for a classic group member.
 
 import { expect } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
@@ -72,11 +72,11 @@ export async function commit(
 
 export async function committed(client: KafkaSocket, groupId: string, partition = 0) {
   const topics = [{ name: 't', partitionIndexes: [partition] }];
-  const answer = await client.ask(api.offsetFetch, 5, { groupId, topics });
-  return answer.topics[0]!.partitions[0]!;
+  const response = await client.ask(api.offsetFetch, 5, { groupId, topics });
+  return response.topics[0]!.partitions[0]!;
 }
 
-/** The metadata of a consumer that is subscribed to topics: version 0 of the consumer protocol. */
+/** Encodes a version 0 consumer subscription. */
 export function subscriptionTo(...topics: string[]): Buffer {
   const parts = [Buffer.from([0, 0, 0, 0, 0, topics.length])];
   for (const topic of topics) parts.push(Buffer.from([0, topic.length]), Buffer.from(topic));

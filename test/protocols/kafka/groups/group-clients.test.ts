@@ -1,5 +1,4 @@
-// Finished clients and their groups over real sockets: @platformatic/kafka with the consumer protocol (KIP-848), the
-// admin clients of both, and both protocols in one group.
+// Groups with real clients: the consumer protocol (KIP-848), mixed groups and admin clients.
 
 import { once } from 'node:events';
 import { Admin, Consumer, type Message } from '@platformatic/kafka';
@@ -39,7 +38,7 @@ interface Reader {
   stop(): Promise<void>;
 }
 
-/** A member of the consumer protocol, and what it reads. */
+/** Starts a consumer-protocol member and collects its records. */
 async function read(groupId: string, topic: string, groupInstanceId?: string): Promise<Reader> {
   const consumer = new Consumer({
     clientId: 'new',
@@ -119,7 +118,7 @@ describe('@platformatic/kafka with the consumer protocol', () => {
       .toEqual(ofAll('left'));
   });
 
-  test('a group of kafkajs is upgraded by it, and goes back when it leaves', async () => {
+  test('upgrades a kafkajs group, which is downgraded when it leaves', async () => {
     await kafka.createTopic('mixed', {}, 4);
     const classic = kafkajsOn(kafka.port).consumer({
       groupId: 'mixing',
@@ -154,7 +153,7 @@ describe('admin clients', () => {
     const admin = kafkajsOn(kafka.port).admin({ retry: soon });
     onTestFinished(() => admin.disconnect());
     await admin.connect();
-    // Its own reset joins the group and waits for fetches of five seconds; what it commits is the same.
+    // Commit directly: the kafkajs reset joins the group and waits five seconds for a fetch.
     expect(await commit(await kafka.connect(), 'resetting', 1, { topic: 'reset' })).toBe(0);
     const [offsets] = await admin.fetchOffsets({ groupId: 'resetting', topics: ['reset'] });
     expect(offsets?.partitions).toContainEqual({ partition: 0, offset: '1', metadata: null });

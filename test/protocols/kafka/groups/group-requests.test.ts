@@ -21,12 +21,12 @@ afterAll(() => kafka.close());
 const newGroup = (): string => `group-${groupNumber++}`;
 
 describe('membership', () => {
-  test('a member joins, is assigned, beats and leaves', async () => {
+  test('a member joins, syncs, heartbeats and leaves', async () => {
     const client = await kafka.connect();
     const { groupId, memberId, generationId } = await stableMember(client, newGroup());
     expect(memberId).toMatch(/^test-[0-9a-f-]{36}$/);
-    const beat = { groupId, memberId, generationId };
-    expect((await client.ask(api.heartbeat, 3, beat)).errorCode).toBe(0);
+    const sendHeartbeat = { groupId, memberId, generationId };
+    expect((await client.ask(api.heartbeat, 3, sendHeartbeat)).errorCode).toBe(0);
     expect(kafka.frontEnd.groups?.get(groupId)).toMatchObject({
       state: 'stable',
       generation: 1,
@@ -37,7 +37,7 @@ describe('membership', () => {
       members: [{ memberId }, { memberId: 'stranger' }],
     });
     expect(left).toMatchObject({ errorCode: 0, members: [{ errorCode: 0 }, { errorCode: 25 }] });
-    expect((await client.ask(api.heartbeat, 3, beat)).errorCode).toBe(ERROR_CODES.UNKNOWN_MEMBER_ID);
+    expect((await client.ask(api.heartbeat, 3, sendHeartbeat)).errorCode).toBe(ERROR_CODES.UNKNOWN_MEMBER_ID);
   });
 
   test('MEMBER_ID_REQUIRED begins with version 4', async () => {
@@ -52,14 +52,14 @@ describe('membership', () => {
   test('protocol type and name are echoed where the version has them', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
-    const asked = await client.ask(api.joinGroup, 9, joinOf(groupId));
-    expect(asked).toMatchObject({ protocolName: null, protocolType: null, leader: '' });
-    const joined = await client.ask(api.joinGroup, 9, joinOf(groupId, asked.memberId));
+    const requested = await client.ask(api.joinGroup, 9, joinOf(groupId));
+    expect(requested).toMatchObject({ protocolName: null, protocolType: null, leader: '' });
+    const joined = await client.ask(api.joinGroup, 9, joinOf(groupId, requested.memberId));
     expect(joined).toMatchObject({
       errorCode: 0,
       protocolName: 'range',
       protocolType: 'consumer',
-      leader: asked.memberId,
+      leader: requested.memberId,
     });
     const protocol = { protocolType: 'consumer', protocolName: 'range' };
     const { memberId, generationId } = joined;
@@ -74,7 +74,7 @@ describe('membership', () => {
     expect((await client.ask(api.joinGroup, 5, joinOf(''))).protocolName).toBe('');
   });
 
-  test('faults of the request', async () => {
+  test('rejects invalid requests', async () => {
     const client = await kafka.connect();
     const codeOf = async (request: ReturnType<typeof joinOf>) =>
       (await client.ask(api.joinGroup, 5, request)).errorCode;
@@ -94,21 +94,21 @@ describe('membership', () => {
     expect((await client.ask(api.leaveGroup, 0, leaver)).errorCode).toBe(25);
   });
 
-  test('refused joins leave no groups behind', async () => {
+  test('rejected joins leave no groups behind', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
     await client.ask(api.joinGroup, 5, joinOf(groupId, '', { protocols: [] }));
     expect(kafka.frontEnd.groups?.get(groupId)).toBeUndefined();
   });
 
-  test('as many groups as there may be', async () => {
+  test('enforces the group limit', async () => {
     const { connect } = await openTestKafka({ groupsMax: 1 });
     const client = await connect();
     await client.ask(api.joinGroup, 5, joinOf('one'));
     expect((await client.ask(api.joinGroup, 5, joinOf('two'))).errorCode).toBe(ERROR_CODES.POLICY_VIOLATION);
   });
 
-  test('a member that waits is told to look elsewhere when the hub stops', async () => {
+  test('a pending join gets NOT_COORDINATOR on shutdown', async () => {
     const { connect, frontEnd, log } = await openTestKafka({ groupInitialRebalanceDelayMs: 60_000 });
     const client = await connect();
     const joined = client.ask(api.joinGroup, 3, joinOf('g'));
@@ -155,7 +155,7 @@ describe('offsets', () => {
     expect(await commit(client, newGroup(), 1, { generation: 5 })).toBe(ERROR_CODES.ILLEGAL_GENERATION);
   });
 
-  test('have faults of their own', async () => {
+  test('fail independently per partition', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
     expect(await commit(client, groupId, 1, { topic: 'nope' })).toBe(3);
@@ -166,7 +166,7 @@ describe('offsets', () => {
     expect(await commit(client, groupId, 1, { metadata: 'x'.repeat(4096) })).toBe(0);
   });
 
-  test('do not pass to a topic made again under the name', async () => {
+  test('do not carry over to a recreated topic', async () => {
     const client = await kafka.connect();
     await kafka.createTopic('again');
     const groupId = newGroup();
@@ -177,7 +177,7 @@ describe('offsets', () => {
     expect(all.topics).toEqual([]);
   });
 
-  test('a write that fails is a commit that failed', async () => {
+  test('are not committed if the write fails', async () => {
     const faulty = new FaultyFileSystem();
     const { connect, createTopic } = await openTestKafka({ fileSystem: faulty.fileSystem });
     await createTopic('t');
@@ -197,13 +197,13 @@ describe('after a restart', () => {
     return directory;
   }
 
-  test('members go on with their generation and assignment, offsets are there', async () => {
+  test('the generation, assignment and offsets are restored', async () => {
     const directory = newDirectory();
     const before = await openTestKafka({ directory });
     await before.createTopic('t');
     const member = await stableMember(await before.connect(), 'g', { groupInstanceId: 'one' });
-    const claim = { memberId: member.memberId, generation: member.generationId };
-    expect(await commit(await before.connect(), 'g', 9, claim)).toBe(0);
+    const identity = { memberId: member.memberId, generation: member.generationId };
+    expect(await commit(await before.connect(), 'g', 9, identity)).toBe(0);
     await before.close();
 
     const after = await openTestKafka({ directory });
@@ -212,7 +212,7 @@ describe('after a restart', () => {
     const synced = await client.ask(api.syncGroup, 3, { ...member, assignments: [] });
     expect(synced).toMatchObject({ errorCode: 0, assignment: Buffer.from('mine') });
     expect(await committed(client, 'g')).toMatchObject({ committedOffset: 9 });
-    expect(await commit(client, 'g', 10, claim)).toBe(0);
+    expect(await commit(client, 'g', 10, identity)).toBe(0);
   });
 
   test('a member that does not come back is dropped when its session ends', async () => {
@@ -227,7 +227,7 @@ describe('after a restart', () => {
   });
 });
 
-describe('what is not needed any more', () => {
+describe('cleanup', () => {
   const DAY_MS = 86_400_000;
 
   test('offsets expire once their group has been empty for long enough, and the group with them', async () => {
@@ -244,7 +244,7 @@ describe('what is not needed any more', () => {
     await commit(client, 'idle', 1);
     const groupsNow = (): string[] => (frontEnd.groups?.list() ?? []).map(({ groupId }) => groupId);
     const checked = async (): Promise<void> => {
-      // A commit waits behind whatever the check has to write.
+      // This commit is ordered after any writes of the expiry check.
       await commit(client, 'fence', 1);
       await commit(client, 'fence', 1);
     };
@@ -259,7 +259,7 @@ describe('what is not needed any more', () => {
     await vi.waitFor(() => expect(groupsNow()).not.toContain('busy'));
   });
 
-  test('offsets of a deleted topic go, and a group that had nothing else', async () => {
+  test('deleting a topic removes its offsets and any group left unused', async () => {
     await kafka.createTopic('gone');
     const client = await kafka.connect();
     const groupId = newGroup();

@@ -1,4 +1,4 @@
-// Offsets over a state table whose writes end when the test says so: what may happen between deciding and writing.
+// Races between offset expiry and joins, using a state table whose writes the test completes.
 
 import { expect, test } from 'vitest';
 import { GroupCoordinator } from '../../../../protocols/kafka/groups/coordinator.ts';
@@ -9,7 +9,7 @@ import { SkippingClock } from '../kafka-fixture.ts';
 
 const TOPIC_ID = '00000000-0000-0000-0000-000000000001';
 const DAY_MS = 86_400_000;
-const NOBODY = { memberId: '', groupInstanceId: null, generation: -1, version: 8, clientHost: '' };
+const NO_MEMBER = { memberId: '', groupInstanceId: null, generation: -1, version: 8, clientHost: '' };
 const FIRST_JOIN = {
   memberId: '',
   newMemberId: 'm1',
@@ -44,11 +44,11 @@ class HeldTable implements StateTable {
   }
 
   read(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented');
   }
 
   scan(): never {
-    throw new Error('not of this fake');
+    throw new Error('not implemented');
   }
 
   write(partition: number, records: readonly StateRecord[]): Promise<undefined> {
@@ -80,7 +80,6 @@ async function openOffsets() {
       table = new HeldTable(options);
       return table;
     },
-    // What groups and offsets ask of a hub is above.
   } as unknown as Hub;
   const settings = kafkaSettings({ offsetsRetentionMs: DAY_MS });
   const groups = await GroupCoordinator.open(hub, settings.groups);
@@ -88,18 +87,18 @@ async function openOffsets() {
   return { clock, groups, offsets, table: table! };
 }
 
-test('offsets stay when somebody joins their group while others are erased', async () => {
+test('offset expiry stops when a member joins', async () => {
   const { clock, groups, offsets, table } = await openOffsets();
   const items = ['a', 'b'].map((topic) => ({ topic, partition: 0, offset: 1, leaderEpoch: 0, metadata: '' }));
-  expect(await offsets.commit('g', NOBODY, items)).toEqual([0, 0]);
+  expect(await offsets.commit('g', NO_MEMBER, items)).toEqual([0, 0]);
   table.holds = true;
   clock.skip(2 * DAY_MS);
   expect(table.held).toHaveLength(1);
   await groups.join('g', FIRST_JOIN);
   table.holds = false;
   table.held.pop()?.();
-  // A write comes after whatever the check still has to write.
-  await offsets.commit('other', NOBODY, items);
+  // This write is ordered after any writes of the expiry check.
+  await offsets.commit('other', NO_MEMBER, items);
   const kept = [...(groups.store.get('g')?.offsets.keys() ?? [])];
   expect(kept).toEqual(['b']);
   groups.close();

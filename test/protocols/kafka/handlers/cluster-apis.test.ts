@@ -1,4 +1,4 @@
-// What a client can ask about partitions, logs, producers and the cluster, and what it may move, over a socket.
+// APIs that inspect partitions, logs, producers and the cluster, plus elections and reassignments.
 
 import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -30,8 +30,8 @@ describe('OffsetForLeaderEpoch', () => {
     const { topics } = await client.ask(api.offsetForLeaderEpoch, 4, {
       topics: [{ topic, partitions: [partition] }],
     });
-    const answer = topics[0]!.partitions[0]!;
-    return [answer.errorCode, answer.leaderEpoch, answer.endOffset];
+    const response = topics[0]!.partitions[0]!;
+    return [response.errorCode, response.leaderEpoch, response.endOffset];
   }
 
   test('an epoch ends where the next one begins, the present one at the end of the log', async () => {
@@ -51,7 +51,7 @@ describe('OffsetForLeaderEpoch', () => {
     expect(await endOf(client, 't', 0, { currentLeaderEpoch: 0 })).toEqual([74, -1, -1]);
   });
 
-  test('an epoch to come, an unknown partition and a wrong epoch of the leader are said so', async () => {
+  test('reports a future epoch, an unknown partition and a wrong leader epoch', async () => {
     const { name, client } = await topicOf();
     expect(await endOf(client, name, 0)).toEqual([0, 0, 0]);
     expect(await endOf(client, name, 1)).toEqual([0, -1, -1]);
@@ -92,7 +92,7 @@ describe('DescribeTopicPartitions', () => {
     return { topics, shown, nextCursor };
   }
 
-  test('topics are shown by name, each once, each with its error', async () => {
+  test('sorts and deduplicates topics, with per-topic errors', async () => {
     const { name, client } = await topicOf(2);
     const { shown, topics, nextCursor } = await page(client, [name, 'nope', 'a/b', name]);
     expect(shown).toEqual([
@@ -114,7 +114,7 @@ describe('DescribeTopicPartitions', () => {
     });
   });
 
-  test('pages follow one another by their cursors', async () => {
+  test('paginates with a cursor', async () => {
     const { name: a, client } = await topicOf(3);
     const { name: b } = await topicOf(2);
     const [first, second] = [a, b].sort() as [string, string];
@@ -141,7 +141,7 @@ describe('DescribeTopicPartitions', () => {
     );
   });
 
-  test('no topics asks for all; a page has a partition at least', async () => {
+  test('an empty list selects all topics; a page has at least one partition', async () => {
     const { client } = await topicOf(2);
     const { shown, nextCursor } = await page(client, [], { limit: 0 });
     expect(shown).toEqual([['__consumer_offsets', 0, '0']]);
@@ -149,25 +149,25 @@ describe('DescribeTopicPartitions', () => {
   });
 
   test.each([
-    ['a topic that is not asked for', cursorAt('zz', 0)],
+    ['an unrequested topic', cursorAt('zz', 0)],
     ['a partition below 0', cursorAt('t', -1)],
-  ])('a cursor at %s is refused', async (_title, cursor) => {
+  ])('a cursor at %s is rejected', async (_title, cursor) => {
     const { shown } = await page(await kafka.connect(), ['t'], { cursor });
     expect(shown).toEqual([['t', ERROR_CODES.INVALID_REQUEST, '']]);
   });
 });
 
 describe('DescribeLogDirs', () => {
-  test.each([1, 2, 3, 4])('version %i: the directory, and what partitions take in it', async (version) => {
+  test.each([1, 2, 3, 4])('version %i returns the directory and partition sizes', async (version) => {
     const { name, client } = await topicOf(2);
     await client.ask(api.produce, 8, produceOf(name, batch(), { partition: 1 }));
-    const asked = {
+    const requested = {
       topics: [
         { topic: name, partitions: [0, 1, 1, 9] },
         { topic: 'nope', partitions: [0] },
       ],
     };
-    const { results } = await client.ask(api.describeLogDirs, version, asked);
+    const { results } = await client.ask(api.describeLogDirs, version, requested);
     const byteSize = kafka.hub.topics.partition(name, 1)?.byteSize;
     expect(byteSize).toBeGreaterThan(0);
     expect(results).toMatchObject([{ errorCode: 0, logDir: kafka.directory }]);
@@ -184,16 +184,16 @@ describe('DescribeLogDirs', () => {
     expect(results[0]?.totalBytes).toBe(version >= 4 ? blocks * bsize : -1);
   });
 
-  test('null asks for all topics, no topics for none', async () => {
+  test('null selects all topics, and an empty list none', async () => {
     const { name, client } = await topicOf();
     const topicsOf = async (topics: [] | null) =>
-      (await client.ask(api.describeLogDirs, 4, { topics })).results[0]?.topics.map((each) => each.name);
+      (await client.ask(api.describeLogDirs, 4, { topics })).results[0]?.topics.map((item) => item.name);
     expect(await topicsOf(null)).toEqual(expect.arrayContaining([name, '__consumer_offsets']));
     expect(await topicsOf([])).toEqual([]);
   });
 });
 
-test('DescribeProducers: those that a partition remembers, each partition with its own error', async () => {
+test('DescribeProducers returns active producers and per-partition errors', async () => {
   const { name, partition, client } = await topicOf();
   const appended = partition.append(
     { acks: 'flushed', producerId: 42, producerEpoch: 3, baseSequence: 5, recordCount: 1 },
@@ -228,11 +228,11 @@ test('DescribeProducers: those that a partition remembers, each partition with i
   expect(topics[1]?.partitions[0]?.errorCode).toBe(ERROR_CODES.INVALID_TOPIC_EXCEPTION);
 });
 
-test('ListConfigResources: topics and nodes, by kind; an unknown kind is refused', async () => {
+test('ListConfigResources: topics and nodes, by kind; an unknown kind is rejected', async () => {
   const { name, client } = await topicOf();
   const listOf = async (resourceTypes: number[]) => {
-    const answer = await client.ask(api.listConfigResources, 1, { resourceTypes });
-    return { code: answer.errorCode, listed: answer.configResources };
+    const response = await client.ask(api.listConfigResources, 1, { resourceTypes });
+    return { code: response.errorCode, listed: response.configResources };
   };
   const node = { resourceName: '7', resourceType: 4 };
   const topic = { resourceName: name, resourceType: 2 };
@@ -249,55 +249,55 @@ test('ListConfigResources: topics and nodes, by kind; an unknown kind is refused
 
 test.each([0, 1, 2])('ElectLeaders %i: an election is not needed', async (version) => {
   const { name, client } = await topicOf();
-  const ask = async (electionType: number, partitions: number[]) => {
-    const answer = await client.ask(api.electLeaders, version, {
+  const send = async (electionType: number, partitions: number[]) => {
+    const response = await client.ask(api.electLeaders, version, {
       ...(version >= 1 ? { electionType } : {}),
       topicPartitions: [{ topic: name, partitions }],
       timeoutMs: 1000,
     });
-    const [result] = answer.replicaElectionResults;
-    return [answer.errorCode, ...(result?.partitionResult.map(({ errorCode }) => errorCode) ?? [])];
+    const [result] = response.replicaElectionResults;
+    return [response.errorCode, ...(result?.partitionResult.map(({ errorCode }) => errorCode) ?? [])];
   };
-  expect(await ask(0, [0, 9])).toEqual([0, ERROR_CODES.ELECTION_NOT_NEEDED, 3]);
-  if (version >= 1) expect(await ask(2, [0])).toEqual([42, 42]);
+  expect(await send(0, [0, 9])).toEqual([0, ERROR_CODES.ELECTION_NOT_NEEDED, 3]);
+  if (version >= 1) expect(await send(2, [0])).toEqual([42, 42]);
   const all = await client.ask(api.electLeaders, version, { topicPartitions: null, timeoutMs: 1000 });
   expect(all.replicaElectionResults).toContainEqual({ topic: name, partitionResult: [] });
 });
 
 describe('reassignments', () => {
   test.each<[string, number[] | null, number]>([
-    ['to this node is done', [7], 0],
-    ['is not there to be cancelled', null, ERROR_CODES.NO_REASSIGNMENT_IN_PROGRESS],
+    ['to this node succeeds', [7], 0],
+    ['cannot be cancelled', null, ERROR_CODES.NO_REASSIGNMENT_IN_PROGRESS],
     ['to another node is refused', [4711], ERROR_CODES.INVALID_REPLICA_ASSIGNMENT],
-    ['to two copies is refused', [7, 8], ERROR_CODES.INVALID_REPLICA_ASSIGNMENT],
-    ['to none is refused', [], ERROR_CODES.INVALID_REPLICA_ASSIGNMENT],
-  ])('one %s', async (_title, replicas, code) => {
+    ['to two replicas is rejected', [7, 8], ERROR_CODES.INVALID_REPLICA_ASSIGNMENT],
+    ['to no replicas is rejected', [], ERROR_CODES.INVALID_REPLICA_ASSIGNMENT],
+  ])('a reassignment %s', async (_title, replicas, code) => {
     const { name, client } = await topicOf();
-    const answer = await client.ask(api.alterPartitionReassignments, 0, {
+    const response = await client.ask(api.alterPartitionReassignments, 0, {
       timeoutMs: 1000,
       topics: [
         { name, partitions: [{ partitionIndex: 0, replicas }] },
         { name: 'nope', partitions: [{ partitionIndex: 0, replicas }] },
       ],
     });
-    const codes = answer.responses.map(({ partitions }) => partitions[0]?.errorCode);
+    const codes = response.responses.map(({ partitions }) => partitions[0]?.errorCode);
     expect(codes).toEqual([code, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION]);
   });
 
-  test('none is under way', async () => {
+  test('none is ever in progress', async () => {
     const { name, client } = await topicOf();
     for (const topics of [null, [{ name, partitionIndexes: [0, 9] }]]) {
-      const answer = await client.ask(api.listPartitionReassignments, 0, { timeoutMs: 1000, topics });
-      expect(answer).toMatchObject({ errorCode: 0, topics: [] });
+      const response = await client.ask(api.listPartitionReassignments, 0, { timeoutMs: 1000, topics });
+      expect(response).toMatchObject({ errorCode: 0, topics: [] });
     }
   });
 });
 
 test('DescribeCluster 2 shows no broker as fenced', async () => {
   const client = await kafka.connect();
-  const asked = { includeClusterAuthorizedOperations: false, includeFencedBrokers: true };
-  const answer = await client.ask(api.describeCluster, 2, asked);
-  expect(answer.brokers).toMatchObject([{ brokerId: 7, isFenced: false }]);
+  const requested = { includeClusterAuthorizedOperations: false, includeFencedBrokers: true };
+  const response = await client.ask(api.describeCluster, 2, requested);
+  expect(response.brokers).toMatchObject([{ brokerId: 7, isFenced: false }]);
 });
 
 test.each([
@@ -309,7 +309,7 @@ test.each([
   [10, -5, 0, -1],
   [10, -6, 35, -1],
 ])(
-  'ListOffsets %i: the place %i is answered with %i and offset %i',
+  'ListOffsets v%i: timestamp %i returns code %i and offset %i',
   async (version, timestamp, code, offset) => {
     const { name, client } = await topicOf();
     await client.ask(api.produce, 8, produceOf(name, batch()));
@@ -323,7 +323,7 @@ test.each([
   },
 );
 
-test('more partitions than anybody has are not answered one by one', async () => {
+test('requests above the partition limit are rejected as a whole', async () => {
   const client = await kafka.connect();
   const partitions = Array.from({ length: 200_001 }, () => 0);
   const elected = await client.ask(api.electLeaders, 2, {

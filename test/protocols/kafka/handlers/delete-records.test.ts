@@ -1,4 +1,4 @@
-// DeleteRecords over a socket, and what it does to those who read: with the message schemas and with finished clients.
+// DeleteRecords and its effect on consumers.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,16 +33,16 @@ async function filledTopic(config: Readonly<Record<string, string>> = {}) {
     await client.ask(api.produce, 7, produceOf(name, batchOf(String(value), String(value + 1))));
   }
   const deleteFrom = async (offset: number, version = 2, partitionIndex = 0) => {
-    const asked = { topics: [{ name, partitions: [{ partitionIndex, offset }] }], timeoutMs: 10_000 };
-    const { topics } = await client.ask(api.deleteRecords, version, asked);
-    const { lowWatermark, errorCode } = topics[0]!.partitions[0]!; // one was asked for
+    const requested = { topics: [{ name, partitions: [{ partitionIndex, offset }] }], timeoutMs: 10_000 };
+    const { topics } = await client.ask(api.deleteRecords, version, requested);
+    const { lowWatermark, errorCode } = topics[0]!.partitions[0]!;
     return { lowWatermark, errorCode };
   };
   return { name, partition, client, deleteFrom };
 }
 
 describe('DeleteRecords', () => {
-  test.each([0, 1, 2])('version %i moves the start, and every answer knows it', async (version) => {
+  test.each([0, 1, 2])('version %i advances the log start offset in all responses', async (version) => {
     const { name, client, deleteFrom } = await filledTopic();
     expect(await deleteFrom(4, version)).toEqual({ lowWatermark: 4, errorCode: 0 });
     const earliest = await client.ask(api.listOffsets, 7, offsetsOf(name, EARLIEST));
@@ -65,25 +65,25 @@ describe('DeleteRecords', () => {
 
   test('each partition has its own result', async () => {
     const { name, client, deleteFrom } = await filledTopic();
-    const refused = (errorCode: number) => ({ lowWatermark: -1, errorCode });
-    expect(await deleteFrom(7)).toEqual(refused(ERROR_CODES.OFFSET_OUT_OF_RANGE));
-    expect(await deleteFrom(-2)).toEqual(refused(ERROR_CODES.OFFSET_OUT_OF_RANGE));
-    expect(await deleteFrom(0, 2, 9)).toEqual(refused(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION));
+    const rejected = (errorCode: number) => ({ lowWatermark: -1, errorCode });
+    expect(await deleteFrom(7)).toEqual(rejected(ERROR_CODES.OFFSET_OUT_OF_RANGE));
+    expect(await deleteFrom(-2)).toEqual(rejected(ERROR_CODES.OFFSET_OUT_OF_RANGE));
+    expect(await deleteFrom(0, 2, 9)).toEqual(rejected(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION));
     const partitions = Array.from({ length: 20 }, (_, index) => ({ partitionIndex: index % 2, offset: 0 }));
     const topics = [
       { name: 'nope', partitions },
       { name, partitions },
       { name: '__consumer_offsets', partitions: [{ partitionIndex: 0, offset: 0 }] },
     ];
-    const answer = await client.ask(api.deleteRecords, 2, { topics, timeoutMs: 0 });
-    expect(answer.topics.map((topic) => topic.partitions.map(({ errorCode }) => errorCode))).toEqual([
+    const response = await client.ask(api.deleteRecords, 2, { topics, timeoutMs: 0 });
+    expect(response.topics.map((topic) => topic.partitions.map(({ errorCode }) => errorCode))).toEqual([
       partitions.map(() => ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION),
       partitions.map(() => 0),
       [ERROR_CODES.INVALID_TOPIC_EXCEPTION],
     ]);
   });
 
-  test('a topic that is only compacted keeps what it has', async () => {
+  test('rejects a compact-only topic', async () => {
     const compacted = await filledTopic({ 'cleanup.policy': 'compact' });
     expect(await compacted.deleteFrom(2)).toEqual({
       lowWatermark: -1,
@@ -93,18 +93,18 @@ describe('DeleteRecords', () => {
     expect(await both.deleteFrom(2)).toEqual({ lowWatermark: 2, errorCode: 0 });
   });
 
-  test('a fetch that waits for more is told at once that its offset is gone', async () => {
+  test('immediately fails a waiting fetch whose offset was deleted', async () => {
     const { name, client, deleteFrom } = await filledTopic();
     const waiter = await kafka.connect();
     const fetching = waiter.ask(api.fetch, 11, fetchOf(name, 3, { minBytes: 1 << 20, maxWaitMs: 600_000 }));
-    // It has been read, and waits, when a later request of the same connection would have been.
+    // Make sure that the fetch is waiting first.
     await client.ask(api.fetch, 11, fetchOf(name, 3));
     expect(await deleteFrom(HIGH_WATERMARK)).toEqual({ lowWatermark: 6, errorCode: 0 });
     const { responses } = await fetching;
     expect(responses[0]?.partitions[0]?.errorCode).toBe(ERROR_CODES.OFFSET_OUT_OF_RANGE);
   });
 
-  test('the start stays across a restart, also of a log that was emptied', async () => {
+  test('the log start offset survives a restart, even for an emptied log', async () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'polylog-kafka-'));
     onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
     const first = await openTestKafka({ directory });
@@ -122,13 +122,13 @@ describe('DeleteRecords', () => {
   });
 });
 
-describe('finished clients', () => {
-  test('kafkajs deletes records, and one that starts at the beginning gets the rest', async () => {
+describe('real clients', () => {
+  test('kafkajs deletes records, and a new consumer reads the rest', async () => {
     const { name } = await filledTopic();
     const admin = kafkajsOn(kafka.port).admin();
     await admin.connect();
     onTestFinished(() => admin.disconnect());
-    // It finds the leaders of topics only that it has asked about before.
+    // kafkajs needs the topic's metadata to find the leader.
     await admin.fetchTopicOffsets(name);
     await admin.deleteTopicRecords({ topic: name, partitions: [{ partition: 0, offset: '3' }] });
     expect(await admin.fetchTopicOffsets(name)).toContainEqual({

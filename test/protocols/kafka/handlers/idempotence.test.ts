@@ -1,5 +1,4 @@
-// Idempotent producers over a socket (KIP-98, KIP-360): what comes again is answered as it was the first time and stored
-// once; what leaves a gap or is of an old epoch is refused; and so it is after a restart and after a kill.
+// Idempotent producers (KIP-98, KIP-360): duplicates, sequence gaps and stale epochs, across restarts and crashes.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,7 +21,7 @@ beforeAll(async () => {
 });
 afterAll(() => kafka.close());
 
-/** A batch of `count` records whose values say where they belong. */
+/** A batch of `count` records whose values encode their producer and sequence. */
 function batchOf(producerId: number, sequence: number, count = 1, epoch = 0, fields: RawBatch = {}): Buffer {
   const records = Array.from({ length: count }, (_, index) =>
     simpleRecord(index, null, Buffer.from(`${producerId}/${sequence}+${index}`)),
@@ -78,7 +77,7 @@ const endOf = (from: TestKafka, { topic }: Producer): number | undefined =>
   from.hub.topics.partition(topic, 0)?.logEndOffset;
 
 describe('an idempotent producer', () => {
-  test('a duplicate is answered with its first offset, and stored once', async () => {
+  test('a duplicate returns the original offset and is stored once', async () => {
     const producer = await producerOn();
     const sends = [
       [0, 3],
@@ -87,9 +86,9 @@ describe('an idempotent producer', () => {
       [0, 3],
       [3, 2],
     ] as const;
-    const answers = [];
-    for (const [sequence, count] of sends) answers.push(await producer.send(sequence, count));
-    expect(answers).toEqual(['at 0', 'at 0', 'at 3', 'at 0', 'at 3']);
+    const responses = [];
+    for (const [sequence, count] of sends) responses.push(await producer.send(sequence, count));
+    expect(responses).toEqual(['at 0', 'at 0', 'at 3', 'at 0', 'at 3']);
     expect(endOf(kafka, producer)).toBe(5);
     const again = await producer.answerTo(3, 2);
     expect(again).toMatchObject({
@@ -100,16 +99,16 @@ describe('an idempotent producer', () => {
     });
   });
 
-  test('of more than five batches ago it is error 46: stored, and nobody knows where', async () => {
+  test('a duplicate older than five batches gets DUPLICATE_SEQUENCE_NUMBER', async () => {
     const producer = await producerOn();
     for (let sequence = 0; sequence < 7; sequence++) await producer.send(sequence);
-    const answers = [];
-    for (let sequence = 0; sequence < 7; sequence++) answers.push(await producer.send(sequence));
+    const responses = [];
+    for (let sequence = 0; sequence < 7; sequence++) responses.push(await producer.send(sequence));
     const old = `error ${DUPLICATE_SEQUENCE_NUMBER}`;
-    expect(answers).toEqual([old, old, 'at 2', 'at 3', 'at 4', 'at 5', 'at 6']);
+    expect(responses).toEqual([old, old, 'at 2', 'at 3', 'at 4', 'at 5', 'at 6']);
   });
 
-  test('a gap is error 45, and so is the same sequence with other records', async () => {
+  test('a gap or a mismatched retry gets OUT_OF_ORDER_SEQUENCE_NUMBER', async () => {
     const producer = await producerOn();
     const gap = `error ${OUT_OF_ORDER_SEQUENCE_NUMBER}`;
     const sends = [
@@ -120,14 +119,14 @@ describe('an idempotent producer', () => {
       [1, 2],
       [3, 1],
     ] as const;
-    const answers = [];
-    for (const [sequence, count] of sends) answers.push(await producer.send(sequence, count));
-    expect(answers).toEqual(['at 0', gap, gap, gap, gap, 'at 3']);
+    const responses = [];
+    for (const [sequence, count] of sends) responses.push(await producer.send(sequence, count));
+    expect(responses).toEqual(['at 0', gap, gap, gap, gap, 'at 3']);
   });
 
-  test('an epoch of the past is error 47, a new one begins at 0', async () => {
+  test('a stale epoch is fenced, and a new epoch starts at sequence 0', async () => {
     const producer = await producerOn();
-    const answers = [];
+    const responses = [];
     for (const [sequence, epoch] of [
       [0, 1],
       [1, 0],
@@ -137,16 +136,16 @@ describe('an idempotent producer', () => {
       [0, 2],
       [0, 30_000],
     ] as const)
-      answers.push(await producer.send(sequence, 1, epoch));
+      responses.push(await producer.send(sequence, 1, epoch));
     const [gap, fenced] = [OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH].map(
       (code) => `error ${code}`,
     );
-    expect(answers).toEqual(['at 0', fenced, gap, 'at 1', fenced, 'at 1', 'at 2']);
+    expect(responses).toEqual(['at 0', fenced, gap, 'at 1', fenced, 'at 1', 'at 2']);
   });
 
-  test('any sequence may come first, and they go round at 2^31 − 1', async () => {
+  test('may start at any sequence, and wraps at 2^31 − 1', async () => {
     const producer = await producerOn();
-    const answers = [];
+    const responses = [];
     for (const [sequence, count] of [
       [SEQUENCE_MAX - 2, 2],
       [SEQUENCE_MAX, 3],
@@ -155,22 +154,22 @@ describe('an idempotent producer', () => {
       [4, 1],
       [3, 1],
     ] as const)
-      answers.push(await producer.send(sequence, count));
+      responses.push(await producer.send(sequence, count));
     const gap = `error ${OUT_OF_ORDER_SEQUENCE_NUMBER}`;
-    expect(answers).toEqual(['at 0', 'at 2', 'at 5', 'at 2', gap, 'at 6']);
+    expect(responses).toEqual(['at 0', 'at 2', 'at 5', 'at 2', gap, 'at 6']);
   });
 
-  test('a duplicate on another connection while the first is under way is stored once', async () => {
+  test('concurrent duplicates on different connections are stored once', async () => {
     const producer = await producerOn();
     const other = new Producer(await kafka.connect(), producer.topic, producer.producerId);
-    const answers = await Promise.all(
-      [producer, other, producer, other].map((each, index) => each.send(0, 3, 0, index < 2 ? -1 : 1)),
+    const responses = await Promise.all(
+      [producer, other, producer, other].map((item, index) => item.send(0, 3, 0, index < 2 ? -1 : 1)),
     );
-    expect(answers).toEqual(['at 0', 'at 0', 'at 0', 'at 0']);
+    expect(responses).toEqual(['at 0', 'at 0', 'at 0', 'at 0']);
     expect(endOf(kafka, producer)).toBe(3);
   });
 
-  test('acks 0 counts as any', async () => {
+  test('sequences are tracked with acks=0', async () => {
     const producer = await producerOn();
     const { client, topic, producerId } = producer;
     client.tell(api.produce, 9, produceOf(topic, batchOf(producerId, 0), { acks: 0 }));
@@ -181,12 +180,12 @@ describe('an idempotent producer', () => {
     const producer = await producerOn(kafka, { 'message.timestamp.type': 'LogAppendTime' });
     const first = await producer.answerTo(0, 2);
     const firstAtMs = Date.now();
-    while (Date.now() === firstAtMs); // so that another time would show
+    while (Date.now() === firstAtMs); // wait for the clock to advance
     expect(await producer.answerTo(0, 2)).toEqual(first);
     expect(first.logAppendTimeMs).toBeGreaterThan(0);
   });
 
-  test('state is of a partition: a producer numbers each by itself', async () => {
+  test('sequences are per partition', async () => {
     const [one, two] = [await producerOn(), await producerOn()];
     const same = new Producer(two.client, two.topic, one.producerId);
     expect([await one.send(0), await one.send(1), await same.send(0), await one.send(2)]).toEqual([
@@ -197,7 +196,7 @@ describe('an idempotent producer', () => {
     ]);
   });
 
-  test('a batch that is wrong for another reason changes nothing', async () => {
+  test('an invalid batch does not change producer state', async () => {
     const producer = await producerOn();
     const { client, topic, producerId } = producer;
     const wrong = batchOf(producerId, 0, 2, 0, { recordCount: 3, lastOffsetDelta: 2 });
@@ -206,7 +205,7 @@ describe('an idempotent producer', () => {
     expect(await producer.send(9)).toBe('at 0');
   });
 
-  test('nothing is known of it in a topic that was deleted and made again', async () => {
+  test('a recreated topic has no producer state', async () => {
     const producer = await producerOn();
     await producer.send(0);
     expect(await kafka.hub.topics.delete(producer.topic)).toBeUndefined();
@@ -216,19 +215,19 @@ describe('an idempotent producer', () => {
   });
 });
 
-test('InitProducerId: half an identity is refused, a whole one gets another id', async () => {
+test('InitProducerId rejects a partial identity and replaces a complete one', async () => {
   const client = await kafka.connect();
-  const ask = (producerId: number, producerEpoch: number) =>
+  const send = (producerId: number, producerEpoch: number) =>
     client.ask(api.initProducerId, 5, {
       transactionalId: null,
       transactionTimeoutMs: 1,
       producerId,
       producerEpoch,
     });
-  expect(await ask(5, -1)).toMatchObject({ errorCode: INVALID_REQUEST, producerId: -1 });
-  expect(await ask(-1, 5)).toMatchObject({ errorCode: INVALID_REQUEST, producerId: -1 });
-  const first = await ask(-1, -1);
-  const second = await ask(first.producerId, first.producerEpoch);
+  expect(await send(5, -1)).toMatchObject({ errorCode: INVALID_REQUEST, producerId: -1 });
+  expect(await send(-1, 5)).toMatchObject({ errorCode: INVALID_REQUEST, producerId: -1 });
+  const first = await send(-1, -1);
+  const second = await send(first.producerId, first.producerEpoch);
   expect(second).toMatchObject({ errorCode: 0, producerEpoch: 0 });
   expect(second.producerId).toBeGreaterThan(first.producerId);
 });
@@ -253,13 +252,13 @@ test('a restart changes nothing', async () => {
   ]);
 });
 
-/** Sends batches, five at a time, and again after the connection broke: as a client's retries do. */
-class Retrying {
+/** A producer with five batches in flight that retries after a disconnect. */
+class RetryingProducer {
   readonly #producerId: number;
   readonly #topic: string;
   /** First sequence that was not acknowledged. */
   acknowledged = 0;
-  /** Answers that a batch of these sequences got; a client never asks twice after the first. */
+  /** Unexpected responses. */
   readonly wrong: string[] = [];
   #offset = -1;
 
@@ -297,7 +296,7 @@ class Retrying {
   }
 }
 
-test('kills in the middle of a load: each record is stored once, in order', { timeout: 60_000 }, async () => {
+test('each record is stored once and in order across kills under load', { timeout: 60_000 }, async () => {
   expect(inject('buildError')).toBe('');
   const directory = temporaryDirectory();
   onTestFinished(() => directory.remove());
@@ -306,7 +305,11 @@ test('kills in the middle of a load: each record is stored once, in order', { ti
     '[storage]\ncheckpoint_size = "64KiB"\n',
     `[[topic]]\nname = "${topic}"\nconfig = { "segment.bytes" = "64KiB" }\n`,
   ].join('\n');
-  const producers = [new Retrying(topic, 5001), new Retrying(topic, 5002), new Retrying(topic, 5003)];
+  const producers = [
+    new RetryingProducer(topic, 5001),
+    new RetryingProducer(topic, 5002),
+    new RetryingProducer(topic, 5003),
+  ];
   for (let round = 0; round < 3; round++) {
     const hub = await startHubProcess(directory.path, options, ['kafka']);
     let left = 30 + Math.floor(Math.random() * 300);
@@ -315,7 +318,7 @@ test('kills in the middle of a load: each record is stored once, in order', { ti
       left--;
       if (left <= 0) killing ??= hub.kill();
     };
-    await Promise.all(producers.map((each) => each.run(hub.kafkaPort, count)));
+    await Promise.all(producers.map((item) => item.run(hub.kafkaPort, count)));
     await killing;
   }
   const hub = await startHubProcess(directory.path, options, ['kafka']);
@@ -330,7 +333,7 @@ test('kills in the middle of a load: each record is stored once, in order', { ti
   }
 });
 
-/** All values of partition 0, by the shape of the test's own records. */
+/** Extracts all record values from partition 0. */
 async function valuesOf(client: KafkaSocket, topic: string): Promise<string[]> {
   const values: string[] = [];
   for (let offset = 0; ; ) {

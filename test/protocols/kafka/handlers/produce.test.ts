@@ -1,4 +1,4 @@
-// Produce over a socket: what is answered, and what then lies in the log.
+// Produce responses and the resulting log contents.
 
 import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
@@ -20,7 +20,7 @@ const batch = (...values: (string | null)[]): Buffer =>
     })),
   );
 
-/** Sets attribute bits, and the checksum right again. */
+/** Sets attribute bits and recomputes the checksum. */
 function withAttributes(bytes: Buffer, attributes: number, body?: Buffer): Buffer {
   const changed = body === undefined ? Buffer.from(bytes) : Buffer.concat([bytes.subarray(0, 61), body]);
   changed.writeInt32BE(changed.length - 12, 8);
@@ -54,14 +54,16 @@ test('topics are named by id from version 13; an unknown id is error 100', async
   const ids = [partition.topicId, '00000000-0000-0000-0000-000000000112'];
   const byId = ids.map((topicId) => ({ topicId, partitionData: topicData[0]!.partitionData }));
   const { responses } = await client.ask(api.produce, 13, { acks, timeoutMs, topicData: byId });
-  expect(responses.map(({ topicId, partitionResponses: [answer] }) => [topicId, answer?.errorCode])).toEqual([
+  expect(
+    responses.map(({ topicId, partitionResponses: [response] }) => [topicId, response?.errorCode]),
+  ).toEqual([
     [ids[0], 0],
     [ids[1], ERROR_CODES.UNKNOWN_TOPIC_ID],
   ]);
   expect(partition.highWatermark).toBe(1);
 });
 
-describe('what is wrong with a partition', () => {
+describe('a partition error', () => {
   const cases: [string, number, (name: string) => Parameters<typeof produceOf>, Record<string, string>?][] = [
     ['an unknown topic', ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, () => ['nope', batch('v')]],
     [
@@ -69,20 +71,12 @@ describe('what is wrong with a partition', () => {
       ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,
       (t) => [t, batch('v'), { partition: 9 }],
     ],
-    ['acks that there are none of', ERROR_CODES.INVALID_REQUIRED_ACKS, (t) => [t, batch('v'), { acks: 2 }]],
+    ['invalid acks', ERROR_CODES.INVALID_REQUIRED_ACKS, (t) => [t, batch('v'), { acks: 2 }]],
     ['null records', ERROR_CODES.INVALID_RECORD, (t) => [t, null]],
     ['no batch', ERROR_CODES.INVALID_RECORD, (t) => [t, Buffer.alloc(0)]],
     ['two batches', ERROR_CODES.INVALID_RECORD, (t) => [t, Buffer.concat([batch('a'), batch('b')])]],
-    [
-      'a topic of the hub’s own',
-      ERROR_CODES.INVALID_TOPIC_EXCEPTION,
-      () => ['__consumer_offsets', batch('v')],
-    ],
-    [
-      'a codec that there is none of',
-      ERROR_CODES.UNSUPPORTED_COMPRESSION_TYPE,
-      (t) => [t, withAttributes(batch('v'), 5)],
-    ],
+    ['an internal topic', ERROR_CODES.INVALID_TOPIC_EXCEPTION, () => ['__consumer_offsets', batch('v')]],
+    ['an unknown codec', ERROR_CODES.UNSUPPORTED_COMPRESSION_TYPE, (t) => [t, withAttributes(batch('v'), 5)]],
     [
       'a transactional batch',
       ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -102,10 +96,10 @@ describe('what is wrong with a partition', () => {
     expect(await produce(client, name, batch('after'))).toMatchObject({ errorCode: 0, baseOffset: 0 });
   });
 
-  test('a wrong checksum is error 2', async () => {
+  test('a wrong checksum gets CORRUPT_MESSAGE', async () => {
     const { name, client } = await topicOf();
-    const damaged = recordBatch([{ key: null, value: Buffer.from('v'), headers: [] }], { crcFault: true });
-    expect(await produce(client, name, damaged)).toMatchObject({ errorCode: ERROR_CODES.CORRUPT_MESSAGE });
+    const corrupted = recordBatch([{ key: null, value: Buffer.from('v'), headers: [] }], { crcFault: true });
+    expect(await produce(client, name, corrupted)).toMatchObject({ errorCode: ERROR_CODES.CORRUPT_MESSAGE });
   });
 
   test('zstd needs Produce 7', async () => {
@@ -114,7 +108,7 @@ describe('what is wrong with a partition', () => {
     expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(ERROR_CODES.UNSUPPORTED_COMPRESSION_TYPE);
   });
 
-  test('does not keep the others from being stored', async () => {
+  test('does not affect other partitions', async () => {
     const { name, client } = await topicOf({}, 2);
     const partitionData = [
       { index: 0, records: batch('a', 'b') },
@@ -133,7 +127,7 @@ describe('what is wrong with a partition', () => {
     expect(kafka.hub.topics.partition(name, 0)?.logEndOffset).toBe(2);
   });
 
-  test('records without a key on a compacted topic are named one by one (KIP-467)', async () => {
+  test('lists each keyless record on a compacted topic (KIP-467)', async () => {
     const { name, client } = await topicOf();
     const view = kafka.hub.topics.get(name)!;
     const compacted = Object.create(view, {
@@ -148,22 +142,22 @@ describe('what is wrong with a partition', () => {
         headers: [],
       })),
     );
-    const answer = await produce(client, name, keyless);
-    expect(answer.errorCode).toBe(ERROR_CODES.INVALID_RECORD);
-    expect(answer.recordErrors.map(({ batchIndex }) => batchIndex)).toEqual([1, 3]);
+    const response = await produce(client, name, keyless);
+    expect(response.errorCode).toBe(ERROR_CODES.INVALID_RECORD);
+    expect(response.recordErrors.map(({ batchIndex }) => batchIndex)).toEqual([1, 3]);
   });
 });
 
-describe('what is stored', () => {
-  test('each batch is told its base offset, with any acks', async () => {
+describe('appending', () => {
+  test('returns the base offset for any acks value', async () => {
     const { name, client } = await topicOf();
-    const answers = [];
-    for (const acks of [-1, 1, -1]) answers.push(await produce(client, name, batch('a', 'b'), { acks }));
-    expect(answers.map(({ baseOffset }) => baseOffset)).toEqual([0, 2, 4]);
-    expect(answers[0]).toMatchObject({ logAppendTimeMs: -1, logStartOffset: 0 });
+    const responses = [];
+    for (const acks of [-1, 1, -1]) responses.push(await produce(client, name, batch('a', 'b'), { acks }));
+    expect(responses.map(({ baseOffset }) => baseOffset)).toEqual([0, 2, 4]);
+    expect(responses[0]).toMatchObject({ logAppendTimeMs: -1, logStartOffset: 0 });
   });
 
-  test('LogAppendTime is the hub’s clock, in the answer and on the records', async () => {
+  test('LogAppendTime uses the broker clock in the response and the records', async () => {
     const { name, client } = await topicOf({ 'message.timestamp.type': 'LogAppendTime' });
     const beforeMs = Date.now();
     const { logAppendTimeMs } = await produce(client, name, batch('a', 'b'));
@@ -172,22 +166,22 @@ describe('what is stored', () => {
     expect(topics[0]?.partitions[0]).toMatchObject({ timestamp: logAppendTimeMs });
   });
 
-  test('a compressed batch too large to be decompressed at once keeps its place', async () => {
+  test('asynchronous decompression preserves batch order', async () => {
     const { name, client } = await topicOf();
     const large = batch('x'.repeat(400_000));
     const compressed = withAttributes(large, 1, gzipSync(large.subarray(61)));
-    const answers = await client.askAtOnce(
+    const results = await client.askAtOnce(
       [compressed, batch('small'), compressed, batch('small')].map(
         (bytes) => [api.produce, 9, produceOf(name, bytes)] as const,
       ),
     );
-    const offsets = answers.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset);
+    const offsets = results.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset);
     expect(offsets).toEqual([0, 1, 2, 3]);
     const { responses } = await client.ask(api.fetch, 11, fetchOf(name, 0));
     expect(responses[0]?.partitions[0]?.records?.length).toBeGreaterThan(800_000);
   });
 
-  test('a bomb is refused', async () => {
+  test('rejects a decompression bomb', async () => {
     const { connect, createTopic } = await openTestKafka({ decompressedBytesMax: 100_000 });
     await createTopic('t');
     const large = batch('x'.repeat(400_000));
@@ -206,8 +200,8 @@ describe('what is stored', () => {
           { length: 20 },
           (_, index) => [api.produce, 9, produceOf(name, batch(`${number}/${index}`, 'x'))] as const,
         );
-        const answers = await producer.askAtOnce(requests);
-        return answers.map(({ responses }) => responses[0]!.partitionResponses[0]!.baseOffset);
+        const results = await producer.askAtOnce(requests);
+        return results.map(({ responses }) => responses[0]!.partitionResponses[0]!.baseOffset);
       }),
     );
     for (const own of offsets) expect(own).toEqual([...own].sort((a, b) => a - b));
@@ -217,7 +211,7 @@ describe('what is stored', () => {
     expect(topics[0]?.partitions[0]?.offset).toBe(400);
   });
 
-  test('identity of an idempotent producer goes with its batch', async () => {
+  test('stores the producer identity with the batch', async () => {
     const { name, client, partition } = await topicOf();
     const { producerId } = await client.ask(api.initProducerId, 4, {
       transactionalId: null,
@@ -243,7 +237,7 @@ describe('what is stored', () => {
   });
 });
 
-test('a flush that fails is error 56, and nothing of it is seen', async () => {
+test('a failed flush gets KAFKA_STORAGE_ERROR and exposes no records', async () => {
   const faulty = new FaultyFileSystem();
   const { connect, createTopic } = await openTestKafka({ fileSystem: faulty.fileSystem });
   await createTopic('t');
@@ -264,12 +258,12 @@ test('timestamps are kept to the millisecond', async () => {
     headers: [],
   }));
   await produce(client, name, recordBatch(records, { timestampsMs: [T + 5, T, T + 9] }));
-  for (const [asked, offset, timestamp] of [
+  for (const [requested, offset, timestamp] of [
     [T, 0, T + 5],
     [T + 6, 2, T + 9],
     [T + 10, -1, -1],
   ] as const) {
-    const { topics } = await client.ask(api.listOffsets, 5, offsetsOf(name, asked));
+    const { topics } = await client.ask(api.listOffsets, 5, offsetsOf(name, requested));
     expect(topics[0]?.partitions[0]).toMatchObject({ offset, timestamp });
   }
 });

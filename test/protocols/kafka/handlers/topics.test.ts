@@ -53,7 +53,7 @@ describe('Metadata', () => {
     expect(await namesIn(12, null)).toContain('__consumer_offsets');
   });
 
-  test('a missing topic is made only when the request allows it and the name is legal', async () => {
+  test('auto-creates a topic only if requested and the name is valid', async () => {
     const client = await kafka.connect();
     const name = newName();
     const codeOf = async (topic: string, options: object) =>
@@ -68,7 +68,7 @@ describe('Metadata', () => {
     ).toBe(7);
   });
 
-  test('the hub’s configuration has the last word about making topics', async () => {
+  test('the broker configuration can disable auto-creation', async () => {
     const { connect } = await openTestKafka({ topics: { autoCreate: false } });
     const { topics } = await (await connect()).ask(api.metadata, 12, metadataOf('t'));
     expect(topics[0]?.errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
@@ -77,19 +77,19 @@ describe('Metadata', () => {
   test('by topic id from version 12', async () => {
     const { partition, name, client } = await topicOf();
     const unknown = '00000000-0000-0000-0000-000000000112';
-    const asked = {
+    const requested = {
       topics: [
         { name: null, topicId: partition.topicId },
         { name: null, topicId: unknown },
       ],
       ...quiet,
     };
-    const { topics } = await client.ask(api.metadata, 12, asked);
+    const { topics } = await client.ask(api.metadata, 12, requested);
     expect(topics).toMatchObject([
       { name, topicId: partition.topicId, errorCode: 0 },
       { name: null, topicId: unknown, errorCode: ERROR_CODES.UNKNOWN_TOPIC_ID },
     ]);
-    const before = await client.ask(api.metadata, 10, asked);
+    const before = await client.ask(api.metadata, 10, requested);
     expect(before.topics.map(({ errorCode }) => errorCode)).toEqual(
       Array(2).fill(ERROR_CODES.INVALID_REQUEST),
     );
@@ -108,11 +108,11 @@ describe('Metadata', () => {
     ]);
   });
 
-  test('authorized operations are told when asked for (KIP-430)', async () => {
+  test('returns authorized operations on request (KIP-430)', async () => {
     const { name, client } = await topicOf();
-    const asked = { includeTopicAuthorizedOperations: true, includeClusterAuthorizedOperations: true };
-    const answer = await client.ask(api.metadata, 8, { ...metadataOf(name), ...asked });
-    expect([answer.topics[0]?.topicAuthorizedOperations, answer.clusterAuthorizedOperations]).toEqual([
+    const requested = { includeTopicAuthorizedOperations: true, includeClusterAuthorizedOperations: true };
+    const response = await client.ask(api.metadata, 8, { ...metadataOf(name), ...requested });
+    expect([response.topics[0]?.topicAuthorizedOperations, response.clusterAuthorizedOperations]).toEqual([
       0b1101_1111_1000, 0b1_1111_1010_0000,
     ]);
     const silent = await client.ask(api.metadata, 8, metadataOf(name));
@@ -133,19 +133,24 @@ describe('CreateTopics', () => {
     return (await client.ask(api.createTopics, options.version ?? 7, request)).topics[0]!;
   }
 
-  test('−1 is the default; the answer shows what was made', async () => {
+  test('-1 selects the default, which the response reports', async () => {
     const client = await kafka.connect();
     const name = newName();
-    const made = await create(client, { name, configs: [{ name: 'max.message.bytes', value: '5000' }] });
-    expect(made).toMatchObject({ errorCode: 0, errorMessage: null, numPartitions: 1, replicationFactor: 1 });
-    expect(made.topicId).toBe(kafka.hub.topics.get(name)?.topicId);
-    expect(made.configs).toContainEqual(
+    const created = await create(client, { name, configs: [{ name: 'max.message.bytes', value: '5000' }] });
+    expect(created).toMatchObject({
+      errorCode: 0,
+      errorMessage: null,
+      numPartitions: 1,
+      replicationFactor: 1,
+    });
+    expect(created.topicId).toBe(kafka.hub.topics.get(name)?.topicId);
+    expect(created.configs).toContainEqual(
       expect.objectContaining({ name: 'max.message.bytes', value: '5000', configSource: 1 }),
     );
     expect((await create(client, { name })).errorCode).toBe(ERROR_CODES.TOPIC_ALREADY_EXISTS);
   });
 
-  test('validate-only makes nothing', async () => {
+  test('validateOnly creates nothing', async () => {
     const client = await kafka.connect();
     const name = newName();
     expect(await create(client, { name, numPartitions: 3 }, { validateOnly: true })).toMatchObject({
@@ -156,7 +161,7 @@ describe('CreateTopics', () => {
     expect(kafka.hub.topics.get(name)).toBeUndefined();
   });
 
-  test('the log says why a topic was refused, and nothing of one that exists', async () => {
+  test('logs failures, except for an existing topic', async () => {
     const client = await kafka.connect();
     const name = newName();
     const configs = [{ name: 'compression.type', value: 'brotli' }];
@@ -171,8 +176,8 @@ describe('CreateTopics', () => {
     expect(errorMessage).toContain('compression.type');
   });
 
-  const refused: [string, number, Omit<Topic, 'name'> & { name?: string }][] = [
-    ['a name that is not legal', ERROR_CODES.INVALID_TOPIC_EXCEPTION, { name: 'a/b' }],
+  const rejected: [string, number, Omit<Topic, 'name'> & { name?: string }][] = [
+    ['an invalid name', ERROR_CODES.INVALID_TOPIC_EXCEPTION, { name: 'a/b' }],
     ['no partitions', ERROR_CODES.INVALID_PARTITIONS, { numPartitions: 0 }],
     ['more replicas than nodes', ERROR_CODES.INVALID_REPLICATION_FACTOR, { replicationFactor: 3 }],
     ['an unknown config', ERROR_CODES.INVALID_CONFIG, { configs: [{ name: 'no.such', value: '1' }] }],
@@ -192,24 +197,24 @@ describe('CreateTopics', () => {
       { assignments: [{ partitionIndex: 0, brokerIds: [8] }] },
     ],
     [
-      'an assignment and a number',
+      'an assignment with a partition count',
       ERROR_CODES.INVALID_REQUEST,
       { numPartitions: 1, assignments: [{ partitionIndex: 0, brokerIds: [7] }] },
     ],
   ];
-  test.each(refused)('%s is refused', async (_title, errorCode, topic) => {
-    const answer = await create(await kafka.connect(), { name: newName(), ...topic });
-    expect(answer).toMatchObject({ errorCode, numPartitions: -1 });
-    expect(answer.errorMessage).not.toBeNull();
+  test.each(rejected)('%s is rejected', async (_title, errorCode, topic) => {
+    const response = await create(await kafka.connect(), { name: newName(), ...topic });
+    expect(response).toMatchObject({ errorCode, numPartitions: -1 });
+    expect(response.errorMessage).not.toBeNull();
   });
 
-  test('an assignment to this node says how many partitions', async () => {
+  test('a manual assignment determines the partition count', async () => {
     const assignments = [0, 1, 2].map((partitionIndex) => ({ partitionIndex, brokerIds: [7] }));
-    const answer = await create(await kafka.connect(), { name: newName(), assignments });
-    expect(answer).toMatchObject({ errorCode: 0, numPartitions: 3 });
+    const response = await create(await kafka.connect(), { name: newName(), assignments });
+    expect(response).toMatchObject({ errorCode: 0, numPartitions: 3 });
   });
 
-  test('good and bad topics have results of their own; a name given twice is made by none', async () => {
+  test('returns per-topic results and rejects duplicate names', async () => {
     const client = await kafka.connect();
     const [good, twice] = [newName(), newName()];
     const topics = [good, twice, 'a/b', twice].map((name) => ({
@@ -219,8 +224,12 @@ describe('CreateTopics', () => {
       assignments: [],
       configs: [],
     }));
-    const answer = await client.ask(api.createTopics, 2, { topics, timeoutMs: 10_000, validateOnly: false });
-    expect(answer.topics.map(({ name, errorCode }) => [name, errorCode])).toEqual([
+    const response = await client.ask(api.createTopics, 2, {
+      topics,
+      timeoutMs: 10_000,
+      validateOnly: false,
+    });
+    expect(response.topics.map(({ name, errorCode }) => [name, errorCode])).toEqual([
       [good, 0],
       [twice, ERROR_CODES.INVALID_REQUEST],
       ['a/b', ERROR_CODES.INVALID_TOPIC_EXCEPTION],
@@ -235,8 +244,8 @@ describe('DeleteTopics', () => {
   test('by name: deleted, unknown and repeated each have a result', async () => {
     const [one, two] = [await topicOf(), await topicOf()];
     const { client } = one;
-    const asked = { topicNames: [one.name, 'nope', two.name, two.name], timeoutMs: 5_000 };
-    const { responses } = await client.ask(api.deleteTopics, 5, asked);
+    const requested = { topicNames: [one.name, 'nope', two.name, two.name], timeoutMs: 5_000 };
+    const { responses } = await client.ask(api.deleteTopics, 5, requested);
     expect(responses.map(({ name, errorCode }) => [name, errorCode])).toEqual([
       [one.name, 0],
       ['nope', ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION],
@@ -246,7 +255,7 @@ describe('DeleteTopics', () => {
     expect(kafka.hub.topics.get(two.name)).toBeDefined();
   });
 
-  test('by id, from version 6; the topic made again is another', async () => {
+  test('deletes by id from version 6; a recreated topic has a new id', async () => {
     const { name, partition, client } = await topicOf();
     const { topicId } = partition;
     const unknown = '00000000-0000-0000-0000-000000000112';
@@ -272,7 +281,7 @@ describe('DeleteTopics', () => {
     expect(againId).not.toBe(topicId);
   });
 
-  test('the hub’s own topics stay', async () => {
+  test('rejects internal topics', async () => {
     const client = await kafka.connect();
     const { responses } = await client.ask(api.deleteTopics, 1, {
       topicNames: ['__consumer_offsets'],
@@ -285,7 +294,7 @@ describe('DeleteTopics', () => {
 describe('ListOffsets', () => {
   const T = 1_700_000_000_000;
 
-  test('ends, times and the largest timestamp', async () => {
+  test('finds the earliest, latest, timestamp and max-timestamp offsets', async () => {
     const { name, client } = await topicOf();
     const records = [0, 1, 2].map((index) => ({ key: null, value: Buffer.of(index), headers: [] }));
     await client.ask(
@@ -307,7 +316,7 @@ describe('ListOffsets', () => {
     expect(await found(-4)).toEqual([ERROR_CODES.UNSUPPORTED_VERSION, -1, -1]);
   });
 
-  test('an empty partition has ends and no times', async () => {
+  test('an empty partition has start and end offsets but no timestamp matches', async () => {
     const { name, client } = await topicOf();
     const offsets = [];
     for (const timestamp of [-1, -2, -3, 0]) {
@@ -317,15 +326,15 @@ describe('ListOffsets', () => {
     expect(offsets).toEqual([0, 0, -1, -1]);
   });
 
-  test('faults are the partition’s own; one named twice is refused', async () => {
+  test('returns per-partition errors and rejects duplicates', async () => {
     const { name, client } = await topicOf();
     const partitions = [0, 9, 0].map((partitionIndex) => ({ partitionIndex, timestamp: -1 }));
     const topics = [
       { name, partitions },
       { name: 'nope', partitions: partitions.slice(0, 1) },
     ];
-    const answer = await client.ask(api.listOffsets, 5, { replicaId: -1, isolationLevel: 0, topics });
-    expect(answer.topics.map((topic) => topic.partitions.map(({ errorCode }) => errorCode))).toEqual([
+    const response = await client.ask(api.listOffsets, 5, { replicaId: -1, isolationLevel: 0, topics });
+    expect(response.topics.map((topic) => topic.partitions.map(({ errorCode }) => errorCode))).toEqual([
       [ERROR_CODES.INVALID_REQUEST, 3],
       [3],
     ]);
@@ -333,7 +342,7 @@ describe('ListOffsets', () => {
 });
 
 describe('the cluster', () => {
-  test('FindCoordinator names this node, one by one or many at once', async () => {
+  test('FindCoordinator returns this node for single and batched keys', async () => {
     const client = await kafka.connect();
     const here = { nodeId: 7, host: '127.0.0.1', port: kafka.port, errorCode: 0 };
     for (const version of [0, 1, 3])
@@ -348,25 +357,25 @@ describe('the cluster', () => {
     ]);
   });
 
-  test('producer ids are never given twice', async () => {
+  test('producer ids are unique', async () => {
     const client = await kafka.connect();
-    const asked = Array.from(
+    const requested = Array.from(
       { length: 20 },
       () => [api.initProducerId, 2, { transactionalId: null, transactionTimeoutMs: 0 }] as const,
     );
-    const answers = await client.askAtOnce(asked);
-    expect(new Set(answers.map(({ producerId }) => producerId)).size).toBe(20);
-    expect(answers.every(({ producerEpoch, errorCode }) => producerEpoch === 0 && errorCode === 0)).toBe(
+    const responses = await client.askAtOnce(requested);
+    expect(new Set(responses.map(({ producerId }) => producerId)).size).toBe(20);
+    expect(responses.every(({ producerEpoch, errorCode }) => producerEpoch === 0 && errorCode === 0)).toBe(
       true,
     );
   });
 
-  test('DescribeCluster shows brokers, and refuses to show controllers', async () => {
+  test('DescribeCluster lists brokers and rejects the controller endpoint type', async () => {
     const client = await kafka.connect();
-    const asked = { includeClusterAuthorizedOperations: false };
+    const requested = { includeClusterAuthorizedOperations: false };
     const brokers = [{ brokerId: 7, host: '127.0.0.1', port: kafka.port, rack: null }];
-    expect(await client.ask(api.describeCluster, 0, asked)).toMatchObject({ controllerId: 7, brokers });
-    const controllers = await client.ask(api.describeCluster, 1, { ...asked, endpointType: 2 });
+    expect(await client.ask(api.describeCluster, 0, requested)).toMatchObject({ controllerId: 7, brokers });
+    const controllers = await client.ask(api.describeCluster, 1, { ...requested, endpointType: 2 });
     expect(controllers.errorCode).toBe(ERROR_CODES.MISMATCHED_ENDPOINT_TYPE);
   });
 });

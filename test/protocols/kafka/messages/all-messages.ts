@@ -1,4 +1,4 @@
-// Every message that the codec knows, by name: what the golden vectors are matched with.
+// All message schemas by name, for matching with the golden vectors.
 
 import {
   AddOffsetsToTxnRequest,

@@ -1,5 +1,5 @@
-// Every message against bytes of Kafka's own encoder, four ways: decoded, encoded, round-tripped, and cut
-// short at every byte. The vectors hold every version and three fills (test/golden/kafka/README.md).
+// Every message against bytes of Kafka's own encoder, four ways: decoded, encoded, round-tripped, and truncated
+// at every byte. The vectors hold every version and three fills (test/golden/kafka/README.md).
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
@@ -21,7 +21,7 @@ interface Vector {
 
 const GOLDEN = new URL('../../../golden/kafka/', import.meta.url);
 
-// A quarter of a million errors are made here, and nobody reads where each came from.
+// These tests create 250,000 errors, so skip their stack traces.
 Error.stackTraceLimit = 0;
 
 const vectorsByMessage = new Map<string, Vector[]>();
@@ -67,7 +67,7 @@ describe.each(Object.entries(ALL_MESSAGES))('%s', (name, typed) => {
     }
   });
 
-  it('leaves fields that a version lacks at their defaults, which it then accepts', () => {
+  it('defaults the fields that a version lacks, and re-encodes them', () => {
     const writer = new WireWriter();
     for (const vector of vectors) {
       message.write(writer, vector.version, decode(message, vector));
@@ -75,24 +75,24 @@ describe.each(Object.entries(ALL_MESSAGES))('%s', (name, typed) => {
     }
   });
 
-  it('answers every truncation with a typed error', () => {
+  it('throws WireError for every truncation', () => {
     for (const vector of vectors) {
       const bytes = Buffer.from(vector.hex, 'hex');
-      const faults = new Set<string | undefined>();
+      const errors = new Set<string | undefined>();
       for (let length = 0; length < bytes.length; length++) {
         const reader = new WireReader(bytes.subarray(0, length));
-        faults.add(faultOf(() => message.read(reader, vector.version)));
+        errors.add(errorOf(() => message.read(reader, vector.version)));
       }
-      expect([...faults], title(vector)).toEqual(bytes.length === 0 ? [] : ['malformed']);
+      expect([...errors], title(vector)).toEqual(bytes.length === 0 ? [] : ['malformed']);
     }
   });
 
-  it('answers flipped bits with a value or a typed error', () => {
+  it('decodes or throws WireError for flipped bits', () => {
     for (const vector of vectors.filter((candidate) => candidate.fill === 'full')) {
       const bytes = Buffer.from(vector.hex, 'hex');
       for (let bit = 0; bit < bytes.length * 8; bit += 3) {
         bytes[bit >> 3]! ^= 1 << (bit & 7);
-        faultOf(() => message.read(new WireReader(bytes), vector.version));
+        errorOf(() => message.read(new WireReader(bytes), vector.version));
         bytes[bit >> 3]! ^= 1 << (bit & 7);
       }
     }
@@ -108,7 +108,7 @@ function decode(message: Message<Fields>, vector: Vector): Record<string, unknow
 }
 
 /** The code of the WireError that `read` throws, undefined when it does not throw; anything else is rethrown. */
-function faultOf(read: () => unknown): string | undefined {
+function errorOf(read: () => unknown): string | undefined {
   try {
     read();
     return undefined;

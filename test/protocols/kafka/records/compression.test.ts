@@ -1,4 +1,4 @@
-// Decompression: what clients send decodes, damage is an error, and nothing grows beyond its bound.
+// Decompression of valid, corrupt and oversized input.
 
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
@@ -32,7 +32,7 @@ const TEXT = Buffer.from('the quick brown fox jumps over the lazy dog; '.repeat(
 
 describe.each(CODECS)('$name', ({ code, compress }) => {
   it.each([0, 1, 100, 64 * KIBIBYTE, 128 * KIBIBYTE + 1, MEBIBYTE])(
-    'gives back %d bytes',
+    'round-trips %d bytes',
     async (byteLength) => {
       const repetitive = Buffer.alloc(byteLength, TEXT);
       expect((await decompress(code, compress(repetitive), LIMIT)).equals(repetitive)).toBe(true);
@@ -41,52 +41,52 @@ describe.each(CODECS)('$name', ({ code, compress }) => {
     },
   );
 
-  it('decompresses what is small at once, and what is large elsewhere', async () => {
+  it('decompresses small input synchronously and large input asynchronously', async () => {
     expect(decompress(code, compress(TEXT), LIMIT)).toBeInstanceOf(Buffer);
     const large = decompress(code, compress(Buffer.alloc(MEBIBYTE, TEXT)), LIMIT);
     expect(large).toBeInstanceOf(Promise);
     await large;
   });
 
-  it('refuses a bomb', async () => {
+  it('rejects a decompression bomb', async () => {
     const bomb = compress(Buffer.alloc(16 * MEBIBYTE));
-    expect(await faultOf(code, bomb, LIMIT)).toBe('too-large');
+    expect(await errorOf(code, bomb, LIMIT)).toBe('too-large');
   });
 
-  it('refuses one byte more than is allowed, and takes as much', async () => {
+  it('enforces the exact output limit', async () => {
     const data = randomBytes(MEBIBYTE);
     const compressed = compress(data);
-    expect(await faultOf(code, compressed, MEBIBYTE - 1)).toBe('too-large');
+    expect(await errorOf(code, compressed, MEBIBYTE - 1)).toBe('too-large');
     // zstd's bound is counted in whole blocks.
-    expect(await faultOf(code, compressed, MEBIBYTE + 128 * KIBIBYTE)).toBe(undefined);
+    expect(await errorOf(code, compressed, MEBIBYTE + 128 * KIBIBYTE)).toBe(undefined);
   });
 
-  it('answers every truncation with an error', async () => {
-    // The last bytes of a gzip stream say how long it is: cut short, they say anything.
-    const faults = code === COMPRESSION.gzip ? ['invalid-record', 'too-large'] : ['invalid-record'];
+  it('rejects every truncation', async () => {
+    // A truncated gzip stream has an arbitrary size in its trailer.
+    const errors = code === COMPRESSION.gzip ? ['invalid-record', 'too-large'] : ['invalid-record'];
     for (const data of [TEXT, Buffer.alloc(3), randomBytes(300)]) {
       const compressed = compress(data);
       for (let length = 0; length < compressed.length; length++) {
         const output = await outcomeOf(code, compressed.subarray(0, length), LIMIT);
-        // Cut between two chunks, the Xerial framing cannot know: then the section comes out short.
+        // Xerial framing cannot detect truncation at a chunk boundary.
         if (output instanceof Buffer) expect(output.length, `${length}`).toBeLessThan(data.length);
-        else expect(faults, `${length}`).toContain(output);
+        else expect(errors, `${length}`).toContain(output);
       }
     }
   });
 
-  it('answers flipped bits with bytes within the bound or an error', async () => {
+  it('fails or stays within the limit for flipped bits', async () => {
     const compressed = compress(TEXT);
     for (let bit = 0; bit < compressed.length * 8; bit++) {
-      const damaged = Buffer.from(compressed);
-      damaged[bit >> 3]! ^= 1 << (bit & 7);
-      const output = await outcomeOf(code, damaged, LIMIT);
+      const corrupted = Buffer.from(compressed);
+      corrupted[bit >> 3]! ^= 1 << (bit & 7);
+      const output = await outcomeOf(code, corrupted, LIMIT);
       if (output instanceof Buffer) expect(output.length).toBeLessThanOrEqual(LIMIT);
       else expect(['invalid-record', 'too-large']).toContain(output);
     }
   });
 
-  it('answers noise with an error', async () => {
+  it('rejects random bytes', async () => {
     for (let length = 0; length < 200; length++) {
       const output = await outcomeOf(code, randomBytes(length), LIMIT);
       if (output instanceof Buffer) expect(output.length).toBeLessThanOrEqual(LIMIT);
@@ -95,49 +95,49 @@ describe.each(CODECS)('$name', ({ code, compress }) => {
   });
 });
 
-it('passes on what is not compressed', () => {
+it('returns uncompressed input unchanged', () => {
   expect(decompress(COMPRESSION.none, TEXT, 1)).toBe(TEXT);
 });
 
-it.each([5, 6, 7])('does not know compression %d', (code) => {
+it.each([5, 6, 7])('rejects compression type %d', (code) => {
   expect(() => decompress(code, TEXT, LIMIT)).toThrow(
     expect.objectContaining({ code: 'unsupported-compression' }),
   );
 });
 
 describe('gzip', () => {
-  it('refuses a bomb whose trailer says that it is small', async () => {
+  it('rejects a bomb whose trailer understates its size', async () => {
     const bomb = gzipSync(Buffer.alloc(16 * MEBIBYTE));
     bomb.writeUInt32LE(10, bomb.length - 4);
-    expect(await faultOf(COMPRESSION.gzip, bomb, LIMIT)).toBe('too-large');
+    expect(await errorOf(COMPRESSION.gzip, bomb, LIMIT)).toBe('too-large');
   });
 });
 
 describe('snappy', () => {
-  it('does not believe a length that its bytes cannot hold', async () => {
-    const lie = Buffer.concat([Buffer.from([0x80, 0x80, 0x80, 0x01]), Buffer.alloc(10)]);
-    expect(await faultOf(COMPRESSION.snappy, lie, LIMIT)).toBe('invalid-record');
+  it('rejects an impossible declared length', async () => {
+    const forged = Buffer.concat([Buffer.from([0x80, 0x80, 0x80, 0x01]), Buffer.alloc(10)]);
+    expect(await errorOf(COMPRESSION.snappy, forged, LIMIT)).toBe('invalid-record');
   });
 
-  it('refuses a stream of countless empty chunks', async () => {
+  it('rejects too many empty chunks', async () => {
     const chunk = Buffer.from([0, 0, 0, 1, 0]);
     const stream = Buffer.concat([xerial(Buffer.alloc(0)), ...Array.from({ length: 1000 }, () => chunk)]);
-    expect(await faultOf(COMPRESSION.snappy, stream, LIMIT)).toBe('invalid-record');
+    expect(await errorOf(COMPRESSION.snappy, stream, LIMIT)).toBe('invalid-record');
   });
 });
 
 describe('lz4', () => {
-  it('measures blocks exactly where their bound alone would be too much', async () => {
+  it('measures blocks exactly when their upper bound exceeds the limit', async () => {
     const data = Buffer.alloc(40 * KIBIBYTE, randomBytes(1000));
     const compressed = compressFrameSync(data);
-    expect(await faultOf(COMPRESSION.lz4, compressed, data.length)).toBe(undefined);
-    expect(await faultOf(COMPRESSION.lz4, compressed, data.length - 1)).toBe('too-large');
+    expect(await errorOf(COMPRESSION.lz4, compressed, data.length)).toBe(undefined);
+    expect(await errorOf(COMPRESSION.lz4, compressed, data.length - 1)).toBe('too-large');
   });
 
-  it('insists on the end mark', async () => {
+  it('requires the end mark', async () => {
     const frame = compressFrameSync(TEXT);
-    expect(await faultOf(COMPRESSION.lz4, frame.subarray(0, -4), LIMIT)).toBe('invalid-record');
-    expect(await faultOf(COMPRESSION.lz4, Buffer.concat([frame, frame]), LIMIT)).toBe('invalid-record');
+    expect(await errorOf(COMPRESSION.lz4, frame.subarray(0, -4), LIMIT)).toBe('invalid-record');
+    expect(await errorOf(COMPRESSION.lz4, Buffer.concat([frame, frame]), LIMIT)).toBe('invalid-record');
   });
 
   it('hashes as xxHash does', () => {
@@ -149,23 +149,23 @@ describe('lz4', () => {
 });
 
 describe('zstd', () => {
-  it('refuses repeat blocks that stand for gigabytes', async () => {
-    // One block of four bytes stands for 128 KiB of the same byte.
+  it('rejects RLE blocks that expand to gigabytes', async () => {
+    // Each four-byte block expands to 128 KiB.
     const header = Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x58]);
     const repeat = (last: number) =>
       Buffer.from([(((128 * KIBIBYTE) << 3) & 0xff) | 2 | last, 0x00, 0x10, 0x61]);
     const blocks = Array.from({ length: 10_000 }, (_, index) => repeat(index === 9_999 ? 1 : 0));
-    expect(await faultOf(COMPRESSION.zstd, Buffer.concat([header, ...blocks]), LIMIT)).toBe('too-large');
+    expect(await errorOf(COMPRESSION.zstd, Buffer.concat([header, ...blocks]), LIMIT)).toBe('too-large');
     const few = await decompress(COMPRESSION.zstd, Buffer.concat([header, repeat(0), repeat(1)]), LIMIT);
     expect(few.equals(Buffer.alloc(256 * KIBIBYTE, 'a'))).toBe(true);
   });
 
-  it('refuses a window of gigabytes', async () => {
+  it('rejects a window of gigabytes', async () => {
     const frame = Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0x00, 0xf8, 0x01, 0x00, 0x00]);
-    expect(await faultOf(COMPRESSION.zstd, frame, LIMIT)).toBe('invalid-record');
+    expect(await errorOf(COMPRESSION.zstd, frame, LIMIT)).toBe('invalid-record');
   });
 
-  it('takes several frames and skippable ones', async () => {
+  it('accepts multiple and skippable frames', async () => {
     const frame = new Encoder(3).encodeSync(TEXT);
     const skippable = Buffer.from([0x53, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 9, 9]);
     const output = await decompress(COMPRESSION.zstd, Buffer.concat([frame, skippable, frame]), LIMIT);
@@ -201,7 +201,7 @@ async function outcomeOf(code: number, bytes: Buffer, limit: number): Promise<Bu
   }
 }
 
-async function faultOf(code: number, bytes: Buffer, limit: number): Promise<string | undefined> {
+async function errorOf(code: number, bytes: Buffer, limit: number): Promise<string | undefined> {
   const outcome = await outcomeOf(code, bytes, limit);
   return typeof outcome === 'string' ? outcome : undefined;
 }

@@ -1,4 +1,4 @@
-// Record batches of Kafka's own encoder: all codecs, and all that a batch can say about itself.
+// Record batches from Kafka's encoder, covering all codecs and header fields.
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
@@ -56,7 +56,7 @@ describe.each(current)('$name', ({ batches, hex }) => {
   it('decodes to what Kafka wrote', async () => {
     const decoded = await readBatches(Buffer.from(hex, 'hex'));
     expect(decoded.map(({ records }) => records)).toEqual(batches.map(recordsOf));
-    const told = decoded.map(({ batch }) => ({
+    const returned = decoded.map(({ batch }) => ({
       baseOffset: batch.baseOffset,
       lastOffset: batch.baseOffset + batch.lastOffsetDelta,
       partitionLeaderEpoch: batch.leaderEpoch,
@@ -70,10 +70,10 @@ describe.each(current)('$name', ({ batches, hex }) => {
       maxTimestamp: batch.maxTimestampMs,
       sizeInBytes: batch.end - batch.start,
     }));
-    expect(batches).toMatchObject(told);
+    expect(batches).toMatchObject(returned);
   });
 
-  it('is encoded by us so that it decodes to the same', async () => {
+  it('round-trips through the encoder', async () => {
     const { range, cursor } = memoryRange(batches.map(memoryBatchOf));
     const { bytes, nextOffset } = encodeBatches(new BatchEncoder(), cursor, range, {
       fromOffset: batches[0]!.baseOffset,
@@ -87,31 +87,31 @@ describe.each(current)('$name', ({ batches, hex }) => {
     expect(last.baseOffset + last.lastOffsetDelta).toBe(batches.at(-1)!.lastOffset);
   });
 
-  it('is damaged wherever a byte of it changes', () => {
+  it('detects corruption of any byte', () => {
     const bytes = Buffer.from(hex, 'hex');
     const end = readRecordBatch(bytes, 0, bytes.length).end;
-    // Base offset and leader epoch are the broker's to set, and not covered.
+    // The checksum does not cover the base offset and leader epoch.
     const covered = [8, 9, 10, 11, 16, 17, 18, 19, 20, ...Array.from({ length: end - 21 }, (_, i) => 21 + i)];
     const unnoticed = covered.filter((at) => {
       bytes[at]! ^= 0x40;
-      const fault = faultOf(() => checkBatchCrc(readRecordBatch(bytes, 0, bytes.length)));
+      const error = errorOf(() => checkBatchCrc(readRecordBatch(bytes, 0, bytes.length)));
       bytes[at]! ^= 0x40;
-      return fault === undefined;
+      return error === undefined;
     });
     expect(unnoticed).toEqual([]);
   });
 
-  it('is no batch when cut short', () => {
+  it('is rejected when truncated', () => {
     const bytes = Buffer.from(hex, 'hex');
     const { end } = readRecordBatch(bytes, 0, bytes.length);
-    const faults = Array.from({ length: end }, (_, length) =>
-      faultOf(() => readRecordBatch(bytes, 0, length)),
+    const errors = Array.from({ length: end }, (_, length) =>
+      errorOf(() => readRecordBatch(bytes, 0, length)),
     );
-    expect(new Set(faults)).toEqual(new Set(['invalid-record']));
+    expect(new Set(errors)).toEqual(new Set(['invalid-record']));
   });
 });
 
-it('encodes uncompressed batches to the very bytes of Kafka', () => {
+it('encodes uncompressed batches byte for byte like Kafka', () => {
   for (const name of [
     'mixed-none',
     'single',
@@ -129,7 +129,7 @@ it('encodes uncompressed batches to the very bytes of Kafka', () => {
   }
 });
 
-it.each(legacy)('$name is told to be of a legacy format', ({ hex }) => {
+it.each(legacy)('$name is rejected as a legacy format', ({ hex }) => {
   const bytes = Buffer.from(hex, 'hex');
   expect(() => readRecordBatch(bytes, 0, bytes.length)).toThrow(
     expect.objectContaining({ code: 'legacy-format' }),
@@ -137,7 +137,7 @@ it.each(legacy)('$name is told to be of a legacy format', ({ hex }) => {
 });
 
 /** The code of the RecordsError that `read` throws, undefined when it does not throw; anything else is rethrown. */
-function faultOf(read: () => unknown): string | undefined {
+function errorOf(read: () => unknown): string | undefined {
   try {
     read();
     return undefined;

@@ -1,4 +1,4 @@
-// Records in memory, behind the port's writer and cursor: what the mapping is tested against without a store.
+// In-memory implementations of RecordWriter and RecordCursor.
 
 import type { RecordCursor, RecordRange, RecordWriter } from '../../../../protocols/port/index.ts';
 
@@ -27,7 +27,7 @@ export interface MemoryBatch {
   readonly byteLength?: number;
 }
 
-/** Keeps what it is given. Staged bytes are copied, at an offset, as a store's writer does. */
+/** Collects written records. Like the store, it copies staged bytes to a different position. */
 export class CollectingWriter implements RecordWriter {
   readonly records: MemoryRecord[] = [];
   staged: Uint8Array = new Uint8Array(0);
@@ -95,7 +95,7 @@ interface Slot {
   readonly end: number;
 }
 
-/** A range and the cursor over it: all keys, values and names lie in one buffer. */
+/** Builds a range and its cursor, with all keys, values and names in one buffer. */
 export function memoryRange(batches: readonly MemoryBatch[]): { range: RecordRange; cursor: RecordCursor } {
   const parts: Buffer[] = [Buffer.from('begin')];
   let length = parts[0]!.length;
@@ -109,7 +109,7 @@ export function memoryRange(batches: readonly MemoryBatch[]): { range: RecordRan
     list.map(([name, value]) => ({ name: put(Buffer.from(name)), value: put(value) }));
   const layOut = (record: MemoryRecord): LaidOutRecord => {
     const [key, value, headers] = [put(record.key), put(record.value), items(record.headers)];
-    // Stored attributes are the same bytes when they are the same: lengths and nulls are told by what stands before them.
+    // Prefix lengths and nulls, so that attributes have equal bytes only when they are equal.
     const shape = record.attributes?.map((item) => item.map((part) => part?.length ?? null));
     const attributesStart = shape === undefined ? length : put(Buffer.from(JSON.stringify(shape))).start;
     const attributes = items(record.attributes);

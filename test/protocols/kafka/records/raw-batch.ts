@@ -1,4 +1,4 @@
-// Builds record batches byte by byte, right or wrong at will: an encoder of its own, independent of ours.
+// An independent record batch encoder that can also produce invalid batches.
 
 import { crc32c } from '@node-rs/crc32';
 
@@ -30,7 +30,7 @@ export function lengthAnd(bytes: Buffer | null): Buffer {
   return bytes === null ? zigzag(-1) : Buffer.concat([zigzag(bytes.length), bytes]);
 }
 
-/** A record from its parts behind the length; `length` overrules the right one. */
+/** Builds a record from its encoded fields. `length` overrides the length prefix. */
 export function rawRecord(parts: readonly Buffer[], length?: number): Buffer {
   const body = Buffer.concat([Buffer.from([0]), ...parts]);
   return Buffer.concat([zigzag(length ?? body.length), body]);

@@ -1,4 +1,4 @@
-// Both directions between record batches and the hub's records: what is taken, what is refused, what comes out.
+// Conversion between Kafka record batches and the hub's records.
 
 import { fc, it as property } from '@fast-check/vitest';
 import { describe, expect, it } from 'vitest';
@@ -59,7 +59,7 @@ describe('a produced batch', () => {
     ]);
   });
 
-  it('takes the hub’s time where the topic wants it', async () => {
+  it('uses the broker time under LogAppendTime', async () => {
     const [record] = await produce(rawBatch([simpleRecord(0, K, V)]), { logAppendTimeMs: 77 });
     expect(record?.timestampMs).toBe(77);
   });
@@ -69,7 +69,7 @@ describe('a produced batch', () => {
     expect(record?.timestampMs).toBe(-1);
   });
 
-  it('hands on the identity of its producer', () => {
+  it('passes on the producer identity', () => {
     const fields = { producerId: 4_000_000_001n, producerEpoch: 3, baseSequence: 17, attributes: 0x10 };
     const batch = validateBatch(rawBatch([simpleRecord(0, K, V)], fields), { batchBytesMax: 1000 });
     expect(batchOptionsOf(batch, Buffer.alloc(10), 'flushed', false)).toEqual({
@@ -92,13 +92,13 @@ describe('a produced batch', () => {
     ['a length of 2 GiB', rawBatch([simpleRecord(0, K, V)], { batchLength: 0x7fffffff }), 'invalid-record'],
     ['a later format', rawBatch([simpleRecord(0, K, V)], { magic: 3 }), 'corrupt-batch'],
     ['format 1', rawBatch([simpleRecord(0, K, V)], { magic: 1 }), 'legacy-format'],
-    ['bytes behind it', Buffer.concat([rawBatch([simpleRecord(0, K, V)]), K]), 'invalid-record'],
+    ['trailing bytes', Buffer.concat([rawBatch([simpleRecord(0, K, V)]), K]), 'invalid-record'],
     [
       'a second batch',
       Buffer.concat([rawBatch([simpleRecord(0, K, V)]), rawBatch([simpleRecord(0, K, V)])]),
       'invalid-record',
     ],
-    ['more than is allowed', rawBatch([simpleRecord(0, K, Buffer.alloc(9000))]), 'too-large'],
+    ['an excessive size', rawBatch([simpleRecord(0, K, Buffer.alloc(9000))]), 'too-large'],
     ['no records', rawBatch([]), 'invalid-record'],
     ['a negative count', rawBatch([simpleRecord(0, K, V)], { recordCount: -3 }), 'invalid-record'],
     [
@@ -122,15 +122,15 @@ describe('a produced batch', () => {
       rawBatch([simpleRecord(0, K, V)], { attributes: 5 }),
       'unsupported-compression',
     ],
-    ['what is not gzip', rawBatch([simpleRecord(0, K, V)], { attributes: 1 }), 'invalid-record'],
-  ])('with %s is refused', async (_, bytes, code) => {
-    expect(await faultOf(bytes)).toBe(code);
+    ['invalid gzip data', rawBatch([simpleRecord(0, K, V)], { attributes: 1 }), 'invalid-record'],
+  ])('with %s is rejected', async (_, bytes, code) => {
+    expect(await errorOf(bytes)).toBe(code);
   });
 
   it.each([
-    ['fewer records than it says', [simpleRecord(0, K, V)], { recordCount: 2, lastOffsetDelta: 1 }],
+    ['fewer records than declared', [simpleRecord(0, K, V)], { recordCount: 2, lastOffsetDelta: 1 }],
     [
-      'more records than it says',
+      'more records than declared',
       [simpleRecord(0, K, V), simpleRecord(1, K, V)],
       { recordCount: 1, lastOffsetDelta: 0 },
     ],
@@ -139,7 +139,7 @@ describe('a produced batch', () => {
       [simpleRecord(0, K, V)],
       { recordCount: 1e9, lastOffsetDelta: 1e9 - 1 },
     ],
-    ['bytes behind the last record', [Buffer.concat([simpleRecord(0, K, V), K])], {}],
+    ['bytes after the last record', [Buffer.concat([simpleRecord(0, K, V), K])], {}],
     ['offsets out of order', [simpleRecord(1, K, V), simpleRecord(0, K, V)], {}],
     [
       'a record longer than its batch',
@@ -233,39 +233,39 @@ describe('a produced batch', () => {
       ],
       {},
     ],
-  ])('with %s is refused, and its checksum is right', async (_, records, fields) => {
-    expect(await faultOf(rawBatch(records, fields))).toBe('invalid-record');
+  ])('with %s is rejected despite a valid checksum', async (_, records, fields) => {
+    expect(await errorOf(rawBatch(records, fields))).toBe('invalid-record');
   });
 
   it.each([
     ['before the epoch', 1000n, -2000],
     ['beyond 2^53', 1000n, 2n ** 53n],
     ['at the end of int64', 2n ** 63n - 1n, 0],
-  ])('with a time %s is refused', async (_, baseTimestamp, delta) => {
-    expect(await faultOf(rawBatch([simpleRecord(0, K, V, delta)], { baseTimestamp }))).toBe(
+  ])('with a time %s is rejected', async (_, baseTimestamp, delta) => {
+    expect(await errorOf(rawBatch([simpleRecord(0, K, V, delta)], { baseTimestamp }))).toBe(
       'invalid-timestamp',
     );
   });
 
-  it('is refused for each record without a key, on a compacted topic', async () => {
+  it('is rejected for each record without a key, on a compacted topic', async () => {
     const bytes = rawBatch([simpleRecord(0, null, V), simpleRecord(1, K, V), simpleRecord(2, null, V)]);
-    const error: unknown = await produce(bytes, { requireKeys: true }).catch((fault: unknown) => fault);
+    const error: unknown = await produce(bytes, { requireKeys: true }).catch((error: unknown) => error);
     expect(error).toBeInstanceOf(RecordsError);
     expect(error).toMatchObject({ code: 'invalid-record', faults: [{ recordIndex: 0 }, { recordIndex: 2 }] });
   });
 
-  it('with any one bit flipped behind a right checksum is written or refused', async () => {
+  it('with a flipped bit and a valid checksum is written or rejected', async () => {
     const records = [
       simpleRecord(0, K, V, 300),
       rawRecord([zigzag(0), zigzag(1), lengthAnd(K), lengthAnd(null), zigzag(1), lengthAnd(K), lengthAnd(V)]),
     ];
     const section = Buffer.concat(records);
     for (let bit = 0; bit < section.length * 8; bit++) {
-      const damaged = Buffer.from(section);
-      damaged[bit >> 3]! ^= 1 << (bit & 7);
+      const corrupted = Buffer.from(section);
+      corrupted[bit >> 3]! ^= 1 << (bit & 7);
       const fields = { recordCount: 2, lastOffsetDelta: 1 };
       expect([undefined, 'invalid-record', 'invalid-timestamp']).toContain(
-        await faultOf(rawBatch([damaged], fields)),
+        await errorOf(rawBatch([corrupted], fields)),
       );
     }
   });
@@ -287,7 +287,7 @@ describe('a fetched range', () => {
     expect(batches[0]?.batch.maxTimestampMs).toBe(1007);
   });
 
-  it('keeps one batch for each of a producer, with its sequence', async () => {
+  it('keeps idempotent batches separate, with their sequences', async () => {
     const identity = { producerId: 9, producerEpoch: 1 };
     const batches = await fetch([
       { records: [record(0)] },
@@ -325,7 +325,7 @@ describe('a fetched range', () => {
     ]);
   });
 
-  it('keeps offsets and holes, and spans them', async () => {
+  it('preserves offsets and gaps', async () => {
     const batches = await fetch([
       { records: [record(12), record(15)], baseOffset: 10, lastOffset: 19 },
       { records: [], baseOffset: 20, lastOffset: 29 },
@@ -334,14 +334,14 @@ describe('a fetched range', () => {
     expect(batches[0]?.records.map(({ offset }) => offset)).toEqual([12, 15]);
   });
 
-  it('moves a reader on over batches that hold nothing any more', async () => {
+  it('advances the consumer over empty batches', async () => {
     const batches = await fetch([
       { records: [], baseOffset: 20, lastOffset: 29, producerId: 3, baseSequence: 4 },
     ]);
     expect(batches.map(spanOf)).toEqual([[20, 29, 0]]);
   });
 
-  it('begins at the offset asked for', async () => {
+  it('starts at the fetch offset', async () => {
     const batches = await fetch([{ records: [record(0), record(1), record(2)] }], { fromOffset: 1 });
     expect(batches.map(spanOf)).toEqual([[1, 2, 2]]);
   });
@@ -357,7 +357,7 @@ describe('a fetched range', () => {
     ]);
   });
 
-  it('shows source attributes behind the headers, but not private ones', async () => {
+  it('appends public source attributes to the headers', async () => {
     const headers: MemoryRecord['headers'] = [
       ['mqtt.qos', V],
       ['x', null],
@@ -370,7 +370,7 @@ describe('a fetched range', () => {
     const [batch] = await fetch([
       { records: [record(0, { headers, attributes }), record(1, { attributes })] },
     ]);
-    expect(batch?.records.map((each) => each.headers)).toEqual([
+    expect(batch?.records.map((item) => item.headers)).toEqual([
       [
         ['mqtt.qos', V],
         ['x', null],
@@ -384,7 +384,7 @@ describe('a fetched range', () => {
     ]);
   });
 
-  it('shows source attributes that are those of the record before as they are', async () => {
+  it('encodes attributes that repeat those of the previous record', async () => {
     const ofOne: MemoryRecord['attributes'] = [
       ['mqtt.topic', K],
       ['_packet', V],
@@ -409,20 +409,20 @@ describe('a fetched range', () => {
       ['mqtt.topic', V],
       ['mqtt.qos', V],
     ];
-    expect(batches.flatMap(({ records }) => records.map((each) => each.headers))).toEqual([
+    expect(batches.flatMap(({ records }) => records.map((item) => item.headers))).toEqual([
       ...[one, one, [], one, other],
       ...[[['x', K], ...other], other],
     ]);
   });
 
-  it('stops before the stored batch that would be too much, but never before the first', async () => {
+  it('stops at the size limit, but always includes the first batch', async () => {
     const stored = [0, 1, 2].map((offset) => ({ records: [record(offset)], byteLength: 1000 }));
     expect((await fetch(stored, { bytesMax: 1 })).map(spanOf)).toEqual([[0, 0, 1]]);
     expect((await fetch(stored, { bytesMax: 1080 })).map(spanOf)).toEqual([[0, 1, 2]]);
     expect(await fetch(stored, { bytesMax: 1, atLeastOne: false })).toEqual([]);
   });
 
-  it('splits what it merges when it gets large', async () => {
+  it('limits the size of merged batches', async () => {
     const value = Buffer.alloc(100_000, 'x');
     const batches = await fetch([0, 1, 2, 3, 4].map((offset) => ({ records: [record(offset, { value })] })));
     expect(batches.map(spanOf)).toEqual([
@@ -431,14 +431,14 @@ describe('a fetched range', () => {
     ]);
   });
 
-  it('grows its arena without harm to what it has encoded', async () => {
+  it('preserves output when the arena grows', async () => {
     // Many headers repeat one source byte range into an output far larger than its source.
     const encoder = new BatchEncoder();
     const big = record(0, { value: Buffer.alloc(300_000, 'y') });
     const first = encode(encoder, [{ records: [record(0)] }]);
     const second = encode(encoder, [{ records: [big, record(1), { ...big, offset: 2 }] }]);
     const batches = await readBatches(Buffer.concat([first, second]));
-    expect(batches.flatMap(({ records }) => records.map((each) => each.value?.length))).toEqual([
+    expect(batches.flatMap(({ records }) => records.map((item) => item.value?.length))).toEqual([
       5, 300_000, 5, 300_000,
     ]);
   });
@@ -455,7 +455,7 @@ describe('a fetched range', () => {
 
   property.prop([
     fc.array(fc.array(arbitraryRecord, { minLength: 1, maxLength: 8 }), { minLength: 1, maxLength: 4 }),
-  ])('comes back as it was stored', async (lists) => {
+  ])('round-trips the stored records', async (lists) => {
     let offset = 2 ** 40;
     const stored = lists.map((list) => ({
       records: list.map(({ gap, ...rest }) => {
@@ -476,7 +476,7 @@ async function produce(bytes: Buffer, options?: WriteOptions): Promise<readonly 
   return writer.records;
 }
 
-async function faultOf(bytes: Buffer): Promise<string | undefined> {
+async function errorOf(bytes: Buffer): Promise<string | undefined> {
   try {
     await produce(bytes);
     return undefined;

@@ -1,4 +1,4 @@
-// The coordinator asked directly: what no request brings about, or not at will.
+// Coordinator cases that requests cannot trigger reliably.
 
 import { expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
@@ -19,25 +19,25 @@ const SETTINGS = {
 };
 const NO_OFFSETS = { topic: 'none', endTransaction: () => Promise.resolve(ERROR_CODES.NONE) };
 
-test('a name that no record can have is refused, and neither stays nor keeps others from going on', async () => {
+test('rejects an id that is too long to store, without side effects', async () => {
   const { hub } = await openTestKafka();
   const coordinator = await TransactionCoordinator.open(hub, SETTINGS, NO_OFFSETS);
   const init = (transactionalId: string) =>
     coordinator.initProducerId({ transactionalId, timeoutMs: 1000, expected: undefined }, 'client');
-  // Three bytes each: bytes that are no UTF-8 become so long.
+  // Invalid UTF-8 bytes decode to three-byte replacement characters.
   const long = '\u{fffd}'.repeat(20_000);
   for (let attempt = 0; attempt < 3; attempt++)
     expect((await init(long)).errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
   const { producerId, producerEpoch } = await init('x');
-  const claim = { transactionalId: 'x', producerId, producerEpoch };
-  const add = (group: string) => coordinator.add(claim, [{ topic: 't', partition: 0 }], 0, [group]);
+  const identity = { transactionalId: 'x', producerId, producerEpoch };
+  const add = (group: string) => coordinator.add(identity, [{ topic: 't', partition: 0 }], 0, [group]);
   expect(await add(long)).toBe(ERROR_CODES.INVALID_REQUEST);
   expect(await add('g')).toBe(ERROR_CODES.NONE);
   expect(coordinator.store.size).toBe(1);
   coordinator.close();
 });
 
-test('a decision that is on disk is carried out, also when whoever took it was told that it may not be', async () => {
+test('completes a durable decision even if its write was reported as failed', async () => {
   const { hub } = await openTestKafka();
   let isDoubtful = false;
   const opened = hub.stateTable.bind(hub);
@@ -47,7 +47,7 @@ test('a decision that is on disk is carried out, also when whoever took it was t
     const write: typeof table.write = async (...records) => {
       if (!isDoubtful) return written(...records);
       isDoubtful = false;
-      // It is on disk, and is read back later: see `advance` of the store's state table.
+      // The record is durable, and the state table applies it later.
       setImmediate(() => void written(...records));
       return { refused: 'storage', message: 'could not be read' };
     };
@@ -55,13 +55,13 @@ test('a decision that is on disk is carried out, also when whoever took it was t
   };
   Object.assign(hub, { stateTable });
   const coordinator = await TransactionCoordinator.open(hub, SETTINGS, NO_OFFSETS);
-  const who = await coordinator.initProducerId(
+  const sender = await coordinator.initProducerId(
     { transactionalId: 'x', timeoutMs: 1000, expected: undefined },
     'client',
   );
-  await coordinator.add({ transactionalId: 'x', ...who }, [{ topic: 'gone', partition: 0 }], 0);
+  await coordinator.add({ transactionalId: 'x', ...sender }, [{ topic: 'gone', partition: 0 }], 0);
   isDoubtful = true;
-  const end = () => coordinator.end('x', { ...who, outcome: 'commit', clientVersion: 0 });
+  const end = () => coordinator.end('x', { ...sender, outcome: 'commit', clientVersion: 0 });
   expect((await end()).errorCode).toBe(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
   const isApplied = () => coordinator.store.get('x')?.transaction?.state !== 'ongoing';
   while (!isApplied()) await new Promise((resolve) => setImmediate(resolve));

@@ -1,5 +1,4 @@
-// A producer whose requests are now of one kind of clients and now of the other, as those of one that learns of
-// transaction.version 2 on its way: whatever it is, what is committed is there once, and what is aborted never.
+// A producer that switches between transaction versions 1 and 2 still gets exactly-once results.
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { committedRecords, decodeBatches } from '../../../crash/record-batches.ts';
@@ -21,7 +20,7 @@ const transactions = fc.array(
     batches: fc.array(
       fc.record({
         partition: fc.constantFrom(...PARTITIONS),
-        /** Below 12 the partition is added before; from 12 on it may be. */
+        /** AddPartitionsToTxn is required before Produce v12 and optional from then on. */
         produce: fc.constantFrom(9, 11, 12),
         add: fc.constantFrom(0, 3, undefined),
       }),
@@ -35,11 +34,11 @@ const transactions = fc.array(
   { minLength: 1, maxLength: 12 },
 );
 
-/** Asked until it is not told to come again. */
-async function patiently(ask: () => Promise<string>): Promise<string> {
+/** Retries on CONCURRENT_TRANSACTIONS. */
+async function withRetry(send: () => Promise<string>): Promise<string> {
   for (;;) {
-    const told = await ask();
-    if (told !== 'CONCURRENT_TRANSACTIONS') return told;
+    const returned = await send();
+    if (returned !== 'CONCURRENT_TRANSACTIONS') return returned;
   }
 }
 
@@ -51,9 +50,9 @@ async function committedCount(
   let count = 0;
   for (let offset = 0; ; ) {
     const request = fetchOf(topic, offset, { partition, isolationLevel: 1 });
-    const answer = await client.socket.ask(api.fetch, 11, request);
+    const response = await client.socket.ask(api.fetch, 11, request);
     const { lastStableOffset, highWatermark, records, abortedTransactions } =
-      answer.responses[0]!.partitions[0]!; // of one partition
+      response.responses[0]!.partitions[0]!;
     expect(lastStableOffset).toBe(highWatermark);
     const batches = decodeBatches(records ?? Buffer.alloc(0));
     count += committedRecords(batches, abortedTransactions ?? [], offset).length;
@@ -63,7 +62,7 @@ async function committedCount(
   }
 }
 
-test('requests of both kinds of clients on one transactional id', { timeout: 120_000 }, async () => {
+test('one transactional id can mix v1 and v2 requests', { timeout: 120_000 }, async () => {
   const { socket } = await clientOn(kafka);
   await fc.assert(
     fc.asyncProperty(transactions, async (program) => {
@@ -73,24 +72,30 @@ test('requests of both kinds of clients on one transactional id', { timeout: 120
       expect(await client.init()).toBe('epoch 0');
       const expected = PARTITIONS.map(() => 0);
       let sequences = PARTITIONS.map(() => 0);
-      for (const { batches, outcome, endVersion, isAskedAgain, isBegunAnew } of program) {
+      for (const {
+        batches,
+        outcome,
+        endVersion,
+        isAskedAgain: isRetried,
+        isBegunAnew: isReinitialized,
+      } of program) {
         const before = client.copy();
-        if (isBegunAnew) expect(await client.init({ expected: true })).toMatch(/^epoch/);
+        if (isReinitialized) expect(await client.init({ expected: true })).toMatch(/^epoch/);
         if (client.producerEpoch !== before.producerEpoch) sequences = PARTITIONS.map(() => 0);
-        const asked = client.copy();
-        const { producerEpoch } = asked;
+        const requested = client.copy();
+        const { producerEpoch } = requested;
         for (const { partition, produce, add } of batches) {
           const addVersion = produce < 12 ? (add ?? 3) : add;
           if (addVersion !== undefined)
-            expect(await patiently(() => client.add(topic, [partition], addVersion))).toBe('NONE');
-          const sequence = sequences[partition]!++; // one of the two
-          expect(await patiently(() => client.produce(topic, sequence, produce, partition))).toBe('NONE');
+            expect(await withRetry(() => client.add(topic, [partition], addVersion))).toBe('NONE');
+          const sequence = sequences[partition]!++;
+          expect(await withRetry(() => client.produce(topic, sequence, produce, partition))).toBe('NONE');
         }
         const done = endVersion < 5 ? /^NONE$/ : /^epoch/;
-        expect(await patiently(() => client.end(outcome, endVersion))).toMatch(done);
-        if (isAskedAgain) expect(await patiently(() => asked.end(outcome, endVersion))).toMatch(done);
+        expect(await withRetry(() => client.end(outcome, endVersion))).toMatch(done);
+        if (isRetried) expect(await withRetry(() => requested.end(outcome, endVersion))).toMatch(done);
         if (client.producerEpoch !== producerEpoch) sequences = PARTITIONS.map(() => 0);
-        if (outcome === 'commit') for (const { partition } of batches) expected[partition]! += 1; // as above
+        if (outcome === 'commit') for (const { partition } of batches) expected[partition]! += 1;
       }
       await client.completed();
       for (const partition of PARTITIONS)

@@ -1,4 +1,4 @@
-// A stop in every state of a transaction: what was decided is carried out by the next start, what was not is still open.
+// A restart in each transaction state. Prepared transactions complete, and open ones stay open.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -21,7 +21,7 @@ beforeEach(async () => {
   await producer.init();
 });
 
-/** The same producer on the hub's next start. */
+/** Restarts the broker and reconnects the producer. */
 async function restarted(): Promise<TransactionalClient> {
   await kafka.close();
   kafka = await openTestKafka({ directory });
@@ -29,12 +29,12 @@ async function restarted(): Promise<TransactionalClient> {
   return Object.assign(await clientOn(kafka, 'id'), { producerId, producerEpoch });
 }
 
-/** From now on no marker can be written. */
+/** Makes all marker writes fail. */
 function breakMarkers(): void {
   Object.assign(partition, { endTransaction: async () => ({ refused: 'storage', message: 'broken' }) });
 }
 
-test('empty: the producer goes on, also who did not hear of its epoch', async () => {
+test('empty: the producer continues, even if it missed its epoch bump', async () => {
   const lost = producer.copy();
   await producer.init({ expected: true });
   const next = await restarted();
@@ -43,7 +43,7 @@ test('empty: the producer goes on, also who did not hear of its epoch', async ()
   expect(await next.produce('t', 0)).toBe('NONE');
 });
 
-test.each(['commit', 'abort'] as const)('ongoing: the producer goes on and can %s', async (outcome) => {
+test.each(['commit', 'abort'] as const)('ongoing: the producer continues and can %s', async (outcome) => {
   await producer.produce('t', 0);
   await producer.commitOffset(7);
   const next = await restarted();
@@ -80,7 +80,7 @@ test.each([
   },
 );
 
-test('complete: an end that is asked for again succeeds, the other one does not', async () => {
+test('complete: a retried EndTxn succeeds, and the opposite outcome fails', async () => {
   await producer.add('t');
   await producer.produce('t', 0, 11);
   await producer.end('commit', 4);
@@ -92,7 +92,7 @@ test('complete: an end that is asked for again succeeds, the other one does not'
   expect(await next.add('t')).toBe('NONE');
 });
 
-test('markers that were written before the stop end nothing twice', async () => {
+test('markers written before the restart do not take effect twice', async () => {
   const other = await kafka.createTopic('u');
   Object.assign(other, { endTransaction: async () => ({ refused: 'storage', message: 'broken' }) });
   await producer.produce('t', 0);

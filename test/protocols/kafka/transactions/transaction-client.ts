@@ -1,4 +1,4 @@
-// A transactional producer by the request: each method is one request, and returns what it was told by its name.
+// A low-level transactional producer. Each method sends one request and returns the error name or the new epoch.
 
 import { errorName } from '../../../../protocols/kafka/error-codes.ts';
 import type { KafkaSocket, TestKafka } from '../kafka-fixture.ts';
@@ -40,7 +40,7 @@ export class TransactionalClient {
     this.id = id;
   }
 
-  /** Another one that says the same of itself. */
+  /** Returns a client with the same producer identity. */
   copy(changes: { readonly producerId?: number; readonly producerEpoch?: number } = {}): TransactionalClient {
     return Object.assign(new TransactionalClient(this.socket, this.id), {
       producerId: this.producerId,
@@ -49,37 +49,37 @@ export class TransactionalClient {
     });
   }
 
-  /** @param expected whether it says who it is (KIP-360) */
+  /** @param expected whether to send the current identity (KIP-360) */
   async init(
     options: { readonly expected?: boolean; readonly timeoutMs?: number; readonly version?: number } = {},
   ): Promise<string> {
     const { expected = false, timeoutMs = 60_000, version = 5 } = options;
     const { producerId, producerEpoch } = expected ? this : { producerId: -1, producerEpoch: -1 };
-    const answer = await this.socket.ask(api.initProducerId, version, {
+    const response = await this.socket.ask(api.initProducerId, version, {
       transactionalId: this.id,
       transactionTimeoutMs: timeoutMs,
       producerId,
       producerEpoch,
     });
-    return this.#take(answer);
+    return this.#take(response);
   }
 
-  /** Asks again while it is told to. */
+  /** Retries on CONCURRENT_TRANSACTIONS. */
   async begin(options: { readonly timeoutMs?: number } = {}): Promise<string> {
     for (;;) {
-      const told = await this.init(options);
-      if (told !== 'CONCURRENT_TRANSACTIONS') return told;
+      const returned = await this.init(options);
+      if (returned !== 'CONCURRENT_TRANSACTIONS') return returned;
     }
   }
 
   async add(topic: string, partitions: readonly number[] = [0], version = 3): Promise<string> {
-    const answer = await this.socket.ask(api.addPartitionsToTxn, version, {
+    const response = await this.socket.ask(api.addPartitionsToTxn, version, {
       v3AndBelowTransactionalId: this.id,
       v3AndBelowProducerId: this.producerId,
       v3AndBelowProducerEpoch: this.producerEpoch,
       v3AndBelowTopics: [{ name: topic, partitions: [...partitions] }],
     });
-    const [results] = answer.resultsByTopicV3AndBelow;
+    const [results] = response.resultsByTopicV3AndBelow;
     return results!.resultsByPartition.map(({ partitionErrorCode }) => errorName(partitionErrorCode)).join();
   }
 
@@ -87,8 +87,8 @@ export class TransactionalClient {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const topics = [{ name: topic, partitions: [0] }];
     const transactions = [{ transactionalId, producerId, producerEpoch, verifyOnly, topics }];
-    const answer = await this.socket.ask(api.addPartitionsToTxn, version, { transactions });
-    const [result] = answer.resultsByTransaction;
+    const response = await this.socket.ask(api.addPartitionsToTxn, version, { transactions });
+    const [result] = response.resultsByTransaction;
     return errorName(result!.topicResults[0]!.resultsByPartition[0]!.partitionErrorCode);
   }
 
@@ -102,7 +102,7 @@ export class TransactionalClient {
     sequence: number,
     version = 12,
   ): Promise<string[]> {
-    const answer = await this.socket.ask(api.produce, version, {
+    const response = await this.socket.ask(api.produce, version, {
       transactionalId: this.id,
       acks: -1,
       timeoutMs: 10_000,
@@ -113,19 +113,19 @@ export class TransactionalClient {
         },
       ],
     });
-    return answer.responses[0]!.partitionResponses.map(({ errorCode }) => errorName(errorCode));
+    return response.responses[0]!.partitionResponses.map(({ errorCode }) => errorName(errorCode));
   }
 
   async end(outcome: 'commit' | 'abort', version = 5): Promise<string> {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const committed = outcome === 'commit';
-    const answer = await this.socket.ask(api.endTxn, version, {
+    const response = await this.socket.ask(api.endTxn, version, {
       transactionalId,
       producerId,
       producerEpoch,
       committed,
     });
-    return version < 5 ? errorName(answer.errorCode) : this.#take(answer);
+    return version < 5 ? errorName(response.errorCode) : this.#take(response);
   }
 
   async addOffsets(groupId = 'g', version = 3): Promise<string> {
@@ -145,7 +145,7 @@ export class TransactionalClient {
     } = options;
     const { id: transactionalId, producerId, producerEpoch } = this;
     const partitions = [{ partitionIndex: partition, committedOffset: offset, committedMetadata: 'm' }];
-    const answer = await this.socket.ask(api.txnOffsetCommit, version, {
+    const response = await this.socket.ask(api.txnOffsetCommit, version, {
       transactionalId,
       groupId,
       producerId,
@@ -153,10 +153,10 @@ export class TransactionalClient {
       ...(version < 3 ? {} : { generationIdOrMemberEpoch: generation, memberId }),
       topics: [{ name: topic, partitions }],
     });
-    return errorName(answer.topics[0]!.partitions[0]!.errorCode);
+    return errorName(response.topics[0]!.partitions[0]!.errorCode);
   }
 
-  /** Which answers there are, each once. */
+  /** Returns the distinct error names. */
   async commitOffsets(
     groupId: string,
     topic: string,
@@ -169,7 +169,7 @@ export class TransactionalClient {
       committedOffset,
       committedMetadata: '',
     }));
-    const answer = await this.socket.ask(api.txnOffsetCommit, 5, {
+    const response = await this.socket.ask(api.txnOffsetCommit, 5, {
       transactionalId,
       groupId,
       producerId,
@@ -178,18 +178,18 @@ export class TransactionalClient {
       memberId: '',
       topics: [{ name: topic, partitions }],
     });
-    return [...new Set(answer.topics[0]!.partitions.map(({ errorCode }) => errorName(errorCode)))];
+    return [...new Set(response.topics[0]!.partitions.map(({ errorCode }) => errorName(errorCode)))];
   }
 
   async described(): Promise<{ state: string; epoch: number; partitions: string }> {
-    const answer = await this.socket.ask(api.describeTransactions, 0, { transactionalIds: [this.id] });
-    const { errorCode, transactionState, producerEpoch, topics } = answer.transactionStates[0]!;
+    const response = await this.socket.ask(api.describeTransactions, 0, { transactionalIds: [this.id] });
+    const { errorCode, transactionState, producerEpoch, topics } = response.transactionStates[0]!;
     const partitions = topics.map(({ topic, partitions: ofTopic }) => `${topic}:${ofTopic.join('+')}`).join();
     const state = errorCode === 0 ? transactionState : errorName(errorCode);
     return { state, epoch: producerEpoch, partitions };
   }
 
-  /** When the end is complete: it is asked for until then. */
+  /** Polls until the transaction is complete. */
   async completed(): Promise<string> {
     for (;;) {
       const { state } = await this.described();
@@ -197,15 +197,15 @@ export class TransactionalClient {
     }
   }
 
-  #take(answer: {
+  #take(response: {
     readonly errorCode: number;
     readonly producerId: number;
     readonly producerEpoch: number;
   }): string {
-    if (answer.errorCode !== 0) return errorName(answer.errorCode);
-    this.producerId = answer.producerId;
-    this.producerEpoch = answer.producerEpoch;
-    return `epoch ${answer.producerEpoch}`;
+    if (response.errorCode !== 0) return errorName(response.errorCode);
+    this.producerId = response.producerId;
+    this.producerEpoch = response.producerEpoch;
+    return `epoch ${response.producerEpoch}`;
   }
 }
 
@@ -215,23 +215,25 @@ export async function clientOn(kafka: TestKafka, id = `id-${++lastId}`): Promise
   return new TransactionalClient(await kafka.connect(), id);
 }
 
-/** What OffsetFetch says of the group: the offset, or the error by its name. */
+/** Returns the committed offset or the error name. */
 export async function fetchOffset(
   client: KafkaSocket,
   options: { readonly stable?: boolean; readonly groupId?: string; readonly topic?: string } = {},
 ): Promise<number | string> {
   const { stable = true, groupId = 'g', topic = 't' } = options;
-  const answer = await client.ask(api.offsetFetch, 8, {
+  const response = await client.ask(api.offsetFetch, 8, {
     groups: [{ groupId, topics: [{ name: topic, partitionIndexes: [0] }] }],
     requireStable: stable,
   });
-  const { errorCode, committedOffset } = answer.groups[0]!.topics[0]!.partitions[0]!;
+  const { errorCode, committedOffset } = response.groups[0]!.topics[0]!.partitions[0]!;
   return errorCode === 0 ? committedOffset : errorName(errorCode);
 }
 
-/** Where a reader of committed records is at the end, and what it is told of aborted ones. */
+/** The end offset and aborted transactions that a read_committed consumer sees. */
 export async function committedView(client: KafkaSocket, topic: string, partition = 0) {
-  const answer = await client.ask(api.fetch, 11, { ...fetchOf(topic, 0, { partition, isolationLevel: 1 }) });
-  const { lastStableOffset, highWatermark, abortedTransactions } = answer.responses[0]!.partitions[0]!;
+  const response = await client.ask(api.fetch, 11, {
+    ...fetchOf(topic, 0, { partition, isolationLevel: 1 }),
+  });
+  const { lastStableOffset, highWatermark, abortedTransactions } = response.responses[0]!.partitions[0]!;
   return { lastStableOffset, highWatermark, aborted: abortedTransactions?.length ?? 0 };
 }

@@ -1,5 +1,4 @@
-// Finished clients with transactions over real sockets: kafkajs and @platformatic/kafka produce, and each of them reads what
-// is committed.
+// Transactions with kafkajs and @platformatic/kafka.
 
 import { Consumer, FetchIsolationLevels, Producer } from '@platformatic/kafka';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -16,7 +15,7 @@ type Produce = (topic: string) => Promise<void>;
 type Read = (topic: string, count: number) => Promise<string[]>;
 
 const ROUNDS = 3;
-/** @platformatic/kafka takes one aborted transaction of a producer out of an answer, and would show the others. */
+/** @platformatic/kafka filters only one aborted transaction per producer from a response. */
 const outcomeOf = (round: number): 'commit' | 'abort' => (round === 1 ? 'abort' : 'commit');
 const valuesOf = (round: number): string[] =>
   [0, 1, 2].map((index) => `${outcomeOf(round)} ${round} ${index}`);
@@ -48,7 +47,7 @@ const producers: readonly (readonly [string, Produce])[] = [
       const committed = async (): Promise<string | undefined> =>
         (await admin.fetchOffsets({ groupId: `group-of-${topic}`, topics: [topic] }))[0]?.partitions[0]
           ?.offset;
-      // It does not ask for stable offsets alone, and may be told of what was before the end.
+      // The client does not set requireStable, so it may briefly see the previous offset.
       while ((await committed()) !== `${ROUNDS - 1}`);
       await admin.disconnect();
     },
@@ -118,7 +117,7 @@ const readers: readonly (readonly [string, Read])[] = [
 ];
 
 test.each(producers)(
-  '%s commits and aborts; readers of both clients see what is committed',
+  '%s commits and aborts, and both clients consume only committed records',
   async (name, produce) => {
     const topic = `from-${name.replace(/\W/g, '')}`;
     await kafka.createTopic(topic);

@@ -1,5 +1,4 @@
-// The APIs of transactions by the request: both kinds of clients, each error in Kafka's order, fencing, timeouts, bounds.
-// What is expected is what Apache Kafka 4.4 answers to the same requests.
+// The transaction APIs. Expected results are those of Apache Kafka 4.4 for the same requests.
 
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { errorName } from '../../../../protocols/kafka/error-codes.ts';
@@ -22,7 +21,7 @@ beforeEach(async () => {
 });
 
 describe('InitProducerId', () => {
-  test('a bad id, timeout or identity is refused', async () => {
+  test('a bad id, timeout or identity is rejected', async () => {
     expect(await (await clientOn(kafka, '')).init()).toBe('INVALID_REQUEST');
     for (const timeoutMs of [0, -1, 900_001])
       expect(await producer.init({ timeoutMs })).toBe('INVALID_TRANSACTION_TIMEOUT');
@@ -30,7 +29,7 @@ describe('InitProducerId', () => {
     expect(await producer.copy({ producerId: 3 }).init({ expected: true })).toBe('INVALID_REQUEST');
   });
 
-  test('the next producer fences the one before, which may go on no more (KIP-360)', async () => {
+  test('a new producer fences its predecessor (KIP-360)', async () => {
     expect(await producer.init()).toBe('epoch 0');
     const before = producer.copy();
     expect(await producer.init()).toBe('epoch 1');
@@ -43,14 +42,14 @@ describe('InitProducerId', () => {
     expect(await producer.copy({ producerId: 987_654 }).init({ expected: true })).toBe('PRODUCER_FENCED');
   });
 
-  test('who says who it was of an id that is not known begins anew', async () => {
+  test('ignores the supplied identity for an unknown transactional id', async () => {
     expect(await producer.copy({ producerId: 987_654, producerEpoch: 7 }).init({ expected: true })).toBe(
       'epoch 0',
     );
   });
 
   test.each([3, 5])(
-    'aborts what is open, tells its producer to come again, and fences (EndTxn %i)',
+    'aborts the open transaction, requests a retry and fences (EndTxn v%i)',
     async (version) => {
       await producer.init();
       await producer.add(topic);
@@ -70,14 +69,14 @@ describe('AddPartitionsToTxn', () => {
   test.each([
     [1, 'INVALID_PRODUCER_EPOCH'],
     [3, 'PRODUCER_FENCED'],
-  ])('version %i tells a fenced producer %s', async (version, told) => {
+  ])('version %i returns %s to a fenced producer', async (version, returned) => {
     await producer.init();
     const old = producer.copy();
     await producer.init();
-    expect(await old.add(topic, [0], version)).toBe(told);
+    expect(await old.add(topic, [0], version)).toBe(returned);
   });
 
-  test('an id or producer that is not known, a topic that is not there', async () => {
+  test('rejects an unknown id, producer or topic', async () => {
     expect(await producer.add(topic)).toBe('INVALID_PRODUCER_ID_MAPPING');
     await producer.init();
     expect(await producer.copy({ producerId: 987_654 }).add(topic)).toBe('INVALID_PRODUCER_ID_MAPPING');
@@ -87,7 +86,7 @@ describe('AddPartitionsToTxn', () => {
     expect((await producer.described()).state).toBe('Empty');
   });
 
-  test('brokers ask for several, and verify without adding', async () => {
+  test('supports batching and verifyOnly', async () => {
     await producer.init();
     for (const version of [4, 5]) {
       expect(await producer.addBatched(topic, true, version)).toBe('TRANSACTION_ABORTABLE');
@@ -100,7 +99,7 @@ describe('AddPartitionsToTxn', () => {
     }
   });
 
-  test('more partitions than a transaction may have are refused, and the others stay', async () => {
+  test('rejects partitions above the limit and keeps the existing ones', async () => {
     await kafka.createTopic(`${topic}-wide`, {}, 6);
     await producer.init();
     expect(await producer.add(topic, [0, 1])).toBe('NONE,NONE');
@@ -109,8 +108,8 @@ describe('AddPartitionsToTxn', () => {
   });
 });
 
-describe('a client of the first kind', () => {
-  test('writes where it said that it will, commits, and keeps its epoch', async () => {
+describe('a transactions v1 client', () => {
+  test('produces to added partitions, commits and keeps its epoch', async () => {
     await producer.init();
     expect(await producer.end('commit', 4)).toBe('INVALID_TXN_STATE');
     expect(await producer.end('abort', 4)).toBe('INVALID_TXN_STATE');
@@ -130,7 +129,7 @@ describe('a client of the first kind', () => {
     expect((await producer.described()).epoch).toBe(0);
   });
 
-  test('an end that is asked for again succeeds, the other one is 48', async () => {
+  test('can retry EndTxn, but not with the opposite outcome', async () => {
     await producer.init();
     for (const [outcome, other] of [
       ['commit', 'abort'],
@@ -149,23 +148,23 @@ describe('a client of the first kind', () => {
     [9, 'INVALID_TXN_STATE'],
     [10, 'INVALID_TXN_STATE'],
     [11, 'TRANSACTION_ABORTABLE'],
-  ])('a partition that is not in the transaction takes no batch: Produce %i', async (version, told) => {
+  ])('cannot write to a partition outside the transaction (Produce v%i)', async (version, returned) => {
     await producer.init();
-    expect(await producer.produce(topic, 0, version)).toBe(told);
+    expect(await producer.produce(topic, 0, version)).toBe(returned);
     await producer.add(topic, [0]);
-    expect(await producer.produce(topic, 0, version, 1)).toBe(told);
+    expect(await producer.produce(topic, 0, version, 1)).toBe(returned);
     expect(await producer.produce(topic, 0, version, 0)).toBe('NONE');
     await producer.end('commit', 4);
     await producer.completed();
-    // Not the batch that comes late either: no marker would end what it begins.
-    expect(await producer.produce(topic, 1, version)).toBe(told);
+    // A late batch is rejected too, because it would start a hanging transaction.
+    expect(await producer.produce(topic, 1, version)).toBe(returned);
     expect(await committedView(producer.socket, topic)).toMatchObject({
       lastStableOffset: 2,
       highWatermark: 2,
     });
   });
 
-  test('who is fenced, unknown or nobody writes nothing', async () => {
+  test('cannot write with a fenced, unknown or missing identity', async () => {
     await producer.init();
     await producer.init();
     await producer.add(topic);
@@ -185,8 +184,8 @@ describe('a client of the first kind', () => {
   });
 });
 
-describe('a client of KIP-890', () => {
-  test('Produce adds the partitions of a request at once, and each end raises the epoch', async () => {
+describe('a transactions v2 client (KIP-890)', () => {
+  test('adds partitions with Produce and gets a new epoch from each EndTxn', async () => {
     await producer.init();
     expect(await producer.produceTo(topic, [0, 1, 9], 0)).toEqual([
       'NONE',
@@ -214,7 +213,7 @@ describe('a client of KIP-890', () => {
     expect(await late.produce(topic, 0, 12, 1)).toBe('INVALID_PRODUCER_EPOCH');
   });
 
-  test('may abort what it does not know to be there, and commit only what is', async () => {
+  test('can abort an empty transaction, but not commit it', async () => {
     await producer.init();
     expect(await producer.end('commit')).toBe('CONCURRENT_TRANSACTIONS');
     expect(await producer.end('commit')).toBe('INVALID_TXN_STATE');
@@ -224,9 +223,8 @@ describe('a client of KIP-890', () => {
     expect(await producer.end('commit')).toBe('INVALID_TXN_STATE');
   });
 
-  // Apache's producer sends it so when the application is quicker than its sender: what is there is asked before what
-  // is to be sent next is taken.
-  test('a commit that overtakes the records of its transaction is told to come again, and then done', async () => {
+  // The Java producer does this when the application commits while its sender thread is between two checks.
+  test('a commit that overtakes its records succeeds on retry', async () => {
     await producer.init();
     for (const epoch of [1, 2]) {
       expect(await producer.end('commit')).toBe('CONCURRENT_TRANSACTIONS');
@@ -237,7 +235,7 @@ describe('a client of KIP-890', () => {
     expect(await committedView(producer.socket, topic)).toMatchObject({ aborted: 0, lastStableOffset: 4 });
   });
 
-  test('who did not hear of the end asks again, with the epoch before', async () => {
+  test('can retry EndTxn with the previous epoch', async () => {
     await producer.init();
     await producer.produce(topic, 0);
     const lost = producer.copy();
@@ -251,7 +249,7 @@ describe('a client of KIP-890', () => {
   });
 });
 
-test('EndTxn: an id that is not known, another producer, another epoch', async () => {
+test('EndTxn rejects an unknown id, a wrong producer and a wrong epoch', async () => {
   expect(await producer.end('commit', 4)).toBe('INVALID_PRODUCER_ID_MAPPING');
   expect(await (await clientOn(kafka, '')).end('commit', 4)).toBe('INVALID_REQUEST');
   await producer.init();
@@ -267,14 +265,14 @@ describe('administration', () => {
     readonly durationMs?: number;
     readonly pattern?: string | null;
   }) {
-    const answer = await producer.socket.ask(api.listTransactions, 2, {
+    const response = await producer.socket.ask(api.listTransactions, 2, {
       stateFilters: filters.states ?? [],
       producerIdFilters: filters.producers ?? [],
       durationFilter: filters.durationMs ?? -1,
       transactionalIdPattern: filters.pattern ?? null,
     });
-    const found = answer.transactionStates.find(({ transactionalId }) => transactionalId === producer.id);
-    return [errorName(answer.errorCode), found?.transactionState, ...answer.unknownStateFilters];
+    const found = response.transactionStates.find(({ transactionalId }) => transactionalId === producer.id);
+    return [errorName(response.errorCode), found?.transactionState, ...response.unknownStateFilters];
   }
 
   test('ListTransactions filters by state, producer, duration and expression', async () => {
@@ -293,7 +291,7 @@ describe('administration', () => {
     expect(await list({ pattern: '(' })).toEqual(['INVALID_REGULAR_EXPRESSION', undefined]);
   });
 
-  test('DescribeTransactions tells what is open, and who is nobody', async () => {
+  test('DescribeTransactions reports open transactions and unknown ids', async () => {
     expect((await producer.described()).state).toBe('TRANSACTIONAL_ID_NOT_FOUND');
     expect((await (await clientOn(kafka, '')).described()).state).toBe('INVALID_REQUEST');
     await producer.init();
@@ -301,7 +299,7 @@ describe('administration', () => {
     expect(await producer.described()).toEqual({ state: 'Ongoing', epoch: 0, partitions: `${topic}:0+2` });
   });
 
-  test('the directory lists, shows and aborts', async () => {
+  test('the admin interface lists, describes and aborts', async () => {
     const { transactions } = kafka.frontEnd;
     await producer.init();
     expect(await transactions?.abort(producer.id)).toMatchObject({ error: 'not-open' });
@@ -326,7 +324,7 @@ describe('administration', () => {
     expect(await producer.end('abort')).toBe('epoch 1');
   });
 
-  test('WriteTxnMarkers ends what no coordinator knows; epochs protect the log', async () => {
+  test('WriteTxnMarkers ends a hanging transaction and rejects stale epochs', async () => {
     await producer.init();
     await producer.init();
     await producer.produce(topic, 0);
@@ -335,8 +333,8 @@ describe('administration', () => {
       const topics = [{ name: topic, partitionIndexes: [0] }];
       const marker = { producerId, producerEpoch, transactionResult: false, topics, coordinatorEpoch: 1000 };
       const request = { markers: [{ ...marker, ...changes }] };
-      const answer = await producer.socket.ask(api.writeTxnMarkers, 1, request);
-      return errorName(answer.markers[0]!.topics[0]!.partitions[0]!.errorCode);
+      const response = await producer.socket.ask(api.writeTxnMarkers, 1, request);
+      return errorName(response.markers[0]!.topics[0]!.partitions[0]!.errorCode);
     };
     expect(await mark({ producerEpoch: 0 })).toBe('INVALID_PRODUCER_EPOCH');
     expect(await mark({ producerId: -1 })).toBe('INVALID_REQUEST');
@@ -352,8 +350,8 @@ describe('administration', () => {
   });
 });
 
-describe('time', () => {
-  test('what lasts too long is aborted, and its producer fenced', async () => {
+describe('timeouts', () => {
+  test('a timed-out transaction is aborted and its producer fenced', async () => {
     const clock = new SkippingClock();
     const own = await openTestKafka({ clock, idleTimeoutMs: 0 });
     await own.createTopic('t');
@@ -369,7 +367,7 @@ describe('time', () => {
     expect(await committedView(slow.socket, 't')).toMatchObject({ aborted: 1, lastStableOffset: 2 });
   });
 
-  test('an id that does nothing for a week is forgotten, unless something is open', async () => {
+  test('an id expires after a week of inactivity, unless a transaction is open', async () => {
     const clock = new SkippingClock();
     const own = await openTestKafka({ clock, idleTimeoutMs: 0, transactionTimeoutMaxMs: 2 ** 31 - 1 });
     await own.createTopic('t');
@@ -384,15 +382,16 @@ describe('time', () => {
   });
 });
 
-test('there are as many ids as there may be, and one client has half of them', async () => {
+test('one address is limited to half of the transactional ids', async () => {
   const own = await openTestKafka({ transactionalIdsMax: 4 });
-  const answers = [];
-  for (let number = 0; number < 3; number++) answers.push(await (await clientOn(own, `n-${number}`)).init());
-  expect(answers).toEqual(['epoch 0', 'epoch 0', 'POLICY_VIOLATION']);
+  const responses = [];
+  for (let number = 0; number < 3; number++)
+    responses.push(await (await clientOn(own, `n-${number}`)).init());
+  expect(responses).toEqual(['epoch 0', 'epoch 0', 'POLICY_VIOLATION']);
   expect(await (await clientOn(own, 'n-0')).init()).toBe('epoch 1');
 });
 
-test('a topic that is deleted does not keep its transaction from ending', async () => {
+test('a transaction completes even if its topic is deleted', async () => {
   await producer.init();
   await producer.add(topic, [0, 1]);
   await producer.produce(topic, 0);
@@ -404,26 +403,29 @@ test('a topic that is deleted does not keep its transaction from ending', async 
 test.each([
   ['fenced-producer', 'a higher epoch of the producer'],
   ['fenced-coordinator', 'a later coordinator'],
-] as const)('a marker that is refused for good (%s) is given up, and said once', async (refused, message) => {
-  const own = await openTestKafka();
-  const partition = await own.createTopic('t');
-  const ending = await clientOn(own);
-  await ending.init();
-  await ending.produce('t', 0);
-  let attempts = 0;
-  Object.assign(partition, {
-    endTransaction: () => Promise.resolve({ refused, message: `${message}: ${++attempts}` }),
-  });
-  await ending.end('commit');
-  expect(await ending.completed()).toBe('CompleteCommit');
-  expect(attempts).toBe(1);
-  expect(own.log.entries.filter(({ event }) => event === 'transaction-marker-given-up')).toMatchObject([
-    { fields: { transactionalId: ending.id, topic: 't', partition: 0, refused } },
-  ]);
-  expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersGivenUp: 1, markersPending: 0 });
-});
+] as const)(
+  'a marker with a permanent error (%s) is abandoned and logged once',
+  async (rejected, message) => {
+    const own = await openTestKafka();
+    const partition = await own.createTopic('t');
+    const ending = await clientOn(own);
+    await ending.init();
+    await ending.produce('t', 0);
+    let attempts = 0;
+    Object.assign(partition, {
+      endTransaction: () => Promise.resolve({ refused: rejected, message: `${message}: ${++attempts}` }),
+    });
+    await ending.end('commit');
+    expect(await ending.completed()).toBe('CompleteCommit');
+    expect(attempts).toBe(1);
+    expect(own.log.entries.filter(({ event }) => event === 'transaction-marker-given-up')).toMatchObject([
+      { fields: { transactionalId: ending.id, topic: 't', partition: 0, refused: rejected } },
+    ]);
+    expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersGivenUp: 1, markersPending: 0 });
+  },
+);
 
-test('a marker that is refused for a while is tried again and again, and said once', async () => {
+test('a marker with a transient error is retried and logged once', async () => {
   const clock = new SkippingClock();
   const own = await openTestKafka({ clock, idleTimeoutMs: 0 });
   const partition = await own.createTopic('t');
@@ -431,14 +433,14 @@ test('a marker that is refused for a while is tried again and again, and said on
   await ending.init();
   await ending.produce('t', 0);
   const written = partition.endTransaction.bind(partition);
-  let refusals = 0;
+  let rejections = 0;
   Object.assign(partition, {
     endTransaction: (...args: Parameters<typeof written>) =>
-      refusals++ < 20 ? Promise.resolve({ refused: 'disk-full', message: 'full' }) : written(...args),
+      rejections++ < 20 ? Promise.resolve({ refused: 'disk-full', message: 'full' }) : written(...args),
   });
   await ending.end('commit');
   expect(own.frontEnd.transactionStatistics()).toMatchObject({ ending: 1, markersPending: 1 });
-  while (refusals <= 20) {
+  while (rejections <= 20) {
     clock.skip(2_000);
     await new Promise((resolve) => setImmediate(resolve));
   }
@@ -447,7 +449,7 @@ test('a marker that is refused for a while is tried again and again, and said on
   expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersRefused: 20, markersPending: 0 });
 });
 
-test('a marker that cannot be written is tried again, and who comes meanwhile waits or is told to come again', async () => {
+test('requests wait or get CONCURRENT_TRANSACTIONS while a marker is retried', async () => {
   const own = await openTestKafka({ transactionWaitMs: 1 });
   const partition = await own.createTopic('t');
   const waiting = await clientOn(own);

@@ -1,4 +1,4 @@
-// The transaction as a value: what may follow what, epochs and ids, and the bytes it is stored as.
+// Transaction state transitions, epochs and encoding.
 
 import { describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
@@ -21,7 +21,7 @@ import {
 } from '../../../../protocols/kafka/transactions/transaction.ts';
 
 const FRESH = 77;
-const place = { topic: 't', partition: 3 };
+const position = { topic: 't', partition: 3 };
 
 function begun(changes: Partial<Transaction> = {}): Transaction {
   const request = { transactionalId: 'x', timeoutMs: 1000, expected: undefined };
@@ -51,7 +51,7 @@ const nextOf = (decision: { readonly kind: string; readonly next?: Transaction }
 };
 
 describe('states', () => {
-  const states = Object.keys(PREDECESSORS) as TransactionState[]; // its keys are the states
+  const states = Object.keys(PREDECESSORS) as TransactionState[];
 
   test.each(states)('%s follows its legal predecessors and nothing else', (state) => {
     const after = begun({ state });
@@ -62,7 +62,7 @@ describe('states', () => {
     }
   });
 
-  test.each(states)('whatever %s is asked leads to a legal state or a code', (state) => {
+  test.each(states)('every request in state %s yields a valid state or an error', (state) => {
     const current = begun({ state, partitions: new Map([['t', new Set([1])]]) });
     const decisions = [
       initialized(current, -1, -1, FRESH),
@@ -76,13 +76,13 @@ describe('states', () => {
     ];
     for (const decision of decisions) {
       if ('next' in decision) expect(() => assertLegal(current, decision.next)).not.toThrow();
-      else expect(['reject', 'done', 'nothing']).toContain(decision.kind);
+      else expect(['reject', 'done', 'empty-commit']).toContain(decision.kind);
     }
   });
 });
 
 describe('epochs', () => {
-  test('a new id begins at 0, and each producer after gets the next', () => {
+  test('start at 0 and increase with each new producer', () => {
     expect(begun()).toMatchObject({ producerId: 5, producerEpoch: 0, state: 'empty', startedAtMs: -1 });
     expect(nextOf(initialized(begun()))).toMatchObject({
       producerId: 5,
@@ -91,7 +91,7 @@ describe('epochs', () => {
     });
   });
 
-  test('who goes on gets another epoch, once however often it asks (KIP-360)', () => {
+  test('are bumped once for a recovering producer, despite retries (KIP-360)', () => {
     const after = nextOf(initialized(begun(), 5, 0));
     expect(after).toMatchObject({ producerEpoch: 1, lastProducerEpoch: 0 });
     expect(nextOf(initialized(after, 5, 0))).toMatchObject({ producerEpoch: 1, lastProducerEpoch: 0 });
@@ -101,7 +101,7 @@ describe('epochs', () => {
     expect(initialized(after, 6, 0)).toMatchObject({ errorCode: ERROR_CODES.PRODUCER_FENCED });
   });
 
-  test('the last epoch gives another id, which who asks again gets too', () => {
+  test('exhaustion yields a new producer id, also on retry', () => {
     const last = begun({ producerEpoch: 32_766 });
     expect(initialized(last)).toEqual({ kind: 'allocate' });
     const after = nextOf(initialized(last, 5, 32_766, FRESH));
@@ -110,8 +110,8 @@ describe('epochs', () => {
     expect(initialized(after, 5, 3)).toMatchObject({ errorCode: ERROR_CODES.PRODUCER_FENCED });
   });
 
-  test('a fence takes an epoch beyond the last; the next producer has another id', () => {
-    const open = added(begun({ producerEpoch: 32_766 }), [place], [], 2, 1);
+  test('fencing at the last epoch gives the next producer a new id', () => {
+    const open = added(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
     const after = completed(fenced(open, 2), 3);
     expect(after).toMatchObject({ producerId: 5, producerEpoch: 32_767, state: 'complete-abort' });
     expect(initialized(after)).toEqual({ kind: 'allocate' });
@@ -121,18 +121,18 @@ describe('epochs', () => {
     });
   });
 
-  test("the epoch beyond the last is nobody's: who asks for the end again is not told it, and who claims it has not got it", () => {
-    const open = added(begun({ producerEpoch: 32_766 }), [place], [], 2, 1);
+  test('the reserved epoch is never returned to or accepted from a client', () => {
+    const open = added(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
     const after = completed(fenced(open, 2), 3);
-    const refused = { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
-    expect(ended(after, 'abort', 2, 32_766)).toEqual(refused);
-    for (const version of [0, 2] as const) expect(ended(after, 'abort', version, 32_767)).toEqual(refused);
+    const rejected = { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
+    expect(ended(after, 'abort', 2, 32_766)).toEqual(rejected);
+    for (const version of [0, 2] as const) expect(ended(after, 'abort', version, 32_767)).toEqual(rejected);
     expect(claimFault(after, { producerId: 5, producerEpoch: 32_767 })).toBe(ERROR_CODES.PRODUCER_FENCED);
     expect(claimFault(open, { producerId: 5, producerEpoch: 32_766 })).toBe(ERROR_CODES.NONE);
   });
 
-  test('each end of a client of KIP-890 takes one, and the last gives another id', () => {
-    const prepared = nextOf(ended(added(begun(), [place], ['g'], 2, 1), 'commit', 2));
+  test('each KIP-890 EndTxn bumps the epoch, and exhaustion yields a new id', () => {
+    const prepared = nextOf(ended(added(begun(), [position], ['g'], 2, 1), 'commit', 2));
     expect(prepared).toMatchObject({ state: 'prepare-commit', producerEpoch: 1, lastProducerEpoch: 0 });
     expect(completed(prepared, 5)).toMatchObject({
       state: 'complete-commit',
@@ -140,7 +140,7 @@ describe('epochs', () => {
       startedAtMs: 1,
     });
     expect(completed(prepared, 5).partitions.size + completed(prepared, 5).groups.size).toBe(0);
-    const last = nextOf(ended(added(begun({ producerEpoch: 32_766 }), [place], [], 2, 1), 'abort', 2));
+    const last = nextOf(ended(added(begun({ producerEpoch: 32_766 }), [position], [], 2, 1), 'abort', 2));
     expect(last).toMatchObject({ producerId: 5, producerEpoch: 32_767, nextProducerId: FRESH });
     expect(toldIdentity(last)).toEqual({ producerId: FRESH, producerEpoch: 0 });
     const after = completed(last, 6);
@@ -155,16 +155,16 @@ describe('epochs', () => {
   });
 
   test('an older client keeps its epoch', () => {
-    const prepared = nextOf(ended(added(begun(), [place], [], 0, 1), 'commit', 0));
+    const prepared = nextOf(ended(added(begun(), [position], [], 0, 1), 'commit', 0));
     expect(prepared).toMatchObject({ producerEpoch: 0, state: 'prepare-commit' });
   });
 });
 
-test('what is stored is read again, and noise is nothing', () => {
+test('state round-trips, and malformed bytes decode to undefined', () => {
   const transaction = {
     ...added(
       begun({ lastProducerEpoch: 4, previousProducerId: 8, nextProducerId: 9 }),
-      [place],
+      [position],
       ['g', ''],
       2,
       12,

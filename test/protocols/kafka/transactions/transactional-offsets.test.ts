@@ -1,4 +1,4 @@
-// Offsets in transactions: pending until the end, then there or dropped; who may commit them (KIP-447).
+// Transactional offset commits and their fencing (KIP-447).
 
 import { beforeEach, describe, expect, test } from 'vitest';
 import { OFFSETS_TOPIC } from '../../../../protocols/kafka/coordinator-state.ts';
@@ -20,14 +20,14 @@ beforeEach(async () => {
 });
 
 describe.each([
-  ['of the first kind', 3, 4],
-  ['of KIP-890', 5, 5],
+  ['with transactions v1', 3, 4],
+  ['with transactions v2', 5, 5],
 ])('a client %s', (_title, version, endVersion) => {
   const begin = async () => {
     if (version === 3) await producer.addOffsets();
   };
 
-  test('commits: offsets are unstable until the end, then there', async () => {
+  test('commits: offsets are unstable until the transaction ends', async () => {
     await begin();
     expect(await producer.commitOffset(7, { version })).toBe('NONE');
     expect(await fetchOffset(producer.socket)).toBe('UNSTABLE_OFFSET_COMMIT');
@@ -37,7 +37,7 @@ describe.each([
     expect(await fetchOffset(producer.socket)).toBe(7);
   });
 
-  test('aborts: offsets are dropped, and what was committed before stays', async () => {
+  test('aborts: the previous offsets remain', async () => {
     await commit(producer.socket, 'g', 3);
     await begin();
     await producer.commitOffset(7, { version });
@@ -52,11 +52,11 @@ test.each([
   [0, 'INVALID_TXN_STATE'],
   [3, 'INVALID_TXN_STATE'],
   [4, 'TRANSACTION_ABORTABLE'],
-])('version %i does not commit for a group that was not added: %s', async (version, told) => {
-  expect(await producer.commitOffset(7, { version })).toBe(told);
+])('version %i does not commit for a group that was not added: %s', async (version, returned) => {
+  expect(await producer.commitOffset(7, { version })).toBe(returned);
 });
 
-test('AddOffsetsToTxn: who is fenced or unknown', async () => {
+test('AddOffsetsToTxn rejects fenced and unknown producers', async () => {
   const fenced = producer.copy({ producerEpoch: 9 });
   expect(await fenced.addOffsets('g', 1)).toBe('INVALID_PRODUCER_EPOCH');
   expect(await fenced.addOffsets('g', 2)).toBe('PRODUCER_FENCED');
@@ -65,7 +65,7 @@ test('AddOffsetsToTxn: who is fenced or unknown', async () => {
   expect(await (await clientOn(kafka, '')).addOffsets()).toBe('INVALID_REQUEST');
 });
 
-test('TxnOffsetCommit: who is fenced or unknown, and what is not there', async () => {
+test('TxnOffsetCommit rejects invalid producers and unknown partitions', async () => {
   await producer.addOffsets();
   for (const version of [3, 5]) {
     const fenced = producer.copy({ producerEpoch: 9 });
@@ -80,7 +80,7 @@ test('TxnOffsetCommit: who is fenced or unknown, and what is not there', async (
   }
 });
 
-test('a member of the present generation alone commits for its group (KIP-447)', async () => {
+test('only a member of the current generation can commit (KIP-447)', async () => {
   const { memberId, generationId } = await stableMember(await kafka.connect(), 'g');
   expect(await producer.commitOffset(1, { generation: generationId, memberId })).toBe('NONE');
   expect(await producer.commitOffset(1, { generation: generationId - 1, memberId })).toBe(
@@ -89,7 +89,7 @@ test('a member of the present generation alone commits for its group (KIP-447)',
   expect(await producer.commitOffset(1, { generation: generationId, memberId: 'x' })).toBe(
     'UNKNOWN_MEMBER_ID',
   );
-  // Who says nothing of a member does not know better.
+  // A producer that sends no member identity is accepted.
   expect(await producer.commitOffset(1)).toBe('NONE');
 });
 
@@ -110,7 +110,7 @@ test('a member of the consumer protocol commits by its epoch', async () => {
   expect(await producer.commitOffset(1, { ...member, memberId: 'b' })).toBe('UNKNOWN_MEMBER_ID');
 });
 
-test('who commits later, outside of the transaction, keeps what he committed', async () => {
+test('a later non-transactional commit wins', async () => {
   await producer.commitOffset(7);
   await commit(producer.socket, 'g', 5);
   expect(await fetchOffset(producer.socket)).toBe('UNSTABLE_OFFSET_COMMIT');
@@ -119,7 +119,7 @@ test('who commits later, outside of the transaction, keeps what he committed', a
   expect(await fetchOffset(producer.socket)).toBe(5);
 });
 
-test('groups of one transaction are committed together, and one deleted group takes its pending offsets along', async () => {
+test('groups commit together, and deleting one drops its pending offsets', async () => {
   for (const groupId of ['a', 'b', 'c']) await producer.commitOffset(7, { groupId });
   const { results } = await producer.socket.ask(api.deleteGroups, 2, { groupsNames: ['b'] });
   expect(results).toMatchObject([{ errorCode: 0 }]);
@@ -131,7 +131,7 @@ test('groups of one transaction are committed together, and one deleted group ta
   expect(offsets).toEqual([7, -1, 7]);
 });
 
-test('offsets of a topic that was made again meanwhile are dropped', async () => {
+test('pending offsets of a recreated topic are dropped', async () => {
   await producer.commitOffset(7);
   await kafka.hub.topics.delete('t');
   await kafka.createTopic('t');
@@ -140,19 +140,19 @@ test('offsets of a topic that was made again meanwhile are dropped', async () =>
   expect(await fetchOffset(producer.socket)).toBe(-1);
 });
 
-describe('a marker for the offsets is held against the epochs of who committed them', () => {
+describe('marker fencing on the offsets topic', () => {
   const mark = async (changes: { readonly producerEpoch?: number; readonly coordinatorEpoch?: number }) => {
     const { producerId, producerEpoch } = producer;
     const { partition } = stateOf('g');
     const topics = [{ name: OFFSETS_TOPIC, partitionIndexes: [partition.partition] }];
     const marker = { producerId, producerEpoch, transactionResult: true, topics, coordinatorEpoch: 1000 };
-    const answer = await producer.socket.ask(api.writeTxnMarkers, 1, {
+    const response = await producer.socket.ask(api.writeTxnMarkers, 1, {
       markers: [{ ...marker, ...changes }],
     });
-    return errorName(answer.markers[0]!.topics[0]!.partitions[0]!.errorCode);
+    return errorName(response.markers[0]!.topics[0]!.partitions[0]!.errorCode);
   };
 
-  test('one of the past is not taken', async () => {
+  test('rejects stale epochs', async () => {
     await producer.init();
     await producer.commitOffset(7);
     expect(await mark({ producerEpoch: 0 })).toBe('INVALID_PRODUCER_EPOCH');
@@ -162,7 +162,7 @@ describe('a marker for the offsets is held against the epochs of who committed t
     expect(await fetchOffset(producer.socket)).toBe(7);
   });
 
-  test('the epochs are in the log', async () => {
+  test('persists the epochs', async () => {
     await producer.commitOffset(7);
     const values = (await stateRecords('g')).map(({ value }) => value && decodePendingOffset(value, 0));
     const { leaderEpoch } = kafka.hub.topics.partition('__transaction_state', 0)!;
@@ -170,7 +170,7 @@ describe('a marker for the offsets is held against the epochs of who committed t
   });
 });
 
-describe('of two commits the later one in the log counts', () => {
+describe('the later commit in the log wins', () => {
   const endOf = (producerEpoch: number) => ({
     producerId: producer.producerId,
     producerEpoch,
@@ -178,13 +178,13 @@ describe('of two commits the later one in the log counts', () => {
     coordinatorEpoch: 1000,
   });
 
-  test('one by a consumer that is on its way to the disk when the transaction ends', async () => {
+  test('when it is in flight as the transaction ends', async () => {
     const context = await openKafkaContext(kafka.hub, {});
     await producer.commitOffset(7);
     const { partition } = stateOf('g');
     const pending = (): number => context.transactionalOffsets.pendingCount;
     while (pending() === 0) await fetchOffset(producer.socket);
-    const claim = {
+    const identity = {
       memberId: '',
       groupInstanceId: null,
       generation: -1,
@@ -192,7 +192,7 @@ describe('of two commits the later one in the log counts', () => {
       clientHost: 'h',
     };
     const item = { topic: 't', partition: 0, offset: 5, leaderEpoch: -1, metadata: '' };
-    const committed = context.offsets.commit('g', claim, [item]);
+    const committed = context.offsets.commit('g', identity, [item]);
     const ended = context.transactionalOffsets.endTransaction(partition.partition, endOf(0));
     expect(await Promise.all([committed, ended])).toEqual([[ERROR_CODES.NONE], ERROR_CODES.NONE]);
     expect(context.offsets.committed('g', 't', 0)?.offset).toBe(5);
@@ -204,7 +204,7 @@ describe('of two commits the later one in the log counts', () => {
   test.each([
     ['the first to commit ends first', [0, 1]],
     ['the first to commit ends last', [1, 0]],
-  ] as const)('one by another transaction: %s', async (_title, order) => {
+  ] as const)('between two transactions: %s', async (_title, order) => {
     const other = await clientOn(kafka);
     await other.init();
     const producers = [producer, other];
@@ -215,7 +215,7 @@ describe('of two commits the later one in the log counts', () => {
       await producers[index]!.completed();
     }
     expect(await fetchOffset(producer.socket)).toBe(9);
-    // A start makes the same of the log.
+    // Replay gives the same result.
     const context = await openKafkaContext(kafka.hub, {});
     expect(context.offsets.committed('g', 't', 0)?.offset).toBe(9);
     context.offsets.close();
@@ -224,8 +224,8 @@ describe('of two commits the later one in the log counts', () => {
   });
 });
 
-describe('very many offsets', () => {
-  test('are taken and counted in portions: no batch has more than 2,000 records', async () => {
+describe('large offset commits', () => {
+  test('are written in batches of at most 2,000 records', async () => {
     await kafka.hub.topics.create({ name: 'wide', partitions: 100, replicationFactor: -1, config: {} });
     await producer.init();
     const partitions = Array.from({ length: 100 }, (_, partition) => partition);
@@ -242,7 +242,7 @@ describe('very many offsets', () => {
     expect(Math.max(...counts)).toBe(1000);
   });
 
-  test('are bounded, of a transaction and of a group: 28 to what is new, and counted', async () => {
+  test('are limited per transaction and per group, and rejections are counted', async () => {
     const own = await openTestKafka({ transactionOffsetsMax: 3 });
     await own.createTopic('t', {}, 8);
     const clients = [await clientOn(own), await clientOn(own), await clientOn(own)];
@@ -261,7 +261,7 @@ describe('very many offsets', () => {
   });
 });
 
-/** Where the state of a group is. */
+/** The group's partition of the offsets topic. */
 function stateOf(groupId: string) {
   const partitions = kafka.hub.topics.get(OFFSETS_TOPIC)!.partitions;
   const number = kafka.hub.partitionFor(Buffer.from(groupId), partitions.length);

@@ -1,4 +1,4 @@
-// The framing, fed in every way a socket may cut its bytes.
+// Framing with arbitrary chunk boundaries.
 
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
@@ -13,7 +13,7 @@ function framed(body: Uint8Array): Buffer {
   return frame;
 }
 
-/** Feeds the chunks and takes what is whole after each. */
+/** Pushes each chunk and collects the complete frames. */
 function takeAll(reader: FrameReader, chunks: readonly Buffer[]): string[] {
   const frames: string[] = [];
   for (const chunk of chunks) {
@@ -58,7 +58,7 @@ describe('framing', () => {
     expect(frames.map((hex) => Buffer.from(hex, 'hex').toString())).toEqual(['abc', '', 'd']);
   });
 
-  test('a frame larger than many chunks is put together', () => {
+  test('reassembles a frame that spans many chunks', () => {
     const body = Buffer.alloc(700_000, 7);
     const stream = Buffer.concat([framed(body), framed(Buffer.from('next'))]);
     const chunks = Array.from({ length: Math.ceil(stream.length / 65_536) }, (_, index) =>
@@ -68,7 +68,7 @@ describe('framing', () => {
     expect(frames).toEqual([body.toString('hex'), Buffer.from('next').toString('hex')]);
   });
 
-  test('frames wait when they are not taken, and keep their order', () => {
+  test('buffers unread frames in order', () => {
     const reader = new FrameReader(FRAME_BYTES_MAX);
     reader.push(Buffer.concat([framed(Buffer.from('a')), framed(Buffer.from('b'))]));
     expect(reader.next()?.toString()).toBe('a');
@@ -85,7 +85,7 @@ describe('framing', () => {
     ['the smallest int32', '80000000', 'negative-length'],
     ['2 GiB − 1', '7fffffff', 'too-large'],
     ['one above the limit', '00100001', 'too-large'],
-  ])('a length of %s is refused at its fourth byte, nothing buffered', (_title, hex, fault) => {
+  ])('a length of %s is rejected at its fourth byte, nothing buffered', (_title, hex, error) => {
     const reader = new FrameReader(FRAME_BYTES_MAX);
     expect(
       takeAll(
@@ -93,7 +93,7 @@ describe('framing', () => {
         [...Buffer.from(hex, 'hex')].map((byte) => Buffer.of(byte)),
       ),
     ).toEqual([]);
-    expect(reader.fault).toBe(fault);
+    expect(reader.fault).toBe(error);
     expect(takeAll(reader, [framed(Buffer.from('late'))])).toEqual([]);
   });
 

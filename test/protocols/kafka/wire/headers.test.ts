@@ -1,4 +1,4 @@
-// Which header a message has, and whole frames.
+// Request and response header versions.
 
 import { describe, expect, it } from 'vitest';
 import {
@@ -71,7 +71,7 @@ describe('a request frame', () => {
   });
 
   it.each(['', '000c0004', '000c000400000102', '000c000400000102fffe', '000c0004000001027fff61'])(
-    'cut to %s is malformed',
+    'truncated to %s is malformed',
     (hex) => {
       const reader = new WireReader(Buffer.from(hex, 'hex'));
       expect(() => readRequestHeader(reader)).toThrow(expect.objectContaining({ code: 'malformed' }));
@@ -104,7 +104,7 @@ describe('a response frame', () => {
     expect(ApiVersionsRequest.hasFlexibleHeader(3)).toBe(true);
   });
 
-  it('that cannot be written leaves nothing behind', () => {
+  it('leaves the writer unchanged if encoding fails', () => {
     const writer = new WireWriter();
     writeResponseFrame(writer, 1, HeartbeatResponse, 4, { errorCode: 0 });
     const before = writer.length;

@@ -1,4 +1,4 @@
-// What a schema does with versions, defaults, nulls and tagged fields, and with hostile bytes.
+// Schema versions, defaults, nulls, tagged fields and malformed input.
 
 import { describe, expect, expectTypeOf, it } from 'vitest';
 import {
@@ -59,7 +59,7 @@ describe('the types of a schema', () => {
 });
 
 describe('versions', () => {
-  it('write what they have and leave out the rest', () => {
+  it('write only their own fields', () => {
     expect(write(0, { name: 'ab', items: [{ id: 5 }] })).toBe('00026162' + '00000001' + '0000000000000005');
     expect(write(1, { name: 'ab', items: [] })).toBe('00026162' + '00000007' + '00000000');
     expect(write(2, { name: null, items: [{ id: 5 }], strict: 9 })).toBe(
@@ -70,7 +70,7 @@ describe('versions', () => {
     );
   });
 
-  it('read what they have and fill in defaults for the rest', () => {
+  it('fill in defaults for absent fields', () => {
     expect(read(0, '00026162' + '00000000')).toEqual({
       name: 'ab',
       count: 7,
@@ -82,13 +82,13 @@ describe('versions', () => {
     });
   });
 
-  it('that do not exist are refused', () => {
+  it('that do not exist are rejected', () => {
     for (const version of [-1, 5, 1.5, Number.NaN]) {
       expect(() => read(version, '')).toThrow(expect.objectContaining({ code: 'unsupported-version' }));
     }
   });
 
-  it('drop an ignorable value that they lack, and refuse any other', () => {
+  it('drop unsupported ignorable fields and reject other unsupported fields', () => {
     expect(write(0, { name: 'a', items: [], count: 99, label: 'x' })).toBe('000161' + '00000000');
     expect(() => write(0, { name: 'a', items: [], strict: 1 })).toThrow(UNREPRESENTABLE);
     expect(() => write(2, { name: 'a', items: [], extra: { low: 1 } })).toThrow(UNREPRESENTABLE);
@@ -110,7 +110,7 @@ describe('null', () => {
   });
 });
 
-it('a compact string holds no more than one of the older form', () => {
+it('a compact string has the same length limit as a classic one', () => {
   const tail = '00000007000001' + '00';
   const name = (length: number): string => '61'.repeat(length);
   expect(read(3, `808002${name(0x7fff)}${tail}`).name).toHaveLength(0x7fff);
@@ -146,13 +146,13 @@ describe('tagged fields', () => {
 });
 
 describe('hostile counts', () => {
-  it('are refused before anything is allocated for them', () => {
+  it('are rejected before anything is allocated for them', () => {
     expect(() => read(0, '00026162' + '7fffffff')).toThrow(MALFORMED);
     expect(() => read(0, '00026162' + '00000002' + '0000000000000005')).toThrow(MALFORMED);
     expect(() => read(3, '036162' + '00000007' + '0009' + 'ffffffff0f')).toThrow(MALFORMED);
   });
 
-  it('of tiny elements cannot take many times their bytes', () => {
+  it('of tiny elements cannot exceed the memory budget', () => {
     // Two bytes an element, and dozens of bytes for each in memory.
     const count = 1_000_000;
     const writer = new WireWriter();
@@ -163,7 +163,7 @@ describe('hostile counts', () => {
     expect(() => Tiny.read(reader, 0)).toThrow(expect.objectContaining({ code: 'too-large' }));
   });
 
-  it('of a few thousand are granted to any frame', () => {
+  it('of a few thousand are always allowed', () => {
     const count = 10_000;
     const writer = new WireWriter();
     Tiny.write(writer, 0, { items: Array.from({ length: count }, () => ({ name: 'abc' })) });
@@ -171,7 +171,7 @@ describe('hostile counts', () => {
   });
 });
 
-it('a uuid left out is the zero uuid', () => {
+it('an omitted uuid is the zero uuid', () => {
   const WithId = message('WithId', { versions: [0, 1] }, { id: uuid({ versions: '1+' }), part: int32() });
   const writer = new WireWriter();
   WithId.write(writer, 1, { part: 1 });

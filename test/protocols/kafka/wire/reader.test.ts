@@ -1,4 +1,4 @@
-// The reader never reads beyond its frame, nor lets a frame ask for more memory than its size justifies.
+// Primitive types and bounds checks of the reader and writer.
 
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, it } from 'vitest';
@@ -28,7 +28,7 @@ describe('the reader', () => {
     expect(readerOf('ffffffff0f').unsignedVarint()).toBe(2 ** 32 - 1);
   });
 
-  it.each(['', '80', 'ffffffff1f', '808080808000'])('finds the varint %s malformed', (hex) => {
+  it.each(['', '80', 'ffffffff1f', '808080808000'])('rejects the malformed varint %s', (hex) => {
     expect(() => readerOf(hex).unsignedVarint()).toThrow(MALFORMED);
   });
 
@@ -37,7 +37,7 @@ describe('the reader', () => {
     expect(readerOf('00'.repeat(16)).uuid()).toBe(ZERO_UUID);
   });
 
-  it('replaces what is not UTF-8, as Kafka does', () => {
+  it('replaces invalid UTF-8, as Kafka does', () => {
     expect(readerOf('61ff62').text(3)).toBe('a\ufffdb');
   });
 
@@ -57,11 +57,11 @@ describe('the reader', () => {
     ['a length of 2 GiB', (reader: WireReader) => reader.slice(0x7fffffff)],
     ['a text of 2 GiB', (reader: WireReader) => reader.text(0x7fffffff)],
     ['a section of 2 GiB', (reader: WireReader) => reader.enter(0x7fffffff)],
-  ])('finds %s malformed', (_, read) => {
+  ])('rejects %s', (_, read) => {
     expect(() => read(readerOf('0000'))).toThrow(MALFORMED);
   });
 
-  it('does not read out of a section, nor leave it before its end', () => {
+  it('enforces section boundaries', () => {
     const reader = readerOf('0102030405');
     const outerEnd = reader.enter(2);
     expect(() => reader.int32()).toThrow(MALFORMED);
@@ -93,7 +93,7 @@ describe('the writer', () => {
   );
 
   it.each(['7fffffffffffffff', '8000000000000000', '001fffffffffffff', 'ffe0000000000001'])(
-    'gives %s back as it came',
+    'round-trips %s',
     (hex) => {
       const writer = new WireWriter();
       writer.int64(readerOf(hex).int64());
@@ -125,15 +125,12 @@ describe('the writer', () => {
     ['not a number', (writer: WireWriter) => writer.int64(Number.NaN)],
     ['a text of 40 KB', (writer: WireWriter) => writer.string('x'.repeat(40_000))],
     ['a short uuid', (writer: WireWriter) => writer.uuid('1234')],
-    [
-      'a uuid with other letters',
-      (writer: WireWriter) => writer.uuid('0011223z-4455-6677-8899-aabbccddeeff'),
-    ],
-  ])('refuses %s', (_, write) => {
+    ['a non-hexadecimal uuid', (writer: WireWriter) => writer.uuid('0011223z-4455-6677-8899-aabbccddeeff')],
+  ])('rejects %s', (_, write) => {
     expect(() => write(new WireWriter())).toThrow(expect.objectContaining({ code: 'unrepresentable' }));
   });
 
-  it('grows, and never touches again what it has handed out', () => {
+  it('grows without overwriting earlier output', () => {
     const writer = new WireWriter();
     const taken: Buffer[] = [];
     for (let size = 1; size < 300_000; size = size * 3 + 1) {
@@ -147,7 +144,7 @@ describe('the writer', () => {
     }
   });
 
-  it.each([0, 1, 127, 128, 16_383, 16_384, 100_000])('puts the size of %d bytes before them', (size) => {
+  it.each([0, 1, 127, 128, 16_383, 16_384, 100_000])('prefixes %d bytes with their size', (size) => {
     const writer = new WireWriter();
     writer.int8(7);
     const from = writer.length;

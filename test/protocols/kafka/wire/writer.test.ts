@@ -1,4 +1,4 @@
-// The writer's buffers: what was taken stays as it is until it is given back; large ones are used again.
+// Buffer ownership and reuse in the writer.
 import { describe, expect, it } from 'vitest';
 import { type LastingBytes, LastingPool } from '../../../../protocols/kafka/wire/ref-counted-bytes.ts';
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
@@ -10,7 +10,7 @@ function written(writer: WireWriter, byte: number, byteLength: number): Buffer {
   return writer.take();
 }
 
-it('a large buffer that is given back serves the next large frame', () => {
+it('reuses a recycled buffer for the next large frame', () => {
   const writer = new WireWriter();
   const first = written(writer, 1, LARGE_BYTES);
   writer.afterWriting(first)?.();
@@ -19,7 +19,7 @@ it('a large buffer that is given back serves the next large frame', () => {
   expect(second.equals(Buffer.alloc(LARGE_BYTES, 2))).toBe(true);
 });
 
-it('a large buffer that is not given back, or whose write failed, is left alone', () => {
+it('does not reuse a buffer that is in use or whose write failed', () => {
   const writer = new WireWriter();
   const first = written(writer, 1, LARGE_BYTES);
   const second = written(writer, 2, LARGE_BYTES);
@@ -30,7 +30,7 @@ it('a large buffer that is not given back, or whose write failed, is left alone'
   expect(second.equals(Buffer.alloc(LARGE_BYTES, 2))).toBe(true);
 });
 
-it('a buffer that is too small for the next frame waits for another', () => {
+it('keeps a spare buffer that is too small for the next frame', () => {
   const writer = new WireWriter();
   const small = written(writer, 1, LARGE_BYTES);
   writer.afterWriting(small)?.();
@@ -39,7 +39,7 @@ it('a buffer that is too small for the next frame waits for another', () => {
   expect(written(writer, 3, LARGE_BYTES).buffer).toBe(small.buffer);
 });
 
-it('small frames share a slab, which nobody gives back', () => {
+it('small frames share a slab that is not recycled', () => {
   const writer = new WireWriter();
   const first = written(writer, 1, 10);
   expect(writer.afterWriting(first)).toBeUndefined();
@@ -47,13 +47,12 @@ it('small frames share a slab, which nobody gives back', () => {
   expect([...first]).toEqual(new Array(10).fill(1));
 });
 
-describe('lent bytes', () => {
-  const LENT_BYTES = 40_000;
-  const pool = new LastingPool(10 * LENT_BYTES);
-  const lasting = (byteLength: number, byte: number): LastingBytes =>
-    pool.copy(Buffer.alloc(byteLength, byte));
+describe('shared chunks', () => {
+  const SHARED_BYTES = 40_000;
+  const pool = new LastingPool(10 * SHARED_BYTES);
+  const ref = (byteLength: number, byte: number): LastingBytes => pool.copy(Buffer.alloc(byteLength, byte));
 
-  /** What a stream was given, part by part. */
+  /** A stream that records its writes. */
   function streamOf() {
     const parts: Buffer[] = [];
     const ends: ((error?: Error) => void)[] = [];
@@ -70,57 +69,57 @@ describe('lent bytes', () => {
     return { stream, parts, ends };
   }
 
-  it('go out where they were put, from where they lie, and count in their frame', () => {
+  it('are written in order without copying, and count towards the frame size', () => {
     const writer = new WireWriter();
-    const lent = lasting(LENT_BYTES, 7);
+    const shared = ref(SHARED_BYTES, 7);
     for (const value of [1, 2]) {
       const frame = writer.startFrame();
       writer.int8(value);
-      writer.lend(lent.hold());
+      writer.lend(shared.hold());
       if (value === 2) writer.int8(3);
       writer.endFrame(frame);
     }
     const { stream, parts } = streamOf();
     writer.writeTo(stream);
-    expect(parts[1]).toBe(lent.bytes);
+    expect(parts[1]).toBe(shared.bytes);
     const whole = Buffer.concat(parts);
-    expect(whole.readInt32BE(0)).toBe(1 + LENT_BYTES);
-    expect(whole.readInt32BE(5 + LENT_BYTES)).toBe(1 + LENT_BYTES + 1);
-    expect(whole.length).toBe(2 * (5 + LENT_BYTES) + 1);
+    expect(whole.readInt32BE(0)).toBe(1 + SHARED_BYTES);
+    expect(whole.readInt32BE(5 + SHARED_BYTES)).toBe(1 + SHARED_BYTES + 1);
+    expect(whole.length).toBe(2 * (5 + SHARED_BYTES) + 1);
     expect(writer.length).toBe(0);
   });
 
-  it('are held until they have been written, and for good when they could not be', () => {
+  it('are released only after a successful write', () => {
     for (const error of [undefined, new Error('the peer is gone')]) {
       const writer = new WireWriter();
-      const lent = lasting(LENT_BYTES, 7);
-      const { buffer } = lent.bytes;
-      writer.lend(lent.hold());
-      lent.letGo();
+      const shared = ref(SHARED_BYTES, 7);
+      const { buffer } = shared.bytes;
+      writer.lend(shared.hold());
+      shared.letGo();
       const { stream, ends } = streamOf();
       writer.writeTo(stream);
-      expect(lasting(LENT_BYTES, 8).bytes.buffer).not.toBe(buffer);
+      expect(ref(SHARED_BYTES, 8).bytes.buffer).not.toBe(buffer);
       ends[0]!(error);
-      expect(lasting(LENT_BYTES, 9).bytes.buffer === buffer).toBe(error === undefined);
+      expect(ref(SHARED_BYTES, 9).bytes.buffer === buffer).toBe(error === undefined);
     }
   });
 
-  it('are copied when they are few, or somebody takes all', () => {
+  it('are copied if they are small or the output is taken', () => {
     const writer = new WireWriter();
-    const few = lasting(10, 1);
-    const many = lasting(LENT_BYTES, 2);
+    const few = ref(10, 1);
+    const many = ref(SHARED_BYTES, 2);
     writer.lend(few);
     writer.lend(many);
     expect(writer.take().equals(Buffer.concat([few.bytes, many.bytes]))).toBe(true);
   });
 
-  it('go with a frame that is taken back, and no others', () => {
+  it('are dropped only when their own frame is rewound', () => {
     const writer = new WireWriter();
-    const kept = lasting(LENT_BYTES, 1);
+    const kept = ref(SHARED_BYTES, 1);
     writer.int8(1);
     writer.lend(kept);
     const frame = writer.startFrame();
-    writer.lend(lasting(LENT_BYTES, 2));
+    writer.lend(ref(SHARED_BYTES, 2));
     writer.rewind(frame);
     expect(writer.take().equals(Buffer.concat([Buffer.from([1]), kept.bytes]))).toBe(true);
   });

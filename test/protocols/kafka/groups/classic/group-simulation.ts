@@ -1,5 +1,4 @@
-// A group with a simulated clock: requests are function calls, answers are looked up by ticket, timers fire when the
-// test lets time pass, and records wait until the test says that they are on disk or refused.
+// Drives a classic group with a simulated clock and log. Results are looked up by ticket.
 
 import type { ErrorCode } from '../../../../../protocols/kafka/error-codes.ts';
 import {
@@ -61,7 +60,7 @@ export class GroupSimulation {
   readonly joins = new Map<number, JoinAnswer>();
   readonly syncs = new Map<number, SyncAnswer>();
   readonly records: PendingRecord[] = [];
-  /** Records are on disk and applied at once, unless a test holds them. */
+  /** When set, records stay pending until the test settles them. */
   holdsRecords = false;
   readonly #timers = new Map<TimerKey, number>();
   #lastTicket = 0;
@@ -93,7 +92,7 @@ export class GroupSimulation {
       supportsSkippingAssignment: false,
       ...rest,
     };
-    this.#run((turn) => joinGroup(this.group, request, ticket, turn));
+    this.#run((ctx) => joinGroup(this.group, request, ticket, ctx));
     return ticket;
   }
 
@@ -113,27 +112,27 @@ export class GroupSimulation {
       ...protocol,
       assignments: new Map(Object.entries(assignments).map(([id, text]) => [id, Buffer.from(text)] as const)),
     };
-    this.#run((turn) => syncGroup(this.group, request, ticket, turn));
+    this.#run((ctx) => syncGroup(this.group, request, ticket, ctx));
     return ticket;
   }
 
   heartbeat(memberId: string, generation: number, groupInstanceId: string | null = null): ErrorCode {
-    return this.#run((turn) => heartbeat(this.group, { memberId, generation, groupInstanceId }, turn));
+    return this.#run((ctx) => heartbeat(this.group, { memberId, generation, groupInstanceId }, ctx));
   }
 
-  commit(claim: Partial<MemberClaim>): ErrorCode {
-    const whole = { memberId: '', groupInstanceId: null, generation: -1, ...claim };
-    return this.#run((turn) => checkCommit(this.group, whole, turn));
+  commit(identity: Partial<MemberClaim>): ErrorCode {
+    const whole = { memberId: '', groupInstanceId: null, generation: -1, ...identity };
+    return this.#run((ctx) => checkCommit(this.group, whole, ctx));
   }
 
   leave(...leavers: (string | Leaver)[]): ErrorCode[] {
     const whole = leavers.map((leaver) =>
       typeof leaver === 'string' ? { memberId: leaver, groupInstanceId: null } : leaver,
     );
-    return this.#run((turn) => leaveGroup(this.group, whole, turn));
+    return this.#run((ctx) => leaveGroup(this.group, whole, ctx));
   }
 
-  /** Lets time pass; timers fire in their order. */
+  /** Advances the clock and fires due timers in order. */
   pass(durationMs: number): void {
     const endMs = this.nowMs + durationMs;
     for (;;) {
@@ -142,38 +141,38 @@ export class GroupSimulation {
       const [key, atMs] = due;
       this.nowMs = Math.max(this.nowMs, atMs);
       this.#timers.delete(key);
-      this.#run((turn) => {
-        if (key === 'join') joinTimerFired(this.group, turn);
-        else if (key === 'sync') syncTimerFired(this.group, turn);
-        else memberTimerFired(this.group, key.slice('member '.length), turn);
+      this.#run((ctx) => {
+        if (key === 'join') joinTimerFired(this.group, ctx);
+        else if (key === 'sync') syncTimerFired(this.group, ctx);
+        else memberTimerFired(this.group, key.slice('member '.length), ctx);
       });
     }
     this.nowMs = endMs;
   }
 
-  /** The oldest record that waits is on disk, or refused with a code. */
+  /** Completes or fails the oldest pending write. */
   settleRecord(errorCode?: ErrorCode): void {
     const { record, purpose } = this.records.shift()!;
     if (errorCode === undefined) applyGroupRecord(this.group, record, this.nowMs);
-    this.#run((turn) => {
-      if (errorCode === undefined) groupRecorded(this.group, record, purpose, turn);
-      else groupNotRecorded(this.group, record, purpose, errorCode, turn);
+    this.#run((ctx) => {
+      if (errorCode === undefined) groupRecorded(this.group, record, purpose, ctx);
+      else groupNotRecorded(this.group, record, purpose, errorCode, ctx);
     });
   }
 
   answerTo(joinTicket: number): JoinAnswer {
-    const answer = this.joins.get(joinTicket);
-    if (answer === undefined) throw new Error(`join ${joinTicket} is not answered`);
-    return answer;
+    const response = this.joins.get(joinTicket);
+    if (response === undefined) throw new Error(`join ${joinTicket} has no result`);
+    return response;
   }
 
   assignmentTo(syncTicket: number): string {
-    const answer = this.syncs.get(syncTicket);
-    return answer === undefined
+    const response = this.syncs.get(syncTicket);
+    return response === undefined
       ? 'waits'
-      : answer.errorCode !== 0
-        ? `${answer.errorCode}`
-        : `${answer.assignment}`;
+      : response.errorCode !== 0
+        ? `${response.errorCode}`
+        : `${response.assignment}`;
   }
 
   /** `count` members in a stable group of generation 1, each assigned its own id. */
@@ -185,7 +184,7 @@ export class GroupSimulation {
     return simulation;
   }
 
-  /** Everyone of the current round syncs, the leader first. */
+  /** Syncs all members, starting with the leader. */
   syncAll(): void {
     const { members, leaderId, generation } = this.group;
     const ids = [...members.keys()];
@@ -193,22 +192,22 @@ export class GroupSimulation {
     for (const id of ids) if (id !== leaderId) this.sync(id, generation);
   }
 
-  #run<Result>(decide: (turn: Turn) => Result): Result {
-    const turn: Turn = { nowMs: this.nowMs, settings: this.settings, effects: [] };
-    const result = decide(turn);
-    for (const effect of turn.effects) this.#carryOut(effect);
+  #run<Result>(decide: (ctx: Turn) => Result): Result {
+    const ctx: Turn = { nowMs: this.nowMs, settings: this.settings, effects: [] };
+    const result = decide(ctx);
+    for (const effect of ctx.effects) this.#runEffects(effect);
     while (!this.holdsRecords && this.records.length > 0) this.settleRecord();
     return result;
   }
 
-  #carryOut(effect: Effect): void {
+  #runEffects(effect: Effect): void {
     switch (effect.kind) {
       case 'join-result':
-        if (this.joins.has(effect.ticket)) throw new Error(`join ${effect.ticket} is answered twice`);
+        if (this.joins.has(effect.ticket)) throw new Error(`join ${effect.ticket} completed twice`);
         this.joins.set(effect.ticket, effect.answer);
         break;
       case 'sync-result':
-        if (this.syncs.has(effect.ticket)) throw new Error(`sync ${effect.ticket} is answered twice`);
+        if (this.syncs.has(effect.ticket)) throw new Error(`sync ${effect.ticket} completed twice`);
         this.syncs.set(effect.ticket, effect.answer);
         break;
       case 'set-timer':

@@ -1,4 +1,4 @@
-// The group as a state machine, with a clock that only moves when told.
+// The classic group state machine.
 
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
@@ -9,8 +9,8 @@ import { GroupSimulation } from './group-simulation.ts';
 
 const { NONE, UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION, REBALANCE_IN_PROGRESS } = ERROR_CODES;
 
-describe('a first round', () => {
-  test('waits for the initial delay, then tells the leader of everyone and the rest of nobody', () => {
+describe('the initial rebalance', () => {
+  test('waits for the initial delay and sends the member list only to the leader', () => {
     const simulation = new GroupSimulation();
     const first = simulation.join();
     const second = simulation.join('', { protocols: { range: 'other' } });
@@ -26,7 +26,7 @@ describe('a first round', () => {
     expect(simulation.group.state).toBe('completing-rebalance');
   });
 
-  test('is put off while members keep coming, but not beyond the rebalance timeout', () => {
+  test('is extended by new members, up to the rebalance timeout', () => {
     const simulation = new GroupSimulation();
     const first = simulation.join('', { rebalanceTimeoutMs: 7_000 });
     simulation.pass(2_999);
@@ -38,7 +38,7 @@ describe('a first round', () => {
     expect(simulation.answerTo(first).members).toHaveLength(3);
   });
 
-  test('gives out assignments only once they are on disk', () => {
+  test('returns assignments only once they are durable', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.join();
@@ -64,7 +64,7 @@ describe('a first round', () => {
     expect(simulation.group.state).toBe('preparing-rebalance');
   });
 
-  test('a member that the leader left out is assigned nothing', () => {
+  test('gives an empty assignment to a member that the leader omitted', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.join();
@@ -75,48 +75,48 @@ describe('a first round', () => {
 });
 
 describe('member ids (KIP-394)', () => {
-  const asked = { requiresKnownMemberId: true };
+  const requested = { requiresKnownMemberId: true };
 
-  test('a new member is told its id, and joins with it', () => {
+  test('a new member is issued an id and joins with it', () => {
     const simulation = new GroupSimulation();
-    const answer = simulation.answerTo(simulation.join('', asked));
-    expect(answer).toMatchObject({ errorCode: ERROR_CODES.MEMBER_ID_REQUIRED, memberId: 'm1' });
-    const joined = simulation.join('m1', asked);
+    const response = simulation.answerTo(simulation.join('', requested));
+    expect(response).toMatchObject({ errorCode: ERROR_CODES.MEMBER_ID_REQUIRED, memberId: 'm1' });
+    const joined = simulation.join('m1', requested);
     simulation.pass(3_000);
     expect(simulation.answerTo(joined)).toMatchObject({ errorCode: NONE, memberId: 'm1', generation: 1 });
   });
 
-  test('an id that is not used lapses after the session timeout, and the group is empty', () => {
+  test('an unused id expires after the session timeout', () => {
     const simulation = new GroupSimulation();
-    simulation.join('', asked);
+    simulation.join('', requested);
     simulation.pass(9_999);
     expect(simulation.group.pendingMembers.size).toBe(1);
     simulation.pass(1);
     expect(simulation.group).toMatchObject({ state: 'empty', pendingMembers: new Set() });
-    expect(simulation.answerTo(simulation.join('m1', asked)).errorCode).toBe(UNKNOWN_MEMBER_ID);
+    expect(simulation.answerTo(simulation.join('m1', requested)).errorCode).toBe(UNKNOWN_MEMBER_ID);
   });
 
-  test('a round waits for an id that was given out, until it lapses', () => {
+  test('a rebalance waits for a pending member until it expires', () => {
     const simulation = GroupSimulation.stable(1);
-    simulation.join('', asked);
+    simulation.join('', requested);
     const again = simulation.join('m1');
     expect(simulation.joins.has(again)).toBe(false);
     simulation.pass(10_000);
     expect(simulation.answerTo(again).generation).toBe(2);
   });
 
-  test('giving an id back begins no round', () => {
+  test('a pending member leaves without a rebalance', () => {
     const simulation = GroupSimulation.stable(1);
-    const { memberId } = simulation.answerTo(simulation.join('', asked));
+    const { memberId } = simulation.answerTo(simulation.join('', requested));
     expect(simulation.leave(memberId)).toEqual([NONE]);
     expect(simulation.group).toMatchObject({ state: 'stable', generation: 1 });
   });
 
-  test('members and ids given out together have a limit', () => {
+  test('pending members count towards the size limit', () => {
     const simulation = GroupSimulation.stable(3);
-    simulation.join('', asked);
-    simulation.join('', asked);
-    expect(simulation.answerTo(simulation.join('', asked)).errorCode).toBe(
+    simulation.join('', requested);
+    simulation.join('', requested);
+    expect(simulation.answerTo(simulation.join('', requested)).errorCode).toBe(
       ERROR_CODES.GROUP_MAX_SIZE_REACHED,
     );
     const known = simulation.join('m2', { protocols: { range: 'changed' } });
@@ -125,7 +125,7 @@ describe('member ids (KIP-394)', () => {
 });
 
 describe('checks', () => {
-  test('come in the order member 25, generation 22, rebalance 27', () => {
+  test('run in the order member, generation, group state', () => {
     const simulation = GroupSimulation.stable(2);
     simulation.join();
     expect(simulation.group.state).toBe('preparing-rebalance');
@@ -137,15 +137,15 @@ describe('checks', () => {
     expect(simulation.assignmentTo(simulation.sync('m1', 1))).toBe(`${REBALANCE_IN_PROGRESS}`);
   });
 
-  test('a group speaks one protocol type, and some protocol that all members know', () => {
+  test('require the same protocol type and a common protocol', () => {
     const simulation = GroupSimulation.stable(1);
-    const refused = [{ protocolType: 'connect' }, { protocols: { sticky: '' } }, { protocols: {} }];
-    const codes = refused.map((options) => simulation.answerTo(simulation.join('', options)).errorCode);
+    const rejected = [{ protocolType: 'connect' }, { protocols: { sticky: '' } }, { protocols: {} }];
+    const codes = rejected.map((options) => simulation.answerTo(simulation.join('', options)).errorCode);
     expect(codes).toEqual(Array(3).fill(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL));
     expect(simulation.group.state).toBe('stable');
   });
 
-  test('an empty group takes any protocol type but none', () => {
+  test('an empty group accepts any non-empty protocol type', () => {
     const simulation = new GroupSimulation();
     expect(simulation.answerTo(simulation.join('', { protocolType: '' })).errorCode).toBe(
       ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL,
@@ -158,7 +158,7 @@ describe('checks', () => {
     });
   });
 
-  test('the protocol is the one that most like best among those that all know', () => {
+  test('the common protocol with the most votes is selected', () => {
     const simulation = new GroupSimulation();
     const first = simulation.join('', { protocols: { only: '', sticky: '', range: '' } });
     simulation.join('', { protocols: { range: '', sticky: '' } });
@@ -167,21 +167,21 @@ describe('checks', () => {
     expect(simulation.answerTo(first).protocolName).toBe('range');
   });
 
-  test('SyncGroup with another protocol than the chosen one is refused (KIP-559)', () => {
+  test('SyncGroup with the wrong protocol is rejected (KIP-559)', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.pass(3_000);
-    const refused = `${ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL}`;
+    const rejected = `${ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL}`;
     const sync = (protocol: object): string =>
       simulation.assignmentTo(simulation.sync('m1', 1, { m1: 'a' }, protocol));
-    expect(sync({ protocolName: 'sticky' })).toBe(refused);
-    expect(sync({ protocolType: 'connect' })).toBe(refused);
+    expect(sync({ protocolName: 'sticky' })).toBe(rejected);
+    expect(sync({ protocolType: 'connect' })).toBe(rejected);
     expect(sync({ protocolType: 'consumer', protocolName: 'range' })).toBe('a');
   });
 });
 
-describe('the next round', () => {
-  test('a new member makes everyone rejoin; heartbeats tell of it, commits still go through', () => {
+describe('later rebalances', () => {
+  test('heartbeats signal a rebalance for a new member, while commits still succeed', () => {
     const simulation = GroupSimulation.stable(2);
     const third = simulation.join();
     expect(simulation.heartbeat('m1', 1)).toBe(REBALANCE_IN_PROGRESS);
@@ -215,7 +215,7 @@ describe('the next round', () => {
     expect(simulation.answerTo(simulation.join('m1'))).toMatchObject({ generation: 2, leaderId: 'm1' });
   });
 
-  test('SyncGroup that a new round interrupts is told 27', () => {
+  test('an interrupted SyncGroup gets REBALANCE_IN_PROGRESS', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.join();
@@ -225,7 +225,7 @@ describe('the next round', () => {
     expect(simulation.assignmentTo(waiting)).toBe(`${REBALANCE_IN_PROGRESS}`);
   });
 
-  test('an assignment on disk for a round that is over assigns nothing', () => {
+  test('an assignment written for a superseded generation is ignored', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.pass(3_000);
@@ -237,7 +237,7 @@ describe('the next round', () => {
     expect(simulation.group.state).toBe('preparing-rebalance');
   });
 
-  test('who joined and does not sync in time is dropped', () => {
+  test('a member that does not sync in time is removed', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.join();
@@ -252,7 +252,7 @@ describe('the next round', () => {
     expect(simulation.heartbeat('m2', 1)).toBe(UNKNOWN_MEMBER_ID);
   });
 
-  test('a follower that joins again unchanged is told of its round; the leader begins a new one', () => {
+  test('an unchanged rejoin triggers a rebalance only for the leader', () => {
     const simulation = GroupSimulation.stable(2);
     expect(simulation.answerTo(simulation.join('m2'))).toMatchObject({ generation: 1, members: [] });
     expect(simulation.group.state).toBe('stable');
@@ -260,7 +260,7 @@ describe('the next round', () => {
     expect(simulation.group.state).toBe('preparing-rebalance');
   });
 
-  test('in a round that is being assigned an unchanged leader is told of it again, members included', () => {
+  test('a leader that rejoins during the sync phase gets the same result again', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.pass(3_000);
@@ -269,7 +269,7 @@ describe('the next round', () => {
     expect(again.members).toHaveLength(1);
   });
 
-  test('a JoinGroup sent twice is answered once to each', () => {
+  test('duplicate JoinGroup requests each get one response', () => {
     const simulation = GroupSimulation.stable(2);
     const first = simulation.join('m1');
     const second = simulation.join('m1');
@@ -280,7 +280,7 @@ describe('the next round', () => {
 });
 
 describe('leaving', () => {
-  test('the last member leaves an empty group of the next generation, on record', () => {
+  test('the last leave bumps the generation and persists the empty group', () => {
     const simulation = GroupSimulation.stable(1);
     simulation.holdsRecords = true;
     expect(simulation.leave('m1')).toEqual([NONE]);
@@ -288,20 +288,20 @@ describe('leaving', () => {
     expect(simulation.records[0]?.record).toMatchObject({ generation: 2, members: [] });
   });
 
-  test('several at once begin one round, each with its own code', () => {
+  test('a batched leave causes one rebalance and returns a code per member', () => {
     const simulation = GroupSimulation.stable(3);
     expect(simulation.leave('m1', 'stranger', 'm2')).toEqual([NONE, UNKNOWN_MEMBER_ID, NONE]);
     expect(simulation.answerTo(simulation.join('m3'))).toMatchObject({ generation: 2, leaderId: 'm3' });
   });
 
-  test('a member that waits in a round is told that it is out', () => {
+  test('fails the pending join of the member', () => {
     const simulation = GroupSimulation.stable(2);
     const waiting = simulation.join('m1');
     simulation.leave('m1');
     expect(simulation.answerTo(waiting).errorCode).toBe(UNKNOWN_MEMBER_ID);
   });
 
-  test('without members anybody without a generation may commit; with members nobody', () => {
+  test('a commit without a generation requires an empty group', () => {
     const simulation = GroupSimulation.stable(1);
     expect(simulation.commit({})).toBe(UNKNOWN_MEMBER_ID);
     expect(simulation.commit({ memberId: 'm1', generation: 2 })).toBe(ILLEGAL_GENERATION);
@@ -324,7 +324,7 @@ describe('static members (KIP-345)', () => {
     return simulation;
   }
 
-  test('one that comes back to a stable group gets a new id and no round', () => {
+  test('rejoin a stable group with a new id and no rebalance', () => {
     const simulation = stableStatic();
     const back = simulation.answerTo(simulation.join('', two));
     expect(back).toMatchObject({ errorCode: NONE, memberId: 'm3', generation: 1, leaderId: 'm1' });
@@ -332,7 +332,7 @@ describe('static members (KIP-345)', () => {
     expect(simulation.assignmentTo(simulation.sync('m3', 1))).toBe('for m2');
   });
 
-  test('its new id is answered only once it is on disk, and a failure changes nothing', () => {
+  test('get the new id once it is durable; a failed write changes nothing', () => {
     const simulation = stableStatic();
     simulation.holdsRecords = true;
     const back = simulation.join('', two);
@@ -342,7 +342,7 @@ describe('static members (KIP-345)', () => {
     expect(simulation.heartbeat('m2', 1, 'two')).toBe(NONE);
   });
 
-  test('two that come back at once both keep their new ids', () => {
+  test('keep their new ids when two rejoin concurrently', () => {
     const simulation = stableStatic();
     simulation.holdsRecords = true;
     simulation.join('', one);
@@ -358,7 +358,7 @@ describe('static members (KIP-345)', () => {
     expect(simulation.group.leaderId).toBe('m3');
   });
 
-  test('a round that begins meanwhile takes the new id in', () => {
+  test('join a rebalance that starts during the write', () => {
     const simulation = stableStatic();
     simulation.holdsRecords = true;
     const back = simulation.join('', two);
@@ -381,7 +381,7 @@ describe('static members (KIP-345)', () => {
     ]);
   });
 
-  test('while a round is assigned, coming back begins a new one and fences who waits', () => {
+  test('rejoining during the sync phase rebalances and fences the pending request', () => {
     const simulation = new GroupSimulation();
     simulation.join('', one);
     simulation.join('', two);
@@ -392,7 +392,7 @@ describe('static members (KIP-345)', () => {
     expect(simulation.group.state).toBe('preparing-rebalance');
   });
 
-  test('coming back with other protocols that change the choice begins a round', () => {
+  test('trigger a rebalance if the selected protocol would change', () => {
     const simulation = new GroupSimulation();
     simulation.join('', { ...one, protocols: { range: '', sticky: '' } });
     simulation.pass(3_000);
@@ -402,7 +402,7 @@ describe('static members (KIP-345)', () => {
     expect(simulation.group.generation).toBe(2);
   });
 
-  test('a leader that comes back is told to skip the assignment, or shown its old id (KIP-814)', () => {
+  test('a returning leader gets skipAssignment or the old leader id (KIP-814)', () => {
     const simulation = stableStatic();
     const old = simulation.answerTo(simulation.join('', one));
     expect(old).toMatchObject({ memberId: 'm3', leaderId: 'm1', skipAssignment: false, members: [] });
@@ -411,7 +411,7 @@ describe('static members (KIP-345)', () => {
     expect(back.members.map(({ memberId }) => memberId)).toEqual(['m4', 'm2']);
   });
 
-  test('one that does not rejoin keeps its place until its session ends', () => {
+  test('remain members until their session expires', () => {
     const simulation = stableStatic();
     simulation.join('m1', { ...one, protocols: { range: 'changed' } });
     for (let passed = 0; passed < 60_000; passed += 5_000) {
@@ -422,7 +422,7 @@ describe('static members (KIP-345)', () => {
     expect([...simulation.group.members.keys()]).toEqual(['m1', 'm2']);
   });
 
-  test('is removed by its instance id alone', () => {
+  test('can be removed by instance id', () => {
     const simulation = stableStatic();
     expect(simulation.leave({ memberId: '', groupInstanceId: 'two' })).toEqual([NONE]);
     expect(simulation.leave({ memberId: '', groupInstanceId: 'two' })).toEqual([UNKNOWN_MEMBER_ID]);
@@ -430,8 +430,8 @@ describe('static members (KIP-345)', () => {
   });
 });
 
-describe('a group read from its records', () => {
-  test('members go on: same generation, same assignment, no round', () => {
+describe('a replayed group', () => {
+  test('keeps its generation and assignment without a rebalance', () => {
     const before = GroupSimulation.stable(2);
     before.holdsRecords = true;
     before.join('m1');
@@ -445,7 +445,7 @@ describe('a group read from its records', () => {
     expect(after.commit({ memberId: 'm2', generation: 2 })).toBe(NONE);
   });
 
-  test('an empty group is empty since its last member left, not since the restart', () => {
+  test('keeps the time at which it became empty', () => {
     const before = GroupSimulation.stable(1);
     before.holdsRecords = true;
     before.leave('m1');
@@ -455,7 +455,7 @@ describe('a group read from its records', () => {
     expect(group).toMatchObject({ state: 'empty', stateSinceMs: before.nowMs });
   });
 
-  test('a tombstone makes the next record the first', () => {
+  test('is reset by a tombstone', () => {
     const group = createGroup('g', 0);
     const member = GroupSimulation.stable(1);
     member.holdsRecords = true;
@@ -478,7 +478,7 @@ const steps = fc.array(
   { maxLength: 60 },
 );
 
-property.prop([steps])('whatever happens, everyone is answered once and time empties the group', (list) => {
+property.prop([steps])('every request gets one response, and timeouts empty the group', (list) => {
   const simulation = new GroupSimulation();
   simulation.holdsRecords = true;
   const tickets: number[] = [];
@@ -505,7 +505,7 @@ property.prop([steps])('whatever happens, everyone is answered once and time emp
   expect(simulation.group).toMatchObject({ state: 'empty', members: new Map(), pendingMembers: new Set() });
 });
 
-test('ids that were given out and protocols without content count as memory', () => {
+test('pending members and empty protocols count towards memory', () => {
   const simulation = new GroupSimulation();
   const emptyBytes = heldBytesOf(simulation.group);
   simulation.group.pendingMembers.add('given out');

@@ -1,4 +1,4 @@
-// The server-side assignors: balanced, sticky, and bounded in what they cost.
+// The server-side assignors.
 
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
@@ -34,7 +34,7 @@ const shown = (assignments: ReadonlyMap<string, Assignment>) =>
   );
 
 describe('range', () => {
-  test('cuts each topic into runs, in the order of members; static ones come first', () => {
+  test('assigns contiguous ranges in member order, static members first', () => {
     const topics = [topic('t', 5), topic('u', 2)];
     const members = [member('b', topics), member('c', topics), { ...member('z', topics), instanceId: 'i' }];
     expect(shown(range(members))).toEqual({ z: 't:0,1 u:0', b: 't:2,3 u:1', c: 't:4' });
@@ -42,7 +42,7 @@ describe('range', () => {
 });
 
 describe('uniform', () => {
-  test('gives everyone as much, and the remainder to those who have it already', () => {
+  test('balances counts and leaves extra partitions with their owners', () => {
     const topics = [topic('t', 5)];
     const had = new Map([['t', [0, 1, 2]]]);
     const others = new Map([['t', [3, 4]]]);
@@ -51,7 +51,7 @@ describe('uniform', () => {
     expect(shown(assigned)).toMatchObject({ a: 't:3,4', b: 't:0,1', c: 't:2' });
   });
 
-  test('moves from the fullest where subscriptions differ', () => {
+  test('balances members with different subscriptions', () => {
     const [t, u] = [topic('t', 4), topic('u', 4)];
     const everything = new Map([
       ['t', [0, 1, 2, 3]],
@@ -73,7 +73,7 @@ const worlds = fc.record({
 
 for (const [name, assignor] of ASSIGNORS) {
   property.prop([worlds])(
-    `${name}: every partition that somebody wants is one member's who wants it`,
+    `${name}: every subscribed partition is assigned to exactly one subscriber`,
     (world) => {
       const topics = world.partitions.map((count, index) => topic(`t${index}`, count));
       const subscriptions = world.members.map((wanted) =>
@@ -99,15 +99,15 @@ for (const [name, assignor] of ASSIGNORS) {
           expect(partitions).toEqual([...partitions].sort((a, b) => a - b));
         }
       }
-      const wanted = new Set(members.flatMap((each) => each.topics));
+      const wanted = new Set(members.flatMap((item) => item.topics));
       let total = 0;
       for (const { partitions } of wanted) total += partitions;
       expect(given.size).toBe(total);
       if (name !== 'uniform') return;
       const counts = members.map(({ memberId }) => partitionCountOf(assigned.get(memberId)!));
       if (world.isAlike) expect(Math.max(...counts) - Math.min(...counts)).toBeLessThanOrEqual(1);
-      // What is balanced stays as it is.
-      const again = assignor(members.map((each) => ({ ...each, previous: assigned.get(each.memberId)! })));
+      // A balanced assignment is stable.
+      const again = assignor(members.map((item) => ({ ...item, previous: assigned.get(item.memberId)! })));
       expect(shown(again)).toEqual(shown(assigned));
     },
   );

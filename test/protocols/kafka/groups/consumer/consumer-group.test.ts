@@ -1,4 +1,4 @@
-// The consumer protocol's group (KIP-848) as a machine: epochs, targets, and how members get there.
+// The consumer group state machine (KIP-848).
 
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
@@ -24,21 +24,21 @@ import { ConsumerSimulation, FIRST_TOPIC_ID, subscription } from './consumer-sim
 const { FENCED_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, UNRELEASED_INSTANCE_ID } = ERROR_CODES;
 
 describe('joining and leaving', () => {
-  test('the first member gets everything at once, in the epoch in which Kafka has it', () => {
+  test('the first member gets all partitions, at the same epoch as in Kafka', () => {
     const simulation = new ConsumerSimulation();
-    const answer = simulation.join('a');
-    expect(answer).toMatchObject({ memberId: 'a', memberEpoch: 2 });
+    const response = simulation.join('a');
+    expect(response).toMatchObject({ memberId: 'a', memberEpoch: 2 });
     expect(simulation.assigned()).toEqual({ a: 't:0,1,2,3' });
     expect(stateOf(simulation.group)).toBe('stable');
   });
 
-  test('a second member gets nothing before the first has given it up', () => {
+  test('a second member gets partitions only after the first revokes them', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     const joined = simulation.join('b');
     expect(joined).toMatchObject({ memberEpoch: 3, assignment: new Map() });
     expect(stateOf(simulation.group)).toBe('reconciling');
-    // Told to keep two: it stays in its epoch until it says that it has given the others up.
+    // The member stays in its epoch until it confirms the revocation.
     expect(simulation.send('a', { memberEpoch: 2 })).toMatchObject({
       memberEpoch: 2,
       assignment: new Map([[FIRST_TOPIC_ID, [0, 1]]]),
@@ -57,7 +57,7 @@ describe('joining and leaving', () => {
     expect(stateOf(simulation.group)).toBe('stable');
   });
 
-  test('a member that leaves hands over what it had', () => {
+  test('the partitions of a leaving member are reassigned', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     simulation.join('b');
@@ -70,7 +70,7 @@ describe('joining and leaving', () => {
     expect(simulation.leave('b')).toMatchObject({ errorCode: UNKNOWN_MEMBER_ID });
   });
 
-  test('a member that is not heard of is out when its session ends', () => {
+  test('a member is removed when its session expires', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     simulation.join('b');
@@ -81,7 +81,7 @@ describe('joining and leaving', () => {
     expect(simulation.beat('a')).toMatchObject({ errorCode: UNKNOWN_MEMBER_ID });
   });
 
-  test('a member that holds on to its partitions is out when its rebalance timeout ends', () => {
+  test('a member that does not revoke is removed after the rebalance timeout', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a', { rebalanceTimeoutMs: 20_000 });
     simulation.join('b');
@@ -93,14 +93,14 @@ describe('joining and leaving', () => {
     expect([...simulation.group.members.keys()]).toEqual(['b']);
   });
 
-  test('as many members as there may be', () => {
+  test('enforces the group size limit', () => {
     const simulation = new ConsumerSimulation({ t: 4 }, { membersMax: 1 });
     simulation.join('a');
     expect(simulation.join('b')).toMatchObject({ errorCode: ERROR_CODES.GROUP_MAX_SIZE_REACHED });
     expect(simulation.beat('a')).toMatchObject({ memberEpoch: 2 });
   });
 
-  test('a member may come back with epoch 0: it has lost what it knew, and is told everything', () => {
+  test('a member that rejoins with epoch 0 gets its full assignment', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     expect(simulation.join('a')).toMatchObject({
@@ -111,14 +111,14 @@ describe('joining and leaving', () => {
 });
 
 describe('epochs', () => {
-  test('another epoch than the current one is fenced', () => {
+  test('a wrong epoch is fenced', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     expect(simulation.send('a', { memberEpoch: 3 })).toMatchObject({ errorCode: FENCED_MEMBER_EPOCH });
     expect(simulation.send('b', { memberEpoch: 2 })).toMatchObject({ errorCode: UNKNOWN_MEMBER_ID });
   });
 
-  test('the previous one is taken while the member owns no more than it has: the answer got lost', () => {
+  test('the previous epoch is accepted if the member owns only assigned partitions', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     simulation.join('b');
@@ -130,7 +130,7 @@ describe('epochs', () => {
     expect(earlier(null)).toMatchObject({ errorCode: FENCED_MEMBER_EPOCH });
   });
 
-  test('commits and fetches of offsets go by the epoch', () => {
+  test('offset commits and fetches validate the epoch', () => {
     const simulation = new ConsumerSimulation();
     const { group } = simulation;
     expect(commitFault(group, { memberId: '', epoch: -1 }, 9, [])).toBe(0);
@@ -145,7 +145,7 @@ describe('epochs', () => {
     expect(fetchFault(group, { memberId: 'b', epoch: 2 })).toBe(UNKNOWN_MEMBER_ID);
   });
 
-  test('an epoch that it has left is good for partitions that it has had since, to the next start too (KIP-1251)', () => {
+  test('an old epoch can commit partitions owned since then, also after replay (KIP-1251)', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a');
     simulation.join('b');
@@ -178,7 +178,7 @@ describe('epochs', () => {
 describe('static members', () => {
   const one = { instanceId: 'one' };
 
-  test('one that left to return keeps its partitions, and its new id takes them over', () => {
+  test('keep their partitions across a temporary leave', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a', one);
     simulation.join('b');
@@ -194,7 +194,7 @@ describe('static members', () => {
     expect(simulation.send('a', { memberEpoch: 3, ...one })).toMatchObject({ errorCode: FENCED_INSTANCE_ID });
   });
 
-  test('one that does not return is out when its session ends', () => {
+  test('are removed if their session expires', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a', one);
     simulation.leave('a', -2, 'one');
@@ -202,7 +202,7 @@ describe('static members', () => {
     expect(stateOf(simulation.group)).toBe('empty');
   });
 
-  test("an instance id is its holder's until that leaves", () => {
+  test('hold their instance id until they leave', () => {
     const simulation = new ConsumerSimulation();
     simulation.join('a', one);
     expect(simulation.join('b', one)).toMatchObject({ errorCode: UNRELEASED_INSTANCE_ID });
@@ -213,8 +213,8 @@ describe('static members', () => {
   });
 });
 
-describe('what is subscribed to', () => {
-  test("changes with the member's word, and is divided anew", () => {
+describe('subscriptions', () => {
+  test('a change triggers reassignment', () => {
     const simulation = new ConsumerSimulation({ t: 2, u: 2 });
     simulation.join('a');
     simulation.beat('a', { topicNames: ['t', 'u'] });
@@ -242,14 +242,14 @@ describe('what is subscribed to', () => {
     expect(simulation.group.epoch?.epoch).toBe(5);
   });
 
-  test('by expression: what it matches, while somebody uses it', () => {
+  test('a regex stays resolved while a member uses it', () => {
     const simulation = new ConsumerSimulation({ 'a-1': 1, 'a-2': 1 });
     const regex = { topicNames: null, topicRegex: 'a-.*' };
     simulation.join('a', { ...regex, matchedTopics: ['a-1', 'a-2'] });
     expect(simulation.assigned()).toEqual({ a: 'a-1:0 a-2:0' });
     simulation.topics.set('a-3', 1);
-    simulation.run((turn) =>
-      regexesResolved(simulation.group, new Map([['a-.*', ['a-1', 'a-2', 'a-3']]]), turn),
+    simulation.run((ctx) =>
+      regexesResolved(simulation.group, new Map([['a-.*', ['a-1', 'a-2', 'a-3']]]), ctx),
     );
     simulation.settle();
     expect(simulation.assigned()).toEqual({ a: 'a-1:0 a-2:0 a-3:0' });
@@ -259,7 +259,7 @@ describe('what is subscribed to', () => {
     expect(simulation.assigned()).toEqual({ a: 'a-1:0' });
   });
 
-  test('the assignor is that of most members', () => {
+  test('the most requested assignor is used', () => {
     const simulation = new ConsumerSimulation({ t: 2, u: 2 });
     const range = { topicNames: ['t', 'u'], serverAssignor: 'range' };
     simulation.join('a', range);
@@ -274,7 +274,7 @@ describe('members of the classic protocol', () => {
     protocols: [{ name: 'range', metadata: subscription(['t'], owned) }],
   });
 
-  test('join, sync and give partitions up by joining again', () => {
+  test('join, sync, and revoke partitions by rejoining', () => {
     const simulation = new ConsumerSimulation();
     const first = simulation.joinClassic('c', range());
     expect(first).toMatchObject({
@@ -288,7 +288,7 @@ describe('members of the classic protocol', () => {
     expect(simulation.beatClassic('c', 2)).toBe(0);
     simulation.join('n');
     expect(simulation.beatClassic('c', 2)).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
-    // It still owns everything: it is told to keep two, in its epoch.
+    // The member still owns everything, so it keeps its epoch and is assigned two partitions.
     expect(simulation.joinClassic('c', range({ t: [0, 1, 2, 3] })).generation).toBe(2);
     expect(simulation.syncClassic('c', 2).errorCode).toBe(0);
     expect(simulation.beatClassic('c', 2)).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
@@ -299,7 +299,7 @@ describe('members of the classic protocol', () => {
     expect(simulation.assigned()).toEqual({ c: 't:0,1', n: 't:2,3' });
   });
 
-  test('one that is told to join and does not is out', () => {
+  test('are removed if they do not rejoin in time', () => {
     const simulation = new ConsumerSimulation();
     simulation.joinClassic('c', { ...range(), sessionTimeoutMs: 600_000, rebalanceTimeoutMs: 20_000 });
     simulation.syncClassic('c', 2);
@@ -309,7 +309,7 @@ describe('members of the classic protocol', () => {
     expect([...simulation.group.members.keys()]).toEqual(['n']);
   });
 
-  test('of another protocol type, or unreadable, are refused', () => {
+  test('are rejected with a wrong protocol type or malformed subscription', () => {
     const simulation = new ConsumerSimulation();
     const other = { ...range(), protocolType: 'connect' };
     expect(simulation.joinClassic('c', other).errorCode).toBe(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
@@ -341,45 +341,41 @@ const steps = fc.array(
   { maxLength: 60 },
 );
 
-property.prop([steps])(
-  "whatever happens, no partition is ever two members', and the log tells all",
-  (list) => {
-    const simulation = new ConsumerSimulation({ t: 5, u: 3 });
-    const { group } = simulation;
-    for (const [step, number] of list) {
-      const memberId = `m${number}`;
-      const instanceId = number < 2 ? `i${number}` : null;
-      if (step === 'join') simulation.join(memberId);
-      else if (step === 'static') simulation.join(`${memberId}'`, { instanceId });
-      else if (step === 'beat') simulation.beat(memberId);
-      else if (step === 'lazy') simulation.beat(memberId, { owned: null });
-      else if (step === 'leave') simulation.leave(memberId);
-      else if (step === 'away') simulation.leave(`${memberId}'`, -2, instanceId);
-      else if (step === 'pass') simulation.pass(number * 9_000);
-      else if (step === 'topic') simulation.topics.set('t', 3 + number);
-      else if (step === 'delete') simulation.topics.delete('u');
-      else if (step === 'subscribe')
-        simulation.beat(memberId, { topicNames: number > 2 ? ['t', 'u'] : ['u'] });
-      else simulation.beat(memberId, { serverAssignor: 'range' });
-      const seen = new Set<string>();
-      for (const { assigned, pendingRevocation } of group.currents.values()) {
-        for (const [topicId, partitions] of [...assigned, ...pendingRevocation]) {
-          for (const partition of partitions) {
-            expect(seen.has(`${topicId} ${partition}`)).toBe(false);
-            seen.add(`${topicId} ${partition}`);
-            expect(group.owners.get(topicId)?.has(partition)).toBe(true);
-          }
+property.prop([steps])('a partition never has two owners, and replay restores the state', (list) => {
+  const simulation = new ConsumerSimulation({ t: 5, u: 3 });
+  const { group } = simulation;
+  for (const [step, number] of list) {
+    const memberId = `m${number}`;
+    const instanceId = number < 2 ? `i${number}` : null;
+    if (step === 'join') simulation.join(memberId);
+    else if (step === 'static') simulation.join(`${memberId}'`, { instanceId });
+    else if (step === 'beat') simulation.beat(memberId);
+    else if (step === 'lazy') simulation.beat(memberId, { owned: null });
+    else if (step === 'leave') simulation.leave(memberId);
+    else if (step === 'away') simulation.leave(`${memberId}'`, -2, instanceId);
+    else if (step === 'pass') simulation.pass(number * 9_000);
+    else if (step === 'topic') simulation.topics.set('t', 3 + number);
+    else if (step === 'delete') simulation.topics.delete('u');
+    else if (step === 'subscribe') simulation.beat(memberId, { topicNames: number > 2 ? ['t', 'u'] : ['u'] });
+    else simulation.beat(memberId, { serverAssignor: 'range' });
+    const seen = new Set<string>();
+    for (const { assigned, pendingRevocation } of group.currents.values()) {
+      for (const [topicId, partitions] of [...assigned, ...pendingRevocation]) {
+        for (const partition of partitions) {
+          expect(seen.has(`${topicId} ${partition}`)).toBe(false);
+          seen.add(`${topicId} ${partition}`);
+          expect(group.owners.get(topicId)?.has(partition)).toBe(true);
         }
       }
-      for (const memberId of group.members.keys())
-        expect(currentOf(group, memberId).epoch).toBeLessThanOrEqual(group.targetEpoch ?? 0);
     }
-    const { emptySinceMs: _now, subscriptionsVersion: _version, ...told } = simulation.replayed();
-    expect(group).toMatchObject(told);
-  },
-);
+    for (const memberId of group.members.keys())
+      expect(currentOf(group, memberId).epoch).toBeLessThanOrEqual(group.targetEpoch ?? 0);
+  }
+  const { emptySinceMs: _now, subscriptionsVersion: _version, ...returned } = simulation.replayed();
+  expect(group).toMatchObject(returned);
+});
 
-property.prop([steps, fc.nat(5)])('what the log refuses is taken back to the last word', (list, number) => {
+property.prop([steps, fc.nat(5)])('undo records restore the previous state exactly', (list, number) => {
   const simulation = new ConsumerSimulation({ t: 5 });
   for (const [step, member] of list) {
     if (step === 'join') simulation.join(`m${member}`);
@@ -390,12 +386,12 @@ property.prop([steps, fc.nat(5)])('what the log refuses is taken back to the las
   simulation.join(`m${number}`, { topicNames: ['t', 'u'], topicRegex: 'x', matchedTopics: [] });
   for (const record of [...simulation.lastUndo].reverse())
     applyRecord(simulation.group, record, simulation.nowMs);
-  const { emptySinceMs: _now, subscriptionsVersion: _version, ...told } = before;
-  expect(simulation.group).toMatchObject(told);
+  const { emptySinceMs: _now, subscriptionsVersion: _version, ...returned } = before;
+  expect(simulation.group).toMatchObject(returned);
   expect(simulation.group.members.size).toBe(before.members.size);
 });
 
-test('records come back from their bytes', () => {
+test('records round-trip through their encoding', () => {
   const simulation = new ConsumerSimulation({ t: 4, u: 1 });
   const regex = {
     topicRegex: 'u+',

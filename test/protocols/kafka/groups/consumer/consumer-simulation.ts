@@ -1,5 +1,4 @@
-// A group of the consumer protocol with a simulated clock and simulated clients: each keeps its epoch and what it
-// owns, gives up what it is told to when it says so, and reports it with its next heartbeat.
+// Drives a consumer group with a simulated clock and clients that track their epoch and partitions.
 
 import type { JoinRequest } from '../../../../../protocols/kafka/groups/classic/group.ts';
 import {
@@ -35,7 +34,6 @@ import type {
 
 const SETTINGS: ConsumerSettings = { sessionTimeoutMs: 45_000, heartbeatIntervalMs: 5_000, membersMax: 8 };
 
-/** Of the first topic of a simulation. */
 export const FIRST_TOPIC_ID = '00000000-0000-0000-0000-000000000001';
 
 class Topics {
@@ -79,7 +77,7 @@ export class ConsumerSimulation {
   readonly topics = new Topics();
   readonly log: ConsumerRecord[] = [];
   readonly clients = new Map<string, Client>();
-  /** Of the last decision, in order: what takes it back. */
+  /** Undo records of the last transition. */
   lastUndo: readonly ConsumerRecord[] = [];
   readonly #settings: ConsumerSettings;
   readonly #timers = new Map<string, { readonly kind: ConsumerTimerKind; memberId: string; dueMs: number }>();
@@ -90,30 +88,30 @@ export class ConsumerSimulation {
     for (const [name, partitions] of Object.entries(topics)) this.topics.set(name, partitions);
   }
 
-  /** Joins, subscribed to `t` unless told otherwise. */
+  /** Joins with a subscription to `t` by default. */
   join(memberId: string, more: Partial<HeartbeatRequest> = {}): HeartbeatAnswer | Fault {
     const client = new Client(memberId);
     const subscription = { topicNames: ['t'], rebalanceTimeoutMs: 60_000, owned: NO_PARTITIONS };
-    const answer = this.send(memberId, { memberEpoch: 0, ...subscription, ...more });
-    if (!('errorCode' in answer)) {
+    const response = this.send(memberId, { memberEpoch: 0, ...subscription, ...more });
+    if (!('errorCode' in response)) {
       this.clients.set(memberId, client);
-      client.epoch = answer.memberEpoch;
-      client.owned = answer.assignment ?? NO_PARTITIONS;
+      client.epoch = response.memberEpoch;
+      client.owned = response.assignment ?? NO_PARTITIONS;
     }
-    return answer;
+    return response;
   }
 
-  /** A heartbeat as a client sends it: what it owns is said, what it is told to give up is given up at once. */
+  /** Sends a heartbeat with the owned partitions, and applies the returned assignment immediately. */
   beat(memberId: string, more: Partial<HeartbeatRequest> = {}): HeartbeatAnswer | Fault {
     const client = this.clients.get(memberId) ?? new Client(memberId);
-    const answer = this.send(memberId, { memberEpoch: client.epoch, owned: client.owned, ...more });
-    if ('errorCode' in answer) return answer;
-    client.epoch = answer.memberEpoch;
-    client.owned = answer.assignment ?? client.owned;
-    return answer;
+    const response = this.send(memberId, { memberEpoch: client.epoch, owned: client.owned, ...more });
+    if ('errorCode' in response) return response;
+    client.epoch = response.memberEpoch;
+    client.owned = response.assignment ?? client.owned;
+    return response;
   }
 
-  /** Everyone beats until nothing changes any more; how many rounds that took. */
+  /** Sends heartbeats until the group converges. Returns the number of iterations. */
   settle(): number {
     for (let round = 0; round < 20; round++) {
       const written = this.log.length;
@@ -142,13 +140,13 @@ export class ConsumerSimulation {
       owned: null,
       ...request,
     };
-    return this.run((turn) => heartbeat(this.group, whole, turn));
+    return this.run((ctx) => heartbeat(this.group, whole, ctx));
   }
 
   leave(memberId: string, memberEpoch = -1, instanceId: string | null = null): LeaveRequest | Fault {
-    const answer = this.run((turn) => leave(this.group, { memberId, instanceId, memberEpoch }, turn));
-    if (!('errorCode' in answer)) this.clients.delete(memberId);
-    return answer;
+    const response = this.run((ctx) => leave(this.group, { memberId, instanceId, memberEpoch }, ctx));
+    if (!('errorCode' in response)) this.clients.delete(memberId);
+    return response;
   }
 
   joinClassic(memberId: string, more: Partial<JoinRequest> = {}) {
@@ -166,17 +164,17 @@ export class ConsumerSimulation {
       supportsSkippingAssignment: false,
       ...more,
     };
-    return this.run((turn) => joinClassic(this.group, request, turn));
+    return this.run((ctx) => joinClassic(this.group, request, ctx));
   }
 
   syncClassic(memberId: string, generation: number) {
     const request = { groupInstanceId: null, protocolType: null, protocolName: null, assignments: new Map() };
-    return this.run((turn) => syncClassic(this.group, { memberId, generation, ...request }, turn));
+    return this.run((ctx) => syncClassic(this.group, { memberId, generation, ...request }, ctx));
   }
 
   beatClassic(memberId: string, generation: number): number {
-    return this.run((turn) =>
-      heartbeatClassic(this.group, { memberId, groupInstanceId: null, generation }, turn),
+    return this.run((ctx) =>
+      heartbeatClassic(this.group, { memberId, groupInstanceId: null, generation }, ctx),
     );
   }
 
@@ -190,18 +188,18 @@ export class ConsumerSimulation {
       if (key === undefined || timer === undefined) break;
       this.nowMs = Math.max(this.nowMs, timer.dueMs);
       this.#timers.delete(key);
-      this.run((turn) => timerFired(this.group, timer.kind, timer.memberId, turn));
+      this.run((ctx) => timerFired(this.group, timer.kind, timer.memberId, ctx));
     }
     this.nowMs = endMs;
   }
 
-  run<Result>(decide: (turn: ConsumerTurn) => Result): Result {
+  run<Result>(decide: (ctx: ConsumerTurn) => Result): Result {
     const { nowMs, topics } = this;
-    const turn: ConsumerTurn = { nowMs, settings: this.#settings, topics, records: [], undo: [], timers: [] };
-    const result = decide(turn);
-    this.log.push(...turn.records);
-    this.lastUndo = turn.undo;
-    for (const { kind, memberId, delayMs, keepsRunning } of turn.timers) {
+    const ctx: ConsumerTurn = { nowMs, settings: this.#settings, topics, records: [], undo: [], timers: [] };
+    const result = decide(ctx);
+    this.log.push(...ctx.records);
+    this.lastUndo = ctx.undo;
+    for (const { kind, memberId, delayMs, keepsRunning } of ctx.timers) {
       const key = `${kind} ${memberId}`;
       if (delayMs === undefined) this.#timers.delete(key);
       else if (!(keepsRunning && this.#timers.has(key)))
@@ -233,7 +231,7 @@ export class ConsumerSimulation {
   }
 }
 
-/** The bytes in which a classic consumer says what it is subscribed to and owns. */
+/** Encodes a classic consumer's subscription and owned partitions. */
 export function subscription(
   topics: readonly string[],
   owned: Readonly<Record<string, number[]>> = {},
