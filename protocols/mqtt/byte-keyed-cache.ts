@@ -1,6 +1,6 @@
 // A two-way set-associative cache with byte keys. It has a fixed size, and lookups allocate no string or slice.
 
-export interface ByteKeyed {
+interface ByteKeyed {
   readonly key: Uint8Array;
   /** Distinguishes entries with equal keys; 0 if unused. */
   readonly seed: number;

@@ -1,7 +1,7 @@
 // Keep Alive (section 3.1.2.10): detects clients that have been idle for too long.
 import type { Clock, Timer } from '../port/index.ts';
 
-export interface KeepAliveOptions {
+interface KeepAliveOptions {
   readonly clock: Clock;
   /** The idle timeout: 1.5 times the client's Keep Alive [MQTT-3.1.2-22]. */
   readonly keepAliveMs: number;

@@ -9,7 +9,7 @@ import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { pageOfNames } from './name-page.ts';
 import { liveSubscriptions } from './subscriptions.ts';
 
-export const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
+const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
 
 export function clientDirectory({ clients, sessions }: Context): ClientDirectory {
   return {

@@ -59,7 +59,7 @@ export function sessionDirectory(context: Context): SessionDirectory {
 }
 
 /** Returns the client's session if it is connected and persistent. */
-export function liveSession({ clients }: Pick<Context, 'clients'>, clientId: string): Session | undefined {
+function liveSession({ clients }: Pick<Context, 'clients'>, clientId: string): Session | undefined {
   const session = clients.get(clientId)?.session;
   return session?.durable === undefined ? undefined : session;
 }

@@ -19,7 +19,7 @@ export interface LagLimits {
   apply(session: Session): Promise<void>;
 }
 
-export interface CatchUpOptions {
+interface CatchUpOptions {
   readonly hub: Hub;
   readonly reader: RecordReader;
   readonly counters: MqttCounters;

@@ -8,7 +8,7 @@ import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 
-export interface RecordReaderOptions {
+interface RecordReaderOptions {
   readonly cursor: RecordCursor;
   readonly clock: Clock;
   readonly topics: RecordTopics<Session>;

@@ -68,7 +68,7 @@ async function runConnectHooks(client: Client, packet: ConnectPacket): Promise<s
   throw new MqttError('policy', identity.refusal, "Connection denied by the server's access policy");
 }
 
-export type PublishCallbacks = Pick<
+type PublishCallbacks = Pick<
   ConstructorParameters<typeof PublishFlow>[0],
   'onProgress' | 'onUnanswerable' | 'onRefused'
 >;

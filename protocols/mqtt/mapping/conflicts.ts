@@ -5,7 +5,7 @@ import type { MappingRule, RuleProblem } from './rule.ts';
 import { CompiledRule, ruleProblems } from './rule.ts';
 import type { Template } from './template.ts';
 
-export interface MappingConflict extends RuleProblem {
+interface MappingConflict extends RuleProblem {
   /** The rule's index in the list. */
   readonly index: number;
 }

@@ -3,7 +3,7 @@
 import type { Captures } from './pattern.ts';
 import { CAPTURE_NAME } from './pattern.ts';
 
-export type TemplatePart =
+type TemplatePart =
   | { readonly kind: 'text'; readonly text: string }
   | { readonly kind: 'value'; readonly name: string };
 

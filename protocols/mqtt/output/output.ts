@@ -35,7 +35,7 @@ export class OutputBuffers {
 }
 
 /** A payload and the record range that contains it. */
-export interface PayloadPlace {
+interface PayloadPlace {
   readonly payload: Buffer;
   readonly payloadStart: number;
   readonly payloadEnd: number;

@@ -12,7 +12,7 @@ import type { Version } from './publish.ts';
 export const ACKNOWLEDGEMENT = { PUBACK: 0x40, PUBREC: 0x50, PUBREL: 0x62, PUBCOMP: 0x70 } as const;
 
 /** Packet identifier and reason code of the packet read last; reused. */
-export interface AcknowledgementFields {
+interface AcknowledgementFields {
   packetId: number;
   reasonCode: number;
 }

@@ -7,7 +7,7 @@ import { PacketReader } from './packet-reader.ts';
 import { PLACE, PROPERTY, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';
 
-export interface DisconnectPacket {
+interface DisconnectPacket {
   readonly reasonCode: number;
   /** Undefined keeps the value from CONNECT. */
   readonly sessionExpirySeconds: number | undefined;

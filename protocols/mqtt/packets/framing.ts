@@ -8,7 +8,7 @@ export const FRAME = {
   TOO_LARGE: 3,
 } as const;
 
-export type FrameOutcome = (typeof FRAME)[keyof typeof FRAME];
+type FrameOutcome = (typeof FRAME)[keyof typeof FRAME];
 
 /** Positions in the bytes given to {@link findFrame}; reused from packet to packet. */
 export interface FrameBounds {

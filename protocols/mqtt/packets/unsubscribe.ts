@@ -6,7 +6,7 @@ import { PacketReader } from './packet-reader.ts';
 import { PLACE, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';
 
-export interface UnsubscribePacket {
+interface UnsubscribePacket {
   readonly packetId: number;
   readonly filters: readonly string[];
 }

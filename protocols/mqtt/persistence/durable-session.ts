@@ -13,7 +13,7 @@ import type { SessionChanges } from './session-store.ts';
 import type { SubscriptionChunks } from './subscription-chunks.ts';
 
 /** Read access to the current in-memory session. */
-export interface LiveState {
+interface LiveState {
   isSubscribed(): boolean;
   /** Skips filters that are no longer subscribed. */
   subscriptions(filters: readonly string[]): StoredSubscription[];
@@ -24,7 +24,7 @@ export interface LiveState {
 
 type SentPosition = Place & Pick<StoredExchange, 'retain'>;
 
-export interface DurableSessionOptions {
+interface DurableSessionOptions {
   readonly clientId: string;
   readonly sessionNumber: number;
   readonly expirySeconds: number;

@@ -23,7 +23,7 @@ import type { SessionStore, StoredRecords } from './session-store.ts';
 const CHECKPOINT_INTERVAL_MS = 10_000;
 const READ_BYTES = 1024 * 1024;
 
-export interface ReceivedTailOptions {
+interface ReceivedTailOptions {
   readonly hub: Hub;
   readonly store: SessionStore;
   /** Writes the connected sessions' QoS 2 state. Returns the positions of pending appends, or undefined on failure. */

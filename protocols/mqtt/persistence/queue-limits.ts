@@ -8,7 +8,7 @@ import { deliveryOf } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { isShared } from '../topic-filter.ts';
 
-export interface QueueLimitsOptions {
+interface QueueLimitsOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly counters: MqttCounters;

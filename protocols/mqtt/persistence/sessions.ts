@@ -24,7 +24,7 @@ import { SubscriptionChunks } from './subscription-chunks.ts';
 
 const SESSION_NUMBERS = 2 ** 47;
 
-export interface SessionsOptions {
+interface SessionsOptions {
   readonly hub: Hub;
   /** Connected clients by client identifier. */
   readonly clients: ReadonlyMap<string, { readonly session: Session | undefined }>;
@@ -39,12 +39,12 @@ export interface SessionsOptions {
 }
 
 /** The CONNECT fields that are stored with the session. */
-export interface SessionTerms {
+interface SessionTerms {
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
 }
 
-export interface SessionContents {
+interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly Place[];

@@ -57,7 +57,7 @@ interface Run {
   bytes: number;
 }
 
-export interface PublishFlowOptions {
+interface PublishFlowOptions {
   readonly session: Session;
   readonly counters: MqttCounters;
   readonly unstored: UnstoredBytes;

@@ -5,7 +5,7 @@ import type { Clock, Hub, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
 
-export interface PublishPaceOptions {
+interface PublishPaceOptions {
   readonly perSecond: number;
   readonly clock: Clock;
   readonly counters: MqttCounters;

@@ -78,7 +78,7 @@ export class Route {
   }
 }
 
-export type TopicLimits = Pick<MqttOptions, 'topicLevelsMax' | 'topicBytesMax'>;
+type TopicLimits = Pick<MqttOptions, 'topicLevelsMax' | 'topicBytesMax'>;
 
 export class Routes {
   readonly #hub: Hub;
@@ -144,7 +144,7 @@ export class Routes {
 }
 
 /** A connection's route caches. */
-export interface RememberedRoutes {
+interface RememberedRoutes {
   readonly session: { readonly clientId: string } | undefined;
   readonly attributes: Map<Route, unknown>;
   readonly ownRoutes: OwnRoutes;

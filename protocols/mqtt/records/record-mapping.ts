@@ -73,7 +73,7 @@ export function isReservedName(bytes: Uint8Array, start: number, end: number): b
   return true;
 }
 
-export interface PublishAttributes {
+interface PublishAttributes {
   readonly topic: Uint8Array;
   readonly clientId: Uint8Array;
   readonly qos: 0 | 1 | 2;

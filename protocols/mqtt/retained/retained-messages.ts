@@ -33,7 +33,7 @@ const SWEEP_TOPICS_MAX = 1000;
 
 type RetainedLimits = Pick<MqttOptions, Extract<keyof MqttOptions, `retained${string}`>>;
 
-export interface RetainedOptions {
+interface RetainedOptions {
   readonly hub: Hub;
   readonly counters: MqttCounters;
   readonly topics: RecordTopics<Session>;

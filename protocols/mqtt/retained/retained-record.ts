@@ -32,7 +32,7 @@ export interface RetainedMessage extends StoredParts {
   readonly sourceOffset: number;
 }
 
-export interface RetainedParts {
+interface RetainedParts {
   readonly qos: QoS;
   readonly expiryAt: number;
   readonly timestampMs: number;

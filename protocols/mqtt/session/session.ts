@@ -27,7 +27,7 @@ import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AWAIT, Exchanges } from './in-flight.ts';
 
 /** CONNECT details reported by the admin API. */
-export interface SessionOpening {
+interface SessionOpening {
   readonly atMs: number;
   readonly keepAliveSeconds: number;
   readonly clean: boolean;

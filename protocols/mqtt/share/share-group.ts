@@ -18,7 +18,7 @@ const READ_BYTES = 1;
 /** New deliveries pause while more messages than this await redelivery. */
 const REDELIVERIES_MAX = 10_000;
 
-export interface SharedGroupOptions {
+interface SharedGroupOptions {
   readonly session: SessionOptions;
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;

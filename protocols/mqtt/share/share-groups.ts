@@ -28,7 +28,7 @@ const FULL_WRITE_INTERVAL_MS = 60_000;
 const UNKNOWN_BASE = '';
 const NO_CURSORS = encodePlaces([]);
 
-export interface SharedGroupsOptions {
+interface SharedGroupsOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;

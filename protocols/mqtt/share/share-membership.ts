@@ -8,7 +8,7 @@ export interface LendingGroup {
   acknowledged(): void;
 }
 
-export interface Lease {
+interface Lease {
   readonly group: LendingGroup;
   readonly place: Place;
 }

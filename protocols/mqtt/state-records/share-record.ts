@@ -31,7 +31,7 @@ export interface GroupRecord {
   readonly memberIds: ReadonlySet<string>;
 }
 
-export interface StoredGroup extends GroupRecord {
+interface StoredGroup extends GroupRecord {
   /** The base merged with the overrides. */
   readonly cursors: readonly Place[];
   readonly base: StoredCursors | undefined;

@@ -18,14 +18,14 @@ export interface Author {
   readonly principal: Principal;
 }
 
-export interface DirectRefusal {
+interface DirectRefusal {
   readonly reasonCode: number;
   readonly message: string;
   /** Distinguishes an oversized message from other causes of Quota exceeded. */
   readonly isTooLarge?: boolean;
 }
 
-export interface DirectlyPublished {
+interface DirectlyPublished {
   readonly reasonCode?: undefined;
   readonly partition: Partition;
   readonly offset: number;

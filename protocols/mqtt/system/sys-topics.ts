@@ -12,7 +12,7 @@ import { LoadAverages } from './sys-load.ts';
 
 const ROOT = '$SYS/broker/';
 
-export interface SysSources {
+interface SysSources {
   readonly clock: Clock;
   readonly counters: MqttCounters;
   readonly tree: SubscriptionTree<SessionSubscription>;

@@ -12,7 +12,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import type { Author, DirectTarget } from './direct-publish.ts';
 import { publishDirectly } from './direct-publish.ts';
 
-export interface WillTarget extends DirectTarget {
+interface WillTarget extends DirectTarget {
   readonly counters: MqttCounters;
   readonly hooks: Hooks;
 }
