@@ -29,7 +29,7 @@ it.each([
 });
 
 it.each([
-  [true, 'A filter beyond the limits of levels, bytes or wildcards'],
+  [true, 'Topic filter exceeds the level, length or wildcard limit'],
   [false, undefined],
 ])('a subscription that is refused is told why, if the client wants it (%s)', async (wanted, reason) => {
   const { client } = await serve({ topicLevelsMax: 2 });

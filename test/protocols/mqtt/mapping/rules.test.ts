@@ -249,61 +249,67 @@ describe('conflicts', () => {
     [
       'a wildcard within a level',
       [mappingRule({ match: 'a+/b' })],
-      ['0 match: + and # fill a level, and # is the last'],
+      ['0 match: + and # must each occupy a whole level, and # must be last'],
     ],
-    ['# in front', [mappingRule({ match: '#/b' })], ['0 match: + and # fill a level, and # is the last']],
+    [
+      '# in front',
+      [mappingRule({ match: '#/b' })],
+      ['0 match: + and # must each occupy a whole level, and # must be last'],
+    ],
     [
       'half a capture',
       [mappingRule({ match: 'a/x{b}' })],
-      ['0 match: "x{b}" is no capture: {name} fills a level, and a name is letters, digits and _'],
+      [
+        '0 match: invalid capture "x{b}": {name} must occupy a whole level and use only letters, digits and _',
+      ],
     ],
-    ['a capture twice', [mappingRule({ match: '{a}/{a}' })], ['0 match: {a} stands twice']],
+    ['a capture twice', [mappingRule({ match: '{a}/{a}' })], ['0 match: duplicate capture {a}']],
     [
       'a name that is taken',
       [mappingRule({ match: '{clientId}/a' })],
-      ['0 match: {clientId} has a meaning of its own in templates'],
+      ['0 match: {clientId} is reserved for templates'],
     ],
-    ['topics of the hub', [mappingRule({ match: '$SYS/#' })], ['0 match: nobody publishes to "$SYS"']],
+    ['topics of the hub', [mappingRule({ match: '$SYS/#' })], ['0 match: "$SYS" is reserved']],
     [
       'an unknown capture',
       [mappingRule({ match: 'a/{b}', topic: 't-{c}' })],
-      ['0 topic: {c} is no capture of match'],
+      ['0 topic: {c} is not captured by match'],
     ],
     [
       'an unknown capture in the key',
       [mappingRule({ match: 'a/{b}', key: '{c}' })],
-      ['0 key: {c} is no capture of match'],
+      ['0 key: {c} is not captured by match'],
     ],
     [
       'the client in the topic',
       [mappingRule({ match: 'a', topic: '{clientId}' })],
-      ['0 topic: {clientId} may stand in key alone'],
+      ['0 topic: {clientId} is allowed only in key'],
     ],
-    ['a brace alone', [mappingRule({ match: 'a', topic: 't{' })], ['0 topic: a { has no }']],
+    ['a brace alone', [mappingRule({ match: 'a', topic: 't{' })], ['0 topic: unmatched {']],
     [
       'an illegal name',
       [mappingRule({ match: 'a', topic: 'a b' })],
-      ['0 topic: "a b" makes no legal topic name'],
+      ['0 topic: "a b" is not a valid topic name'],
     ],
     [
       'a name of the hub’s own',
       [mappingRule({ match: 'a', topic: '__a' })],
-      ["0 topic: names that begin with __ are the hub's own"],
+      ['0 topic: names starting with __ are reserved'],
     ],
     [
       'a preset and a topic',
       [mappingRule({ match: '#', preset: 'dotted', topic: 'a' })],
-      ['0 topic: the preset "dotted" names the topic'],
+      ['0 topic: cannot be combined with preset "dotted"'],
     ],
     [
       'values side by side',
       [mappingRule({ match: '{a}/{b}', topic: '{a}{b}' })],
-      ['0 topic: where {a} ends cannot be told on the way back'],
+      ['0 topic: {a} needs a delimiter for reverse mapping'],
     ],
     [
       'a separator that escapes have',
       [mappingRule({ match: '{a}/{b}', topic: '{a}_{b}' })],
-      ['0 topic: where {a} ends cannot be told on the way back'],
+      ['0 topic: {a} needs a delimiter for reverse mapping'],
     ],
     [
       'the same, but nothing goes back',
@@ -313,17 +319,17 @@ describe('conflicts', () => {
     [
       'a rule behind a wider one',
       [DOTTED, STATE],
-      ['1 match: "device/{id}/state" never counts: rule 0 matches all of it and comes first'],
+      ['1 match: "device/{id}/state" is unreachable: rule 0 comes first and matches all of its topics'],
     ],
     [
       'the same rule twice',
       [STATE, STATE],
-      ['1 match: "device/{id}/state" never counts: rule 0 matches all of it and comes first'],
+      ['1 match: "device/{id}/state" is unreachable: rule 0 comes first and matches all of its topics'],
     ],
     [
       'two topics under one key',
       [STATE, mappingRule({ match: 'sensor/{id}/state', topic: 'states', key: '{id}' })],
-      ['1 topic: a record of Kafka could be of this rule or of rule 0: topic and key may be the same'],
+      ['1 topic: ambiguous reverse mapping: this rule and rule 0 can produce the same Kafka topic and key'],
     ],
     [
       'two topics under keys that differ',

@@ -141,7 +141,7 @@ describe('reading PUBLISH', () => {
   it('a topic that reaches into the next packet is refused, not read', () => {
     const stream = hex('30 03 000a61 c000c000c000c000');
     const bounds = publishBounds();
-    expect(() => readPublish(bounds, 0x30, stream, 2, 5, 4)).toThrow('ends within its topic name');
+    expect(() => readPublish(bounds, 0x30, stream, 2, 5, 4)).toThrow('is truncated in Topic Name');
   });
 
   it('every cut before the payload is refused', () => {

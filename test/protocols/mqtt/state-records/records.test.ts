@@ -268,7 +268,7 @@ describe('records', () => {
     expect(value[0]).toBe(2);
     value[0] = 3;
     expect(() => decodeSession(value)).toThrow(RecordUnreadable);
-    expect(() => decodeSession(value)).toThrow('it has version 3; versions up to 2 are understood');
+    expect(() => decodeSession(value)).toThrow('State record has version 3; supported versions are 1 to 2');
   });
 
   it('of a group: version 2, and both layouts that version 1 has had', () => {
