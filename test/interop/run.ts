@@ -1,6 +1,6 @@
 // `npm run test:interop` tests the built hub with third-party clients and tools. Skipped cases are listed with a
 // reason. The last line is `N passed, N failed`; the run fails if no case could run.
-import { describeRunning, endOthers, runningChildren } from '../helpers/child.ts';
+import { describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { bankTransfer } from './bank.ts';
 import type { InteropCase } from './case.ts';
@@ -116,7 +116,7 @@ async function outcomeOf(testCase: InteropCase): Promise<{ problem?: string; sum
     return { summary: typeof summary === 'string' ? `    ${summary}\n` : '' };
   } catch (error) {
     const problem = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    await endOthers(before);
+    await killChildrenExcept(before);
     return { problem, summary: '' };
   } finally {
     clearTimeout(timer);

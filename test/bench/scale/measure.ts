@@ -2,7 +2,7 @@
 // machine noise affects both. The first point compares two identical hubs and therefore shows the noise level.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { endOthers, runningChildren } from '../../helpers/child.ts';
+import { killChildrenExcept, runningChildren } from '../../helpers/child.ts';
 import { median } from '../statistics.ts';
 import type { Curve, Figure, Fixture, Sample } from './curve.ts';
 
@@ -95,7 +95,7 @@ async function measurePoint(
   } finally {
     for (const fixture of fixtures) await fixture.close();
     // A fixture whose setup failed leaves its hub running.
-    await endOthers(before);
+    await killChildrenExcept(before);
     for (const name of ['smallest', 'measured'])
       rmSync(join(directory, name), { recursive: true, force: true });
   }
