@@ -35,7 +35,7 @@ export class OutputBuffers {
 }
 
 /** A payload and the record range that contains it. */
-interface PayloadPlace {
+interface PayloadSlice {
   readonly payload: Buffer;
   readonly payloadStart: number;
   readonly payloadEnd: number;
@@ -130,7 +130,7 @@ export class Output {
   }
 
   /** Copies a payload into reserved space at `at`. */
-  copy(slice: PayloadPlace, at: number): void {
+  copy(slice: PayloadSlice, at: number): void {
     const { payload, payloadStart, payloadEnd } = slice;
     const length = payloadEnd - payloadStart;
     const isSmall = length >= LOOP_BYTES_MAX && length <= WINDOWED_BYTES_MAX;
@@ -148,7 +148,7 @@ export class Output {
     copyWithin.call(this.bytes, at, from, from + length);
   }
 
-  #moveWindow({ payload, payloadStart, rangeNumber, rangeEnd }: PayloadPlace): void {
+  #moveWindow({ payload, payloadStart, rangeNumber, rangeEnd }: PayloadSlice): void {
     this.#windowRange = rangeNumber;
     this.#windowStart = payloadStart;
     this.#windowEnd = Math.min(payloadStart + WINDOW_BYTES, rangeEnd);

@@ -23,7 +23,7 @@ import type { SessionStore, StoredRecords } from './session-store.ts';
 const CHECKPOINT_INTERVAL_MS = 10_000;
 const READ_BYTES = 1024 * 1024;
 
-interface ReceivedTailOptions {
+interface Qos2RecoveryOptions {
   readonly hub: Hub;
   readonly store: SessionStore;
   /** Writes the connected sessions' QoS 2 state. Returns the positions of pending appends, or undefined on failure. */
@@ -46,7 +46,7 @@ export class ReceivedTail {
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #store: SessionStore;
-  readonly #checkpointSessions: ReceivedTailOptions['checkpoint'];
+  readonly #checkpointSessions: Qos2RecoveryOptions['checkpoint'];
   readonly #creating = new Map<string, Promise<void>>();
   /** Scan results not yet written to their sessions, by client ID. Checkpoints must not advance past them. */
   readonly #unapplied = new Map<string, ScanResult>();
@@ -55,7 +55,7 @@ export class ReceivedTail {
   #needsCheckpoint = false;
   #closed = false;
 
-  constructor(options: ReceivedTailOptions) {
+  constructor(options: Qos2RecoveryOptions) {
     this.#hub = options.hub;
     this.#clock = options.hub.clock;
     this.#log = options.hub.log;

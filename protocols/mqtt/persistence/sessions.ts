@@ -39,7 +39,7 @@ interface SessionsOptions {
 }
 
 /** The CONNECT fields that are stored with the session. */
-interface SessionTerms {
+interface SessionSettings {
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
 }
@@ -229,7 +229,7 @@ export class Sessions {
   /** Durably creates a session, or marks `resumed` as connected. Call within {@link exclusively}. */
   async begin(
     clientId: string,
-    settings: SessionTerms,
+    settings: SessionSettings,
     resumed: StoredRecords | undefined,
   ): Promise<StoredRecords | Refused> {
     const session: StoredSession = {

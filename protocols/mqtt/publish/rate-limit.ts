@@ -5,7 +5,7 @@ import type { Clock, Hub, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
 
-interface PublishPaceOptions {
+interface PublishRateLimiterOptions {
   readonly perSecond: number;
   readonly clock: Clock;
   readonly counters: MqttCounters;
@@ -14,13 +14,13 @@ interface PublishPaceOptions {
 }
 
 export class PublishPace {
-  readonly #options: PublishPaceOptions;
+  readonly #options: PublishRateLimiterOptions;
   readonly #bucket: TokenBucket;
   #timer: Timer | undefined;
   /** The current publish has taken its token, so a retry does not take another. */
   #isCounted = false;
 
-  constructor(options: PublishPaceOptions) {
+  constructor(options: PublishRateLimiterOptions) {
     this.#options = options;
     this.#bucket = new TokenBucket(options.perSecond, options.clock.monotonic());
   }

@@ -144,7 +144,7 @@ export class Routes {
 }
 
 /** A connection's route caches. */
-interface RememberedRoutes {
+interface CachedRoutes {
   readonly session: { readonly clientId: string } | undefined;
   readonly attributes: Map<Route, unknown>;
   readonly ownRoutes: OwnRoutes;
@@ -153,7 +153,7 @@ interface RememberedRoutes {
 
 /** Refreshes a connection's routes after the mapping rules change. Topic aliases keep their MQTT topics. */
 export function reroute(
-  { session, attributes, ownRoutes: clientRoutes, aliases }: RememberedRoutes,
+  { session, attributes, ownRoutes: clientRoutes, aliases }: CachedRoutes,
   routes: Routes,
 ): void {
   attributes.clear();

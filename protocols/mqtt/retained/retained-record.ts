@@ -32,7 +32,7 @@ export interface RetainedMessage extends StoredParts {
   readonly sourceOffset: number;
 }
 
-interface RetainedParts {
+interface RetainedFields {
   readonly qos: QoS;
   readonly expiryAt: number;
   readonly timestampMs: number;
@@ -48,7 +48,7 @@ export function retainedLength(clientIdBytes: number, propertyBytes: number, pay
   return FIXED_BYTES + clientIdBytes + propertyBytes + payloadBytes;
 }
 
-export function encodeRetained(fields: RetainedParts): Buffer {
+export function encodeRetained(fields: RetainedFields): Buffer {
   const { source, clientId, properties, payload } = fields;
   const topicId = Buffer.from(source.topicId);
   const length = retainedLength(clientId?.length ?? 0, properties.length, payload.length) + topicId.length;

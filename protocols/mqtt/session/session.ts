@@ -27,7 +27,7 @@ import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AWAIT, Exchanges } from './in-flight.ts';
 
 /** CONNECT details reported by the admin API. */
-interface SessionOpening {
+interface ConnectInfo {
   readonly atMs: number;
   readonly keepAliveSeconds: number;
   readonly clean: boolean;
@@ -38,7 +38,7 @@ export interface SessionOptions {
   readonly version: Version;
   readonly principal: Principal;
   /** Absent for a shared group. */
-  readonly opening?: SessionOpening;
+  readonly opening?: ConnectInfo;
   readonly access: Access;
   readonly log: Log;
   readonly output: Output;
@@ -113,7 +113,7 @@ export class Session {
   readonly clientIdBytes: Buffer;
   readonly version: Version;
   readonly principal: Principal;
-  readonly opening: SessionOpening | undefined;
+  readonly opening: ConnectInfo | undefined;
   readonly packetBytesMax: number;
   readonly subscriptions = new Map<string, SessionSubscription>();
   /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. */

@@ -18,7 +18,7 @@ export interface Author {
   readonly principal: Principal;
 }
 
-interface DirectRefusal {
+interface DirectRejection {
   readonly reasonCode: number;
   readonly message: string;
   /** Distinguishes an oversized message from other causes of Quota exceeded. */
@@ -35,7 +35,7 @@ interface DirectlyPublished {
   readonly settled: Promise<Published | Refused>;
 }
 
-type Outcome = DirectlyPublished | DirectRefusal;
+type Outcome = DirectlyPublished | DirectRejection;
 
 /**
  * Appends synchronously, preserving call order, unless the Kafka topic has to be created first.
@@ -85,7 +85,7 @@ function publishTo(
   return { partition, offset: record.offset, stored: appended.stored, settled: appended.retained };
 }
 
-function rejection(reasonCode: number, message: string): DirectRefusal {
+function rejection(reasonCode: number, message: string): DirectRejection {
   return { reasonCode, message };
 }
 
@@ -95,7 +95,7 @@ function routeOf({ routes }: DirectTarget, { clientId }: Author, name: string): 
   return found.namesClient ? found.ofClient(new Map(), clientId) : found;
 }
 
-async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Partition | DirectRefusal> {
+async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Partition | DirectRejection> {
   if (!hub.access.allows(author.principal, 'create', 'topic', route.kafkaTopic)) {
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
