@@ -12,7 +12,7 @@ export interface Maintained {
   maintain(): Promise<void>;
 }
 
-export interface MaintenanceOptions<T extends Maintained> {
+interface MaintenanceOptions<T extends Maintained> {
   readonly clock: Clock;
   readonly log: Log;
   /** 0 disables the timer. */

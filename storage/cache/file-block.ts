@@ -98,12 +98,6 @@ export class FileBlock {
     return batchLastOffsetAt(this.#view, at);
   }
 
-  /** Length of the batch at `at`, or `otherwise` if its header is unreadable. */
-  batchLengthAt(at: number, otherwise: number): number {
-    const hasHeader = this.length - at >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, at);
-    return hasHeader ? batchByteLengthAt(this.#view, at) : otherwise;
-  }
-
   /** End of the last complete batch, according to the unverified length fields. */
   get wholeEnd(): number {
     if (this.#completeBytes >= 0) return this.#completeBytes;

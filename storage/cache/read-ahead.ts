@@ -17,7 +17,7 @@ import type { StoreCounters } from '../store-counters.ts';
 import type { BufferPool } from './buffer-pool.ts';
 import { FileBlock } from './file-block.ts';
 
-export interface ReadAheadOptions {
+interface ReadAheadOptions {
   readonly files: OpenFiles;
   readonly pool: BufferPool;
   readonly clock: Clock;

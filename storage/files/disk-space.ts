@@ -11,7 +11,7 @@ import type { FileSystem } from './file-system.ts';
 /** Internal logs leave this much free, or a quarter of the reserve if that is less. Deleting data needs metadata writes. */
 const INTERNAL_RESERVE_BYTES_MAX = 4 * 1024 * 1024;
 
-export interface DiskSpaceOptions {
+interface DiskSpaceOptions {
   readonly fileSystem: FileSystem;
   readonly directory: string;
   readonly clock: Clock;

@@ -18,7 +18,7 @@ const CLEANED_SUFFIX = '.cleaned';
 const SEGMENT_NAME = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
 const CUT_NAME = /^([0-9a-f]{8}-[0-9]{20}\.log)\.([0-9]{1,16})\.cut$/;
 
-export interface SegmentName {
+interface SegmentName {
   readonly leaderEpoch: number;
   readonly baseOffset: number;
 }

@@ -28,7 +28,7 @@ import {
 
 export const NO_OPTIONS: BatchOptions = {};
 
-export interface BatchFrame {
+interface BatchFrame {
   readonly options: BatchOptions;
   /** 0 unless the batch is a transaction marker. */
   readonly controlAttributes: number;

@@ -19,7 +19,7 @@ import type { StoreParts } from '../store-context.ts';
 import type { BackgroundWork } from './background-work.ts';
 
 /** Supplies the log's current state. */
-export interface FilesNow {
+interface MetadataSource {
   manifest(): Manifest;
   /** Undefined when there are no producers. */
   producers(): ProducerImage | undefined;
@@ -36,7 +36,7 @@ export class LogFiles {
   readonly #store: StoreParts;
   readonly #directory: string;
   readonly #background: BackgroundWork;
-  readonly #source: FilesNow;
+  readonly #source: MetadataSource;
   /** The last manifest read or written. */
   #manifest: Manifest | undefined;
   #manifestDurable = false;
@@ -63,7 +63,7 @@ export class LogFiles {
     directory: string,
     background: BackgroundWork,
     recovered: RecoveredLog,
-    source: FilesNow,
+    source: MetadataSource,
   ) {
     this.#store = store;
     this.#directory = directory;

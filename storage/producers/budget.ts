@@ -6,7 +6,7 @@ import { StorageError } from '../errors.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { ProducerState } from './producer-state.ts';
 
-export interface ProducerBudgetOptions {
+interface ProducerBudgetOptions {
   readonly producersMax: number;
   /** Kafka's producer.id.expiration.ms. */
   readonly expirationMs: number;

@@ -21,7 +21,7 @@ const EMPTY_WINDOW: readonly number[] = new Array<number>(REMEMBERED_BATCHES * F
  * - `gap`: out of order, or different from the batch sent before.
  * - `fenced`: the producer has a higher epoch.
  */
-export type ProducerVerdict = 'next' | 'duplicate' | 'old-duplicate' | 'gap' | 'fenced';
+type SequenceStatus = 'next' | 'duplicate' | 'old-duplicate' | 'gap' | 'fenced';
 
 export interface StoredBatch {
   readonly baseOffset: number;
@@ -77,7 +77,7 @@ export class ProducerState {
     this.owner = owner;
   }
 
-  judge(epoch: number, baseSequence: number, recordCount: number): ProducerVerdict {
+  judge(epoch: number, baseSequence: number, recordCount: number): SequenceStatus {
     if (epoch !== this.epoch) {
       if (epoch < this.epoch) return 'fenced';
       return baseSequence === 0 ? 'next' : 'gap';

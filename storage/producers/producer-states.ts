@@ -31,7 +31,7 @@ export interface KnownProducer extends RememberedProducer {
   readonly transactionStart: number;
 }
 
-export interface JudgedEnd {
+interface MarkerEpochs {
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly coordinatorEpoch: number;
@@ -122,7 +122,7 @@ export class ProducerStates implements ProducerOwner {
    * Validates a marker's epochs. Returns the first offset of the open transaction, or −1.
    * @throws StorageError fenced-producer, fenced-coordinator, busy
    */
-  judgeEnd({ producerId, producerEpoch, coordinatorEpoch }: JudgedEnd): number {
+  judgeEnd({ producerId, producerEpoch, coordinatorEpoch }: MarkerEpochs): number {
     assert(producerId >= 0 && producerEpoch >= 0, 'a producer has an id and an epoch');
     const state = this.#states.get(producerId);
     this.#validated = state;

@@ -24,7 +24,7 @@ import type { Segment, SegmentList } from '../segments/segment.ts';
 import type { StoreParts } from '../store-context.ts';
 import { ReadEnds } from './read-position-cache.ts';
 
-export interface LogReaderOptions {
+interface LogReaderOptions {
   readonly segments: SegmentList;
   readonly tail: PartitionTail;
   readonly index: OffsetIndex;

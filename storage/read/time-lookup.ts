@@ -7,7 +7,7 @@ import type { IndexCompletion } from '../indexes/rebuild.ts';
 import type { Segment, SegmentList } from '../segments/segment.ts';
 import type { IndexEntry } from '../segments/segment-index.ts';
 
-export interface TimeLookupOptions {
+interface TimeLookupOptions {
   readonly segments: SegmentList;
   readonly index: OffsetIndex;
   readonly completion: IndexCompletion;

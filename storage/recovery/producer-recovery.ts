@@ -39,7 +39,7 @@ export interface SegmentFile {
   readonly mtimeMs: number;
 }
 
-export interface ProducerRecoveryOptions {
+interface ProducerRecoveryOptions {
   readonly directory: string;
   /** In offset order. */
   readonly files: readonly SegmentFile[];

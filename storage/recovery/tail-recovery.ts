@@ -32,7 +32,7 @@ interface BatchBoundary {
   readonly offset: number;
 }
 
-export interface NewestFile {
+interface NewestFile {
   readonly directory: string;
   readonly logId: number;
   readonly file: SegmentFile;

@@ -12,7 +12,7 @@ import {
 import { SCAN_BYTES } from '../limits.ts';
 
 /** `more` means: call `load`, then `step` again. */
-export type ScanStep = 'end' | 'more' | BatchVerdict;
+type ScanStep = 'end' | 'more' | BatchVerdict;
 
 export class FileEndsEarly extends Error {}
 

@@ -30,7 +30,7 @@ const LOOP_BYTES_MAX = 48;
 const UNHINTED_GROWTH = 3;
 
 /** Returns a new chunk with at least `minBytes` free. The previous chunk receives no more batches. */
-export type ChunkSource = (minBytes: number) => Chunk;
+type ChunkSource = (minBytes: number) => Chunk;
 
 /** Implements the port's RecordWriter. The members after `endRecord` are for LogAppender. */
 export class BatchWriter {

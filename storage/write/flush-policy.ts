@@ -12,7 +12,7 @@ export interface FlushPolicy {
   readonly flushMs: number;
 }
 
-export interface FlushDialOptions {
+interface FlushTriggerOptions {
   readonly policy: FlushPolicy;
   readonly clock: Clock;
   /** Store-wide total. */
@@ -30,7 +30,7 @@ export interface Flushed {
 }
 
 export class FlushDial {
-  readonly #options: FlushDialOptions;
+  readonly #options: FlushTriggerOptions;
   #policy: FlushPolicy;
   /** Result of the next flush. */
   #outcome = new Outcome();
@@ -45,7 +45,7 @@ export class FlushDial {
   #requested = false;
   #timer: Timer | undefined;
 
-  constructor(options: FlushDialOptions) {
+  constructor(options: FlushTriggerOptions) {
     this.#options = options;
     this.#policy = options.policy;
   }

@@ -1,7 +1,7 @@
 // Detects hung flushes. A single timer checks the oldest flush in flight and rearms itself.
 import type { Clock, Timer } from '../base/environment.ts';
 
-export interface CommitWatchdogOptions {
+interface FlushWatchdogOptions {
   readonly clock: Clock;
   readonly timeoutMs: number;
   /** Start time of the oldest flush in flight, if any. */
@@ -10,10 +10,10 @@ export interface CommitWatchdogOptions {
 }
 
 export class CommitWatchdog {
-  readonly #options: CommitWatchdogOptions;
+  readonly #options: FlushWatchdogOptions;
   #timer: Timer | undefined;
 
-  constructor(options: CommitWatchdogOptions) {
+  constructor(options: FlushWatchdogOptions) {
     this.#options = options;
   }
 

@@ -46,7 +46,7 @@ export interface CommitHost {
   memoryIsShort(): boolean;
 }
 
-export interface CommitterParts extends RoomParts {
+interface FlusherContext extends RoomParts {
   readonly scheduler: CommitScheduler;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
@@ -56,7 +56,7 @@ export interface CommitterParts extends RoomParts {
 
 export class Committer {
   readonly #host: CommitHost;
-  readonly #store: CommitterParts;
+  readonly #store: FlusherContext;
   readonly #name: string;
   readonly #trigger: FlushDial;
   readonly #file: CommitFile;
@@ -80,7 +80,7 @@ export class Committer {
   readonly #idleWaiters: (() => void)[] = [];
   #abandoned = false;
 
-  constructor(host: CommitHost, store: CommitterParts, name: string, policy: FlushPolicy) {
+  constructor(host: CommitHost, store: FlusherContext, name: string, policy: FlushPolicy) {
     this.#host = host;
     this.#store = store;
     this.#name = name;

@@ -1,4 +1,4 @@
-// Writes and flushes that fail, fall short or hang: what the waiters are told, and what happens to the log.
+// Failed, short and hung I/O.
 import { execFileSync } from 'node:child_process';
 import { closeSync, open as openFile, openSync } from 'node:fs';
 import { join } from 'node:path';
@@ -28,7 +28,7 @@ async function openMachine(): Promise<StoreFixture & { readonly files: FaultyFil
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 async function turns(count: number): Promise<void> {
-  for (let each = 0; each < count; each++) await turn();
+  for (let index = 0; index < count; index++) await turn();
 }
 
 describe('a write or flush that fails', () => {
@@ -37,13 +37,13 @@ describe('a write or flush that fails', () => {
     ['a short write', { kind: 'write-fails', code: 'EIO', afterBytes: 50 }, 'io'],
     ['a full disk', { kind: 'write-fails', code: 'ENOSPC', afterBytes: 120 }, 'disk-full'],
     ['a failed flush', { kind: 'datasync-fails' }, 'io'],
-    ['a failed flush of its own', { kind: 'datasync-fails' }, 'io'],
+    ['a failed fdatasync', { kind: 'datasync-fails' }, 'io'],
   ])(
-    '%s is told to every waiter, and the log takes no appends until it is reopened',
-    async (what, fault, code) => {
+    '%s is reported to every waiter and makes the log read-only until reopened',
+    async (title, fault, code) => {
       const { store, files, log } = await openMachine();
-      const isApart = what === 'a failed flush of its own';
-      files.hasSynchronousFiles = !isApart;
+      const usesFdatasync = title === 'a failed fdatasync';
+      files.hasSynchronousFiles = !usesFdatasync;
       const partition = await store.openPartition(PARTITION);
       const other = await store.openPartition({ ...PARTITION, partition: 1, logId: 2 });
       await append(partition, [record('kept')]).flushed;
@@ -54,7 +54,7 @@ describe('a write or flush that fails', () => {
       expect((await inFlight.flushed)?.code).toBe(code);
       expect((await waiting.flushed)?.code).toBe(code);
       expect((await waiting.written)?.code).toBe(code);
-      expect((await inFlight.written)?.code).toBe(isApart ? undefined : code);
+      expect((await inFlight.written)?.code).toBe(usesFdatasync ? undefined : code);
 
       expect(await codeOf(() => append(partition, [record('refused')]))).toBe('sticky');
       expect(await codeOf(() => partition.join(() => {}))).toBe('sticky');
@@ -75,8 +75,8 @@ describe('a write or flush that fails', () => {
 
   it.each<[string, Fault[]]>([
     ['', [{ kind: 'datasync-fails' }]],
-    [', even if it cannot be taken back at once', [{ kind: 'datasync-fails' }, { kind: 'truncate-fails' }]],
-  ])('a flush that failed is not made good by a later one%s', async (_what, faults) => {
+    [', even if the rollback fails', [{ kind: 'datasync-fails' }, { kind: 'truncate-fails' }]],
+  ])('does not let a later flush revive the failed data%s', async (_title, faults) => {
     const { store, files } = await openMachine();
     const partition = await store.openPartition(PARTITION);
     await append(partition, [record('kept')]).flushed;
@@ -98,7 +98,7 @@ describe('a write or flush that fails', () => {
 });
 
 describe('a flush that hangs', () => {
-  it('fails the log when the time is up, whatever comes back later', async () => {
+  it('fails the log on timeout, even if it completes later', async () => {
     const { store, files, clock } = await openMachine();
     const partition = await store.openPartition(PARTITION);
     await append(partition, [record('kept')]).flushed;
@@ -108,7 +108,7 @@ describe('a flush that hangs', () => {
     clock.advance(29_999);
     expect(partition.failed).toBeUndefined();
     clock.advance(1);
-    expect((await flushed)?.message).toContain('was not done in 30000 ms');
+    expect((await flushed)?.message).toContain('timed out after 30000 ms');
     expect(partition.failed?.code).toBe('sticky');
     expect(valuesOf(await readAll(partition))).toEqual(['kept']);
 
@@ -121,30 +121,27 @@ describe('a flush that hangs', () => {
     expect(valuesOf(await readAll(again))).toEqual(['kept']);
   });
 
-  it.each(['open', 'closed'])(
-    'leaves alone the files of the topic that was made in the place of its own (%s)',
-    async (state) => {
-      const { store, files, clock } = await openMachine();
-      const partition = await store.openPartition(PARTITION);
-      files.arm({ kind: 'datasync-hangs' });
-      const { flushed } = append(partition, [record('stuck')]);
-      while (files.isArmed) await turn();
-      clock.advance(30_000);
-      expect(await flushed).toBeDefined();
-      if (state === 'closed') await store.closePartition(partition);
-      await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
-      const successor = { ...PARTITION, topicId: 'incarnation-2', logId: 2 };
-      const again = await store.openPartition(successor);
-      expect(await append(again, [record('acknowledged')]).flushed).toBeUndefined();
-      files.releaseHanging();
-      await turns(10);
-      await store.closePartition(again);
-      const reopened = await store.openPartition({ ...successor, leaderEpoch: 2 });
-      expect(valuesOf(await readAll(reopened))).toEqual(['acknowledged']);
-    },
-  );
+  it.each(['open', 'closed'])('does not touch the files of a recreated topic (log %s)', async (state) => {
+    const { store, files, clock } = await openMachine();
+    const partition = await store.openPartition(PARTITION);
+    files.arm({ kind: 'datasync-hangs' });
+    const { flushed } = append(partition, [record('stuck')]);
+    while (files.isArmed) await turn();
+    clock.advance(30_000);
+    expect(await flushed).toBeDefined();
+    if (state === 'closed') await store.closePartition(partition);
+    await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
+    const successor = { ...PARTITION, topicId: 'incarnation-2', logId: 2 };
+    const again = await store.openPartition(successor);
+    expect(await append(again, [record('acknowledged')]).flushed).toBeUndefined();
+    files.releaseHanging();
+    await turns(10);
+    await store.closePartition(again);
+    const reopened = await store.openPartition({ ...successor, leaderEpoch: 2 });
+    expect(valuesOf(await readAll(reopened))).toEqual(['acknowledged']);
+  });
 
-  it('does not fail a log whose every flush is in time, however long it runs', async () => {
+  it('is not inferred from a long series of timely flushes', async () => {
     const { store, clock } = await openMachine();
     const partition = await store.openPartition(PARTITION);
     for (let index = 0; index < 10; index++) {
@@ -156,12 +153,12 @@ describe('a flush that hangs', () => {
     expect(partition.failed).toBeUndefined();
   });
 
-  it('writes nothing more once it comes back', async () => {
+  it('writes nothing more after it completes', async () => {
     const { store, files, clock } = await openMachine();
     const partition = await store.openPartition({ ...PARTITION, config: logConfig({ segmentBytes: 200 }) });
     await append(partition, [record('kept')]).flushed;
     files.arm({ kind: 'datasync-hangs' });
-    // The old segment is flushed before the next one begins: there it hangs.
+    // The hang occurs in the flush of the old segment during the roll.
     const { flushed } = append(partition, [record('next segment')]);
     while (files.isArmed) await turn();
     clock.advance(30_000);
@@ -174,12 +171,12 @@ describe('a flush that hangs', () => {
   });
 });
 
-describe('flushes that hang in the system', () => {
-  it('leave the other partitions at work while one of its threads is free', async () => {
+describe('flushes that block libuv threads', () => {
+  it('do not stop other partitions while one thread is free', async () => {
     await withDirectory(async (directory) => {
       const pipe = join(directory, 'pipe');
       execFileSync('mkfifo', [pipe]);
-      // Opening a pipe that nobody writes to holds a thread of libuv, as a flush to a disk that is gone does.
+      // Opening a FIFO without a writer blocks a libuv thread, like a flush to a dead disk.
       const hang = () =>
         new Promise<void>((resolve) => {
           openFile(pipe, 'r', (_error, descriptor) => {
@@ -213,16 +210,16 @@ describe('flushes that hang in the system', () => {
           store.openPartition({ ...PARTITION, topic: 'hung', topicId: 'hung', partition, logId: partition }),
         ),
       );
-      const well = await store.openPartition({ ...PARTITION, logId: 3 });
+      const healthy = await store.openPartition({ ...PARTITION, logId: 3 });
       const stuck = hung.map((log) => append(log, [record('stuck')]).flushed);
       while (hanging < 3) await turn();
-      expect(await append(well, [record('a')]).flushed).toBeUndefined();
+      expect(await append(healthy, [record('a')]).flushed).toBeUndefined();
       clock.advance(30_000);
       expect((await Promise.all(stuck)).map((error) => error?.code)).toEqual(['io', 'io', 'io']);
       expect(hung.map((log) => log.failed?.code)).toEqual(['sticky', 'sticky', 'sticky']);
-      expect(await append(well, [record('b')]).flushed).toBeUndefined();
-      expect(valuesOf(await readAll(well))).toEqual(['a', 'b']);
-      expect(well.failed).toBeUndefined();
+      expect(await append(healthy, [record('b')]).flushed).toBeUndefined();
+      expect(valuesOf(await readAll(healthy))).toEqual(['a', 'b']);
+      expect(healthy.failed).toBeUndefined();
       closeSync(openSync(pipe, 'r+'));
       await store.close();
     });
@@ -230,7 +227,7 @@ describe('flushes that hang in the system', () => {
 });
 
 describe('a write that hangs', () => {
-  it('is the last one, whatever else the group had', async () => {
+  it('prevents the remaining writes of its group', async () => {
     const { store, files, clock } = await openMachine();
     const partition = await store.openPartition(PARTITION);
     await append(partition, [record('kept')]).flushed;
@@ -253,7 +250,7 @@ describe('a write that hangs', () => {
 });
 
 describe('a read that fails', () => {
-  it('is an error, never an empty success, and passes', async () => {
+  it('returns an error without failing the log', async () => {
     const files = new FaultyFileSystem(['/']);
     const { store } = await openStore({
       directory: '/data',
@@ -271,8 +268,8 @@ describe('a read that fails', () => {
   });
 });
 
-describe('an owner that throws', () => {
-  it('does not harm the log', async () => {
+describe('a listener that throws', () => {
+  it('does not fail the log', async () => {
     const { store, log } = await openMachine();
     const partition = await store.openPartition(PARTITION);
     partition.onCommitted = () => {
@@ -284,12 +281,12 @@ describe('an owner that throws', () => {
   });
 });
 
-describe('a fault of the program', () => {
-  it('at the end of a commit makes the log refuse appends, and no other log, and tells all who wait', async () => {
+describe('an internal error', () => {
+  it('while completing a flush fails only that log and notifies all waiters', async () => {
     const { store } = await openMachine();
     const partition = await store.openPartition(PARTITION);
     const other = await store.openPartition({ ...PARTITION, partition: 1, logId: 2 });
-    const whole = { ...Object.getOwnPropertyDescriptor(store.counters, 'flushes') };
+    const original = { ...Object.getOwnPropertyDescriptor(store.counters, 'flushes') };
     partition.onFailed = () => {
       throw new Error('as faulty');
     };
@@ -304,15 +301,15 @@ describe('a fault of the program', () => {
     const waiting = append(partition, [record('b')]);
     expect((await appended.flushed)?.code).toBe('io');
     expect((await waiting.committed)?.code).toBe('io');
-    Object.defineProperty(store.counters, 'flushes', whole);
+    Object.defineProperty(store.counters, 'flushes', original);
     expect(await codeOf(() => append(partition, [record('c')]))).toBe('sticky');
     expect(await append(other, [record('d')]).flushed).toBeUndefined();
     await store.close();
   });
 });
 
-describe('a file whose successor cannot be made', () => {
-  it('is cut again, and the index says nothing of what was cut', async () => {
+describe('a failed segment roll', () => {
+  it('rolls back the old segment without indexing the truncated data', async () => {
     const files = new FaultyFileSystem(['/']);
     const index = new MemoryIndex();
     const { store } = await openStore({ directory: '/data', fileSystem: files.process(), index });

@@ -1,5 +1,4 @@
-// Data directories of earlier versions: each is found without fault, opened, read whole, appended to, and found without
-// fault again. They are copied first: opening changes them.
+// Compatibility with data directories from earlier versions. Each is copied first, because opening modifies it.
 import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -23,7 +22,7 @@ interface KnownTopic {
 }
 
 describe.each(fixtures)('the data directory %s', (name) => {
-  const truth = readTruth(join(root, name));
+  const expected = readTruth(join(root, name));
 
   const withCopy = (use: (directory: string) => Promise<void>): Promise<void> =>
     withDirectory(async (directory) => {
@@ -31,25 +30,25 @@ describe.each(fixtures)('the data directory %s', (name) => {
       await use(directory);
     });
 
-  it('has nothing wrong', () =>
+  it('passes verification', () =>
     withCopy(async (directory) => {
       expect((await inspect(directory)).errors).toEqual([]);
     }));
 
-  it('gives every record back, takes appends, and has nothing wrong after it', () =>
+  it('returns every record, accepts appends and still passes verification', () =>
     withCopy(async (directory) => {
       const topics = await topicsIn(directory);
       const { store, log } = await openStore({ directory, indexIntervalBytes: 512 });
       const opened = await openAll(store, topics);
-      expect([...opened.keys()].sort()).toEqual(Object.keys(truth).sort());
-      for (const [key, { logStart, logEnd, lines, producers = [] }] of Object.entries(truth)) {
+      expect([...opened.keys()].sort()).toEqual(Object.keys(expected).sort());
+      for (const [key, { logStart, logEnd, lines, producers = [] }] of Object.entries(expected)) {
         const partition = opened.get(key)!; // the keys are the same
         expect([partition.logStartOffset, partition.logEndOffset], key).toEqual([logStart, logEnd]);
         expect(await linesOf(partition), key).toEqual(lines);
         expect(partition.failed, key).toBeUndefined();
         for (const { baseOffset, recordCount, ...producer } of producers) {
-          const again = Array.from({ length: recordCount }, () => record('sent again'));
-          const { repeats } = append(partition, again, { ...producer, recordCount });
+          const duplicate = Array.from({ length: recordCount }, () => record('sent again'));
+          const { repeats } = append(partition, duplicate, { ...producer, recordCount });
           expect(repeats?.baseOffset, `${key}, producer ${producer.producerId}`).toBe(baseOffset);
         }
         const more = append(partition, [record('from a later version')]);
@@ -67,14 +66,14 @@ describe.each(fixtures)('the data directory %s', (name) => {
 it('the golden data directories are small', () => {
   const files = readdirSync(root, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   const bytes = files.map((file) => readFileSync(join(file.parentPath, file.name)).length);
-  expect(bytes.reduce((sum, each) => sum + each, 0)).toBeLessThan(300_000);
+  expect(bytes.reduce((sum, size) => sum + size, 0)).toBeLessThan(300_000);
 });
 
 async function topicsIn(directory: string): Promise<Map<string, KnownTopic>> {
   const meta = await openMetaStore(join(directory, 'meta'));
   const topics = new Map<string, KnownTopic>();
   for (const { key, value } of await meta.list('topic/')) {
-    topics.set(key.slice('topic/'.length), value as KnownTopic); // as the fixture's maker put it
+    topics.set(key.slice('topic/'.length), value as KnownTopic);
   }
   await meta.close();
   return topics;
@@ -95,7 +94,7 @@ async function openAll(
   return logs;
 }
 
-/** The records, in ranges of one batch, as the file beside the fixture has them. */
+/** Reads the log batch by batch, in the format of the fixture's expected records. */
 async function linesOf(log: PartitionLog): Promise<string[]> {
   const lines: string[] = [];
   const cursor = new BatchCursor();

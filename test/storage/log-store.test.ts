@@ -1,4 +1,4 @@
-// The store as a whole, on a real disk: its lock, its identity, topics as incarnations, its index lost or damaged.
+// The store on a real disk: locking, node identity, topic recreation and index rebuilding.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
@@ -6,7 +6,9 @@ import { mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promis
 import { join } from 'node:path';
 import { describe, expect, inject, it } from 'vitest';
 import { nodeFileSystem } from '../../storage/files/file-system.ts';
+import { withChecksums } from '../../storage/indexes/checksums.ts';
 import { openLevelIndex } from '../../storage/indexes/database.ts';
+import { SPACE_OFFSETS } from '../../storage/indexes/offset-index.ts';
 import {
   append,
   codeOf,
@@ -21,16 +23,16 @@ import {
 
 const HOLDER = join(import.meta.dirname, '../helpers/store-holder.mjs');
 
-/** Another process that opens the store; and what it said. */
-async function holder(directory: string): Promise<{ child: ChildProcess; said: string }> {
+/** Opens the store in a child process and returns its first output. */
+async function holder(directory: string): Promise<{ child: ChildProcess; output: string }> {
   expect(inject('buildError')).toBe('');
   const child = spawn(process.execPath, [HOLDER, directory], { stdio: ['pipe', 'pipe', 'inherit'] });
-  const [said] = await once(child.stdout!, 'data');
-  return { child, said: String(said).trim() };
+  const [output] = await once(child.stdout!, 'data');
+  return { child, output: String(output).trim() };
 }
 
 describe('the data directory', () => {
-  it('is made, and knows its node again', () =>
+  it('is created and keeps its node identity', () =>
     withDirectory(async (parent) => {
       const directory = join(parent, 'data');
       const first = await openStore({ directory });
@@ -49,36 +51,36 @@ describe('the data directory', () => {
       expect(await codeOf(openStore({ directory, nodeId: 2 }))).toBe('data-directory');
     }));
 
-  it('that is a file, lies under one, or has no parent is refused by a sentence', () =>
+  it('is rejected if it is a file, is under a file or has no parent', () =>
     withDirectory(async (parent) => {
       await writeFile(join(parent, 'file'), 'x');
-      const refusal = (directory: string): Promise<unknown> =>
+      const openError = (directory: string): Promise<unknown> =>
         openStore({ directory }).catch((error) => error);
-      expect(await refusal(join(parent, 'file'))).toMatchObject({
+      expect(await openError(join(parent, 'file'))).toMatchObject({
         code: 'data-directory',
-        message: /is a file/,
+        message: expect.stringMatching(/is a file/),
       });
-      expect(await refusal(join(parent, 'file/data'))).toMatchObject({
+      expect(await openError(join(parent, 'file/data'))).toMatchObject({
         code: 'data-directory',
-        message: /a part of its path is a file/,
+        message: expect.stringMatching(/a path component is a file/),
       });
-      expect(await refusal(join(parent, 'none/data'))).toMatchObject({
+      expect(await openError(join(parent, 'none/data'))).toMatchObject({
         code: 'data-directory',
-        message: /parent directory does not exist/,
+        message: expect.stringMatching(/parent directory does not exist/),
       });
     }));
 
-  it('that is not writable is refused by a sentence', () =>
+  it('is rejected if it is not writable', () =>
     withDirectory(async (directory) => {
       const denied = Object.assign(new Error('permission denied'), { code: 'EACCES' });
       const fileSystem = { ...nodeFileSystem, checkWritable: () => Promise.reject(denied) };
       await expect(openStore({ directory, fileSystem })).rejects.toMatchObject({
         code: 'data-directory',
-        message: /is not writable/,
+        message: expect.stringMatching(/is not writable/),
       });
     }));
 
-  it('whose node.json cannot be read is refused, not given another identity', () =>
+  it('is rejected if node.json is corrupt', () =>
     withDirectory(async (directory) => {
       await writeFile(join(directory, 'node.json'), '{"clusterId":');
       expect(await codeOf(openStore({ directory }))).toBe('format');
@@ -87,9 +89,9 @@ describe('the data directory', () => {
   it('is locked against this process and others, and free again after kill -9', () =>
     withDirectory(async (parent) => {
       const directory = join(parent, 'data');
-      const { child, said } = await holder(directory);
+      const { child, output } = await holder(directory);
       try {
-        expect(said).toBe('open');
+        expect(output).toBe('open');
         expect(await codeOf(openStore({ directory }))).toBe('locked');
       } finally {
         child.kill('SIGKILL');
@@ -101,14 +103,14 @@ describe('the data directory', () => {
       expect(valuesOf(await readAll(log))).toEqual(['held']);
       expect(await codeOf(openStore({ directory }))).toBe('locked');
       const another = await holder(directory);
-      expect(another.said).toBe('locked');
+      expect(another.output).toBe('locked');
       await once(another.child, 'exit');
       await store.close();
     }));
 });
 
 describe('partitions', () => {
-  it('are apart from each other', () =>
+  it('are independent', () =>
     withDirectory(async (directory) => {
       const { store } = await openStore({ directory });
       const logs = await Promise.all(
@@ -130,7 +132,7 @@ describe('partitions', () => {
       ]);
     }));
 
-  it('know their highest epoch on disk, and 0 when they are not there', () =>
+  it('report their highest leader epoch on disk, or 0 if missing', () =>
     withDirectory(async (directory) => {
       const { store } = await openStore({ directory });
       expect(await store.diskLeaderEpoch('events', PARTITION.topicId, 0)).toBe(0);
@@ -145,9 +147,9 @@ describe('partitions', () => {
 });
 
 describe('a topic', () => {
-  const again = { ...PARTITION, topicId: 'incarnation-2', logId: 2 };
+  const recreated = { ...PARTITION, topicId: 'incarnation-2', logId: 2 };
 
-  it('deleted and made again is another topic', () =>
+  it('is empty after deletion and recreation', () =>
     withDirectory(async (directory) => {
       const { store } = await openStore({ directory });
       const log = await store.openPartition(PARTITION);
@@ -155,7 +157,7 @@ describe('a topic', () => {
       await store.deleteTopic('events', PARTITION.topicId);
       expect(await flushed).toBeUndefined();
       expect(await codeOf(() => append(log, [record('x')]))).toBe('deleted');
-      const second = await store.openPartition(again);
+      const second = await store.openPartition(recreated);
       expect([second.logStartOffset, second.logEndOffset]).toEqual([0, 0]);
       await append(second, [record('new')]).flushed;
       expect(valuesOf(await readAll(second))).toEqual(['new']);
@@ -174,38 +176,38 @@ describe('a topic', () => {
       expect(await readdir(join(directory, 'deleted'))).toEqual([]);
     }));
 
-  it('of another id under the same name is set aside and told, not read and not removed', () =>
+  it('is quarantined if its directory has another topic id', () =>
     withDirectory(async (directory) => {
       const { store, log } = await openStore({ directory });
       await append(await store.openPartition(PARTITION), [record('old')]).flushed;
       await store.close();
       const next = await openStore({ directory });
-      const second = await next.store.openPartition(again);
+      const second = await next.store.openPartition(recreated);
       expect(second.logEndOffset).toBe(0);
       expect(next.log.named('topic.set-aside').length).toBe(1);
       expect(log.named('topic.set-aside').length).toBe(0);
       await next.store.close();
-      const aside = join(directory, 'set-aside', PARTITION.topicId, '0');
-      expect(await readdir(aside)).toContain('00000001-00000000000000000000.log');
+      const quarantine = join(directory, 'set-aside', PARTITION.topicId, '0');
+      expect(await readdir(quarantine)).toContain('00000001-00000000000000000000.log');
     }));
 
   it.each([
     ['is missing', undefined],
     ['is empty', ''],
-    ['is damaged', '{"topicId":'],
-  ])('whose topic.json %s keeps its records, and is told', (_what, text) =>
+    ['is corrupt', '{"topicId":'],
+  ])('whose topic.json %s keeps its records and logs a warning', (_title, text) =>
     withDirectory(async (directory) => {
       const { store } = await openStore({ directory });
       await append(await store.openPartition(PARTITION), [record('kept')]).flushed;
       await store.close();
       const path = join(directory, 'topics/events/topic.json');
       await (text === undefined ? rm(path) : writeFile(path, text));
-      for (const told of [1, 0]) {
+      for (const warnings of [1, 0]) {
         const next = await openStore({ directory });
-        expect(await next.store.diskLeaderEpoch('events', PARTITION.topicId, 0)).toBe(2 - told);
-        const partition = await next.store.openPartition({ ...PARTITION, leaderEpoch: 3 - told });
+        expect(await next.store.diskLeaderEpoch('events', PARTITION.topicId, 0)).toBe(2 - warnings);
+        const partition = await next.store.openPartition({ ...PARTITION, leaderEpoch: 3 - warnings });
         expect(valuesOf(await readAll(partition))).toEqual(['kept']);
-        expect(next.log.named('topic.id-made-anew').length).toBe(told);
+        expect(next.log.named('topic.id-made-anew').length).toBe(warnings);
         await next.store.close();
       }
     }),
@@ -213,7 +215,7 @@ describe('a topic', () => {
 });
 
 describe('the index', () => {
-  async function filled(directory: string): Promise<void> {
+  async function fill(directory: string): Promise<void> {
     const { store } = await openStore({ directory, indexIntervalBytes: 300 });
     const log = await store.openPartition({ ...PARTITION, config: logConfig({ segmentBytes: 20_000 }) });
     for (let index = 0; index < 300; index++) {
@@ -223,7 +225,7 @@ describe('the index', () => {
     await store.close();
   }
 
-  async function expectWhole(directory: string): Promise<void> {
+  async function expectLookups(directory: string): Promise<void> {
     const { store } = await openStore({ directory, indexIntervalBytes: 300, tailCacheBytes: 0 });
     const log = await store.openPartition({
       ...PARTITION,
@@ -243,83 +245,71 @@ describe('the index', () => {
     await store.close();
   }
 
-  it('is used', () =>
+  it('serves lookups after a restart', () =>
     withDirectory(async (directory) => {
-      await filled(directory);
-      await expectWhole(directory);
+      await fill(directory);
+      await expectLookups(directory);
     }));
 
-  it('that was deleted is made anew', () =>
+  it('is rebuilt if deleted', () =>
     withDirectory(async (directory) => {
-      await filled(directory);
+      await fill(directory);
       await rm(join(directory, 'index'), { recursive: true });
-      await expectWhole(directory);
-      await expectWhole(directory);
+      await expectLookups(directory);
+      await expectLookups(directory);
     }));
 
-  it('whose files are damaged is emptied and made anew', () =>
+  it('is rebuilt if its files are corrupt', () =>
     withDirectory(async (directory) => {
-      await filled(directory);
+      await fill(directory);
       for (const name of await readdir(join(directory, 'index'))) {
         if (/^(MANIFEST|CURRENT)/.test(name)) await writeFile(join(directory, 'index', name), 'nonsense');
       }
-      await expectWhole(directory);
+      await expectLookups(directory);
     }));
 
-  it.each([/^MANIFEST/, /^CURRENT/, /^LOG/, /log$/])(
-    'in which a directory lies in the place of %s is emptied and made anew',
-    (pattern) =>
-      withDirectory(async (directory) => {
-        await filled(directory);
-        for (const name of await readdir(join(directory, 'index'))) {
-          if (!pattern.test(name)) continue;
-          await rm(join(directory, 'index', name));
-          await mkdir(join(directory, 'index', name, 'inside'), { recursive: true });
-        }
-        await expectWhole(directory);
-      }),
+  it.each([/^MANIFEST/, /^CURRENT/, /^LOG/, /log$/])('is rebuilt if %s is a directory', (pattern) =>
+    withDirectory(async (directory) => {
+      await fill(directory);
+      for (const name of await readdir(join(directory, 'index'))) {
+        if (!pattern.test(name)) continue;
+        await rm(join(directory, 'index', name));
+        await mkdir(join(directory, 'index', name, 'inside'), { recursive: true });
+      }
+      await expectLookups(directory);
+    }),
   );
 
-  it('in whose place a file lies is made anew', () =>
+  it('is rebuilt if its directory is a file', () =>
     withDirectory(async (directory) => {
-      await filled(directory);
+      await fill(directory);
       await rm(join(directory, 'index'), { recursive: true });
       await writeFile(join(directory, 'index'), 'nonsense');
-      await expectWhole(directory);
+      await expectLookups(directory);
     }));
 
-  it('whose entries lead nowhere is dropped and made anew', () =>
+  it('does not cause wrong reads when its positions are wrong', () =>
     withDirectory(async (directory) => {
-      await filled(directory);
-      const index = await openLevelIndex(join(directory, 'index'), () => {});
-      const all = [Buffer.alloc(21), Buffer.alloc(21, 255)] as const;
+      await fill(directory);
+      const index = withChecksums(await openLevelIndex(join(directory, 'index'), () => {}), () => {});
+      const rows = [];
       for (;;) {
-        const row = await index.floor(...all);
+        const row = await index.floor(Buffer.of(SPACE_OFFSETS), Buffer.of(SPACE_OFFSETS + 1));
         if (row === undefined) break;
-        // Every row of offsets gets positions that are off by one.
-        if (row.key[0] !== 1) {
-          await index.clear(row.key, row.key);
-          continue;
-        }
-        const value = Buffer.from(row.value);
-        for (let at = 7; at < value.length; at += 16) value[at] = (value[at]! + 1) & 255;
-        await index.put([{ key: Buffer.concat([Buffer.from([0]), row.key.subarray(1)]), value }]);
-        await index.clear(row.key, row.key);
-        if ((await index.floor(Buffer.alloc(21, 1), all[1])) === undefined) break;
-      }
-      for (;;) {
-        const row = await index.floor(all[0], Buffer.alloc(21, 1));
-        if (row === undefined || row.key[0] !== 0) break;
-        await index.put([{ key: Buffer.concat([Buffer.from([1]), row.key.subarray(1)]), value: row.value }]);
+        // Make every position off by one.
+        for (let at = 7; at < row.value.length; at += 16) row.value[at]! ^= 1;
+        rows.push(row);
         await index.clear(row.key, row.key);
       }
+      expect(rows).not.toEqual([]);
+      await index.put(rows);
       await index.close();
-      await expectWhole(directory);
-      await expectWhole(directory);
+      await expectLookups(directory);
+      await expectLookups(directory);
     }));
 
-  /** Where LevelDB is to write next in the directory there is a device that takes nothing. */
-  async function withoutRoom(directory: string, device: string): Promise<() => Promise<void>> {
+  /** Links LevelDB's next manifest files to a device that rejects writes. */
+  async function failWrites(directory: string, device: string): Promise<() => Promise<void>> {
     const names = Array.from({ length: 50 }, (_, index) => `MANIFEST-${`${index}`.padStart(6, '0')}`);
     const links = names.map((name) => join(directory, name)).filter((path) => !existsSync(path));
     for (const path of links) await symlink(device, path);
@@ -335,18 +325,21 @@ describe('the index', () => {
 
   it.skipIf(!existsSync('/dev/full') || !existsSync('/proc/version')).each([
     ['is full', '/dev/full', 'disk-full', /index.*No space left/i],
-    ['fails', '/proc/version', 'io', /index.*(?:error|denied|permitted).*has been left as it is/],
+    ['fails', '/proc/version', 'io', /index.*(?:error|denied|permitted).*was left unchanged/],
   ] as const)(
-    'on a disk that %s is left as it is, and the start refused (needs %s)',
-    (_what, device, code, message) =>
+    'is left unchanged and fails startup on a disk that %s (needs %s)',
+    (_title, device, code, message) =>
       withDirectory(async (directory) => {
-        await filled(directory);
+        await fill(directory);
         const before = await filesOf(join(directory, 'index'));
-        const takeAway = await withoutRoom(join(directory, 'index'), device);
-        await expect(openStore({ directory })).rejects.toMatchObject({ code, message });
-        await takeAway();
+        const restore = await failWrites(join(directory, 'index'), device);
+        await expect(openStore({ directory })).rejects.toMatchObject({
+          code,
+          message: expect.stringMatching(message),
+        });
+        await restore();
         expect(await filesOf(join(directory, 'index'))).toEqual(expect.arrayContaining(before));
-        await expectWhole(directory);
+        await expectLookups(directory);
       }),
   );
 });

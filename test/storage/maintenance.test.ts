@@ -1,4 +1,4 @@
-// The life of segments: when they close, what is known of them afterwards, and the rounds that let go of them.
+// Segment rolling, retention and maintenance cycles.
 import { describe, expect, it } from 'vitest';
 import { DEFAULT_LOG_CONFIG, type LogConfig } from '../../storage/log-config.ts';
 import { type Maintained, Maintenance } from '../../storage/maintenance.ts';
@@ -62,8 +62,8 @@ class Machine {
 const first = '00000001-00000000000000000000.log';
 const second = '00000001-00000000000000000001.log';
 
-describe('a segment closes', () => {
-  it('at an append, when it is as old as segment.ms', async () => {
+describe('a segment', () => {
+  it('rolls on append after segment.ms', async () => {
     const machine = new Machine();
     const { partition } = await machine.open({ segmentMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
@@ -74,7 +74,7 @@ describe('a segment closes', () => {
     expect(machine.segments).toEqual([first, '00000001-00000000000000000002.log']);
   });
 
-  it('in maintenance, when it is quiet, and nothing of it is left to do', async () => {
+  it('rolls during maintenance when idle', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
@@ -92,13 +92,13 @@ describe('a segment closes', () => {
     expect(valuesOf(await readAll(again))).toEqual(['a', 'b']);
   });
 
-  it('in maintenance, and a crash behind it leaves nothing to scan', async () => {
+  it('needs no recovery scan after maintenance has closed it', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: HOUR_MS });
     for (let index = 0; index < 9; index++) await append(partition, [record('a')]).flushed;
     machine.clock.advance(HOUR_MS);
     await store.maintain();
-    await machine.index.get(Buffer.alloc(0)); // what closing stores is on its way behind the round
+    await machine.index.get(Buffer.alloc(0)); // closing writes in the background
     for (let turns = 0; turns < 20; turns++) await new Promise((resolve) => setImmediate(resolve));
     machine.files.crash('nothing', seededRandom(4));
     const { store: again, partition: opened } = await machine.open();
@@ -106,7 +106,7 @@ describe('a segment closes', () => {
     expect(opened.logEndOffset).toBe(9);
   });
 
-  it('when its index entries take segment.index.bytes', async () => {
+  it('rolls when its index reaches segment.index.bytes', async () => {
     const machine = new Machine();
     const { partition } = await machine.open({ indexBytesMax: 32 });
     const value = 'v'.repeat(4096);
@@ -114,7 +114,7 @@ describe('a segment closes', () => {
     expect(machine.segments).toEqual([first, '00000001-00000000000000000003.log']);
   });
 
-  it('earlier in a compacted topic, when compaction may wait no longer', async () => {
+  it('rolls after max.compaction.lag.ms in a compacted topic', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ compacts: true, maxCompactionLagMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
@@ -124,7 +124,7 @@ describe('a segment closes', () => {
     expect(machine.segments).toEqual([first, second]);
   });
 
-  it('not while a record waits for the disk', async () => {
+  it('does not roll while a record is unflushed', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
@@ -139,7 +139,7 @@ describe('a segment closes', () => {
 });
 
 describe('retention', () => {
-  it('empties a quiet log: its last segment is closed for that, long before its own age', async () => {
+  it('empties an idle log by closing its active segment early', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: 100 * HOUR_MS, retentionMs: 2 * HOUR_MS });
     await append(partition, [record('a', machine.clock.now() - 50 * HOUR_MS)]).flushed;
@@ -165,7 +165,7 @@ describe('retention', () => {
     expect(partition.logStartOffset).toBe(2);
   });
 
-  it('of a compacted topic leaves all, but for what is below the start', async () => {
+  it('does not apply to a compact-only topic', async () => {
     const machine = new Machine();
     const config = { segmentBytes: 1, retentionMs: 1, retentionBytes: 0, deletes: false, compacts: true };
     const { partition, store } = await machine.open({
@@ -192,7 +192,7 @@ describe('retention', () => {
     expect(machine.files.bytesRead).toBe(0);
   });
 
-  it('looks into the segments when the index was lost, and at their files for the time of the append', async () => {
+  it('uses record timestamps and file times when the index is lost', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentBytes: 1 });
     const soon = machine.clock.now() + 100 * HOUR_MS;
@@ -209,7 +209,7 @@ describe('retention', () => {
     expect(again.logStartOffset).toBe(3);
   });
 
-  it('does not need to read a segment whose file is old enough, nor one that is damaged', async () => {
+  it('deletes an expired segment even if it is corrupt and unindexed', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentBytes: 1 });
     for (const value of ['a', 'b']) await append(partition, [record(value, machine.clock.now())]).flushed;
@@ -227,7 +227,7 @@ describe('retention', () => {
     expect(machine.segments).toEqual([]);
   });
 
-  it('a wall clock that was ahead when an earlier process appended keeps nothing for ever', async () => {
+  it('expires segments written while the wall clock was ahead', async () => {
     const machine = new Machine();
     machine.clock.skewMs = 1000 * HOUR_MS;
     const { partition, store } = await machine.open({ segmentBytes: 1 });
@@ -242,7 +242,7 @@ describe('retention', () => {
     expect(again.logStartOffset).toBe(1);
   });
 
-  it('drops the index entries of what is gone', async () => {
+  it('drops the index entries of deleted segments', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentBytes: 30_000, retentionBytes: 0 });
     const value = 'v'.repeat(5000);
@@ -255,12 +255,12 @@ describe('retention', () => {
   });
 });
 
-describe('what recovery cut off', () => {
-  it('is kept for the newest few cuts, and as long as the log reaches back to them', async () => {
+describe('.cut files', () => {
+  it('are limited in number and removed with their segments', async () => {
     const machine = new Machine();
-    for (let round = 0; round < 6; round++) {
+    for (let cycle = 0; cycle < 6; cycle++) {
       const { partition } = await machine.open();
-      await append(partition, [record(`kept ${round}`)]).flushed;
+      await append(partition, [record(`kept ${cycle}`)]).flushed;
       machine.files.kill();
       const newest = `${LOG}/${machine.segments.at(-1)}`;
       machine.files.overwrite(newest, Buffer.concat([machine.files.bytesOf(newest), Buffer.alloc(9, 1)]));
@@ -276,9 +276,8 @@ describe('what recovery cut off', () => {
   });
 });
 
-/** A log that counts its rounds. */
 class FakeLog implements Maintained {
-  rounds = 0;
+  cycles = 0;
   readonly name: string;
   work: () => Promise<void> = async () => {};
 
@@ -291,12 +290,12 @@ class FakeLog implements Maintained {
   }
 
   async maintain(): Promise<void> {
-    this.rounds++;
+    this.cycles++;
     await this.work();
   }
 }
 
-describe('rounds of maintenance', () => {
+describe('maintenance cycles', () => {
   const clock = new TestClock();
   const log = new TestLogger();
   const maintenanceOf = (logs: FakeLog[], compact = async () => {}) =>
@@ -309,39 +308,39 @@ describe('rounds of maintenance', () => {
       compact,
     });
 
-  it('come every check interval, one log after the other, and one that fails keeps no other from its turn', async () => {
+  it('run every interval, one log at a time, and continue after a log fails', async () => {
     const logs = [new FakeLog('a'), new FakeLog('b'), new FakeLog('c')];
     let running = 0;
-    for (const each of logs) {
-      each.work = async () => {
+    for (const current of logs) {
+      current.work = async () => {
         expect(++running).toBe(1);
         await new Promise((resolve) => setImmediate(resolve));
         running--;
-        if (each.name === 'b') throw new Error('out of order');
+        if (current.name === 'b') throw new Error('out of order');
       };
     }
     const maintenance = maintenanceOf(logs);
     maintenance.start();
-    for (let round = 1; round <= 3; round++) {
+    for (let cycle = 1; cycle <= 3; cycle++) {
       clock.advance(HOUR_MS);
-      await maintenance.run(); // the rest of the round that the timer began
-      expect(logs.map(({ rounds }) => rounds)).toEqual([round, round, round]);
+      await maintenance.run(); // joins the cycle that the timer started
+      expect(logs.map(({ cycles }) => cycles)).toEqual([cycle, cycle, cycle]);
     }
     expect(log.named('log.not-maintained').length).toBe(3);
     await maintenance.stop();
     clock.advance(5 * HOUR_MS);
-    expect(logs[0]!.rounds).toBe(3);
+    expect(logs[0]!.cycles).toBe(3);
   });
 
-  it('go on when what the logs share cannot be looked after', async () => {
+  it('continue after store-wide maintenance fails', async () => {
     const logs = [new FakeLog('a')];
-    const faults = new TestLogger();
+    const logger = new TestLogger();
     const maintenance = new Maintenance({
       clock,
-      log: faults,
+      log: logger,
       checkIntervalMs: HOUR_MS,
       logs: () => {
-        if (faults.events.length === 3) throw new Error('as faulty');
+        if (logger.events.length === 3) throw new Error('as faulty');
         return logs;
       },
       maintainShared: () => {
@@ -350,16 +349,16 @@ describe('rounds of maintenance', () => {
       compact: async () => {},
     });
     maintenance.start();
-    for (let round = 1; round <= 3; round++) {
+    for (let cycle = 1; cycle <= 3; cycle++) {
       clock.advance(HOUR_MS);
       await maintenance.run();
     }
     await maintenance.stop();
-    expect(logs[0]!.rounds).toBe(2);
-    expect(faults.named('maintenance.failed').length).toBe(4);
+    expect(logs[0]!.cycles).toBe(2);
+    expect(logger.named('maintenance.failed').length).toBe(4);
   });
 
-  it('do not wait for a compaction that takes long', async () => {
+  it('do not wait for a slow compaction', async () => {
     const logs = [new FakeLog('a')];
     let finish = () => {};
     const compacting = new Promise<void>((resolve) => {
@@ -371,9 +370,9 @@ describe('rounds of maintenance', () => {
       return compacting;
     });
     const ending = maintenance.run();
-    for (let round = 1; round <= 3; round++) {
+    for (let cycle = 1; cycle <= 3; cycle++) {
       void maintenance.run();
-      while (logs[0]!.rounds < round) await new Promise((resolve) => setImmediate(resolve));
+      while (logs[0]!.cycles < cycle) await new Promise((resolve) => setImmediate(resolve));
       while (!maintenance.isBetweenRounds) await new Promise((resolve) => setImmediate(resolve));
     }
     expect(compactions).toBe(1);
@@ -382,9 +381,9 @@ describe('rounds of maintenance', () => {
     await maintenance.stop();
   });
 
-  it('leave logs alone that close or are deleted meanwhile, and the store waits for them when it closes', async () => {
+  it('tolerate logs that are closed or deleted meanwhile', async () => {
     const files = new FaultyFileSystem(['/']);
-    const { store, log: told } = await openStore({
+    const { store, log: logger } = await openStore({
       directory: '/data',
       fileSystem: files.process(),
       index: new MemoryIndex(),
@@ -393,18 +392,18 @@ describe('rounds of maintenance', () => {
     const config = { ...DEFAULT_LOG_CONFIG, segmentBytes: 1, retentionBytes: 0 };
     const partitions: PartitionLog[] = [];
     for (let partition = 0; partition < 4; partition++) {
-      const each = await store.openPartition({ ...PARTITION, partition, logId: partition, config });
-      each.onCommitted = (offset) => each.setHighWatermark(offset);
-      for (const value of ['a', 'b', 'c']) await append(each, [record(value)]).flushed;
-      partitions.push(each);
+      const current = await store.openPartition({ ...PARTITION, partition, logId: partition, config });
+      current.onCommitted = (offset) => current.setHighWatermark(offset);
+      for (const value of ['a', 'b', 'c']) await append(current, [record(value)]).flushed;
+      partitions.push(current);
     }
-    const round = store.maintain();
+    const cycle = store.maintain();
     await store.closePartition(partitions[2]!);
     await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
-    await round;
+    await cycle;
     await store.maintain();
     await store.close();
-    expect(told.events.filter(({ level }) => level === 'error' || level === 'warn')).toEqual([]);
+    expect(logger.events.filter(({ level }) => level === 'error' || level === 'warn')).toEqual([]);
     expect(files.paths().filter((path) => path.startsWith('/data/topics/'))).toEqual([]);
   });
 });

@@ -37,7 +37,7 @@ const logs = fc.record({
 
 type RandomLog = typeof logs extends fc.Arbitrary<infer Value> ? Value : never;
 
-async function made({ batches, segmentBytes, reopened, ...options }: RandomLog): Promise<PartitionLog> {
+async function createLog({ batches, segmentBytes, reopened, ...options }: RandomLog): Promise<PartitionLog> {
   const files = new FaultyFileSystem(['/']);
   const index = new MemoryIndex();
   const open = () => openStore({ directory: '/data', fileSystem: files.process(), index, ...options });
@@ -54,21 +54,21 @@ async function made({ batches, segmentBytes, reopened, ...options }: RandomLog):
 }
 
 const firstAtOrAfter = (all: readonly TestRecord[], timestampMs: number): number =>
-  all.findIndex((each) => each.timestampMs >= timestampMs);
+  all.findIndex((item) => item.timestampMs >= timestampMs);
 
 describe('any log', () => {
-  it('is read without a gap and without a repeat, whatever the limits', () =>
+  it('is read without gaps or duplicates at any size limit', () =>
     fc.assert(
       fc.asyncProperty(
         logs,
         fc.array(fc.integer({ min: 0, max: 5000 }), { minLength: 1 }),
         async (random, limits) => {
-          const log = await made(random);
+          const log = await createLog(random);
           const all = random.batches.flat();
           const read: TestRecord[] = [];
-          let turn = 0;
+          let readCount = 0;
           for (let offset = 0; offset < all.length; ) {
-            const maxBytes = limits[turn++ % limits.length]!;
+            const maxBytes = limits[readCount++ % limits.length]!;
             const range = await log.read(offset, maxBytes, all.length);
             const got = recordsOf(range);
             expect(got[0]?.offset).toBe(offset);
@@ -85,7 +85,7 @@ describe('any log', () => {
   it('gives the batch that holds an offset, from any offset to any bound', () =>
     fc.assert(
       fc.asyncProperty(logs, fc.nat(), fc.nat(), async (random, a, b) => {
-        const log = await made(random);
+        const log = await createLog(random);
         const all = random.batches.flat();
         const [from = 0, upTo = 0] = [a % (all.length + 1), b % (all.length + 1)].sort((x, y) => x - y);
         // A bound in the middle of a batch leaves that batch out.
@@ -101,14 +101,14 @@ describe('any log', () => {
       { numRuns: 60 },
     ));
 
-  it('finds by time what a linear scan finds, below any bound', () =>
+  it('matches a linear scan in timestamp lookups', () =>
     fc.assert(
       fc.asyncProperty(
         logs,
         fc.integer({ min: -1, max: 42 }),
         fc.nat(),
         async (random, timestampMs, bound) => {
-          const log = await made(random);
+          const log = await createLog(random);
           const all = random.batches.flat();
           const ends: number[] = [0];
           for (const batch of random.batches) ends.push(ends.at(-1)! + batch.length);
@@ -116,7 +116,7 @@ describe('any log', () => {
           const visible = all.slice(0, upTo);
           const found = await log.offsetForTime(timestampMs, upTo);
           expect(found?.offset ?? -1).toBe(firstAtOrAfter(visible, timestampMs));
-          const largest = Math.max(...visible.map((each) => each.timestampMs));
+          const largest = Math.max(...visible.map((item) => item.timestampMs));
           const newest = await log.offsetOfMaxTimestamp(upTo);
           expect(newest?.offset ?? -1).toBe(upTo === 0 ? -1 : firstAtOrAfter(visible, largest));
           if (newest !== undefined) expect(newest.timestampMs).toBe(largest);
@@ -128,7 +128,7 @@ describe('any log', () => {
 
 type Entry = Omit<IndexEntry, 'nextPosition'>;
 
-/** The next entry's position is a hint that may be missing, but is never another's. */
+/** `nextPosition` may be absent, but must not be wrong. */
 function expectEntry(
   found: IndexEntry | 'start' | undefined,
   expected: Entry | 'start' | undefined,
@@ -154,7 +154,7 @@ describe('the index', () => {
     { minLength: 1, maxLength: 600 },
   );
 
-  it('gives the entry that a linear scan gives, by offset and by time, in memory and stored', () =>
+  it('matches a linear scan by offset and time, in memory and in the database', () =>
     fc.assert(
       fc.asyncProperty(
         batchesOfSegment,
@@ -183,17 +183,17 @@ describe('the index', () => {
             999,
             1000,
             offset,
-            ...entries.flatMap((each) => [each.offset - 1, each.offset]),
+            ...entries.flatMap((item) => [item.offset - 1, item.offset]),
           ]) {
-            const expected = entries.findLast((each) => each.offset <= target);
+            const expected = entries.findLast((item) => item.offset <= target);
             expectEntry(await database.floor(segment, target), expected, entries);
-            // A second time, and from the cache.
+            // Repeat to exercise the cache.
             expectEntry(await database.floor(segment, target), expected, entries);
             const inMemory = index.floor(target);
             if (inMemory !== 'elsewhere') expectEntry(inMemory, expected ?? 'start', entries);
           }
           for (let timestampMs = -6; timestampMs <= 62; timestampMs += 4) {
-            const expected = entries.findLast((each) => each.maxTimestampBeforeMs < timestampMs);
+            const expected = entries.findLast((item) => item.maxTimestampBeforeMs < timestampMs);
             expectEntry(await database.floorByTime(segment, timestampMs), expected, entries);
             const inMemory = index.floorByTime(timestampMs);
             if (inMemory !== 'elsewhere') expectEntry(inMemory, expected ?? 'start', entries);

@@ -1,5 +1,4 @@
-// A deleted topic: nothing of it is left, whatever crashes, the one that is made again is another, and thousands that go
-// at once leave the file system to the others.
+// Topic deletion: races, crashes, recreation and mass deletion.
 import { describe, expect, it, vi } from 'vitest';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
@@ -45,7 +44,7 @@ async function openTopic(store: LogStore, topicId: string, logId: number): Promi
 
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-describe('a topic that is deleted', () => {
+describe('a deleted topic', () => {
   it.each(['present', 'missing'])('is not reopened by a read in flight (index entry %s)', async (entry) => {
     const machine = new Machine();
     const first = await machine.open();
@@ -69,7 +68,7 @@ describe('a topic that is deleted', () => {
     await store.close();
   });
 
-  it('and made again has nothing of the old one: no record, no producer, no index entry', async () => {
+  it('is recreated without its old records, producers or index entries', async () => {
     const machine = new Machine();
     const store = await machine.open();
     const [old] = await openTopic(store, 'old', 1);
@@ -81,16 +80,16 @@ describe('a topic that is deleted', () => {
     expect(await codeOf(() => append(old!, [record('late')]))).toBe('deleted');
     expect(machine.index.size).toBe(0);
 
-    const [anew] = await openTopic(store, 'new', 3);
-    expect([anew!.logStartOffset, anew!.logEndOffset]).toEqual([0, 0]);
-    // The old one would have refused it as a gap.
-    await append(anew!, [record('first')], { ...producer, baseSequence: 40 }).flushed;
-    expect(valuesOf(await readAll(anew!))).toEqual(['first']);
+    const [recreated] = await openTopic(store, 'new', 3);
+    expect([recreated!.logStartOffset, recreated!.logEndOffset]).toEqual([0, 0]);
+    // The old producer state would reject this sequence number.
+    await append(recreated!, [record('first')], { ...producer, baseSequence: 40 }).flushed;
+    expect(valuesOf(await readAll(recreated!))).toEqual(['first']);
     await store.close();
     expect(machine.paths.filter((path) => path.startsWith('/data/deleted/'))).toEqual([]);
   });
 
-  it('goes on going after a crash at any point, and takes no other incarnation with it', {
+  it('can be deleted again after a crash at any point, without affecting its successor', {
     timeout: 120_000,
   }, async () => {
     for (let seed = 0; seed < 100; seed++) {
@@ -110,21 +109,21 @@ describe('a topic that is deleted', () => {
       const again = await machine.open();
       const onDisk = await again.topicsOnDisk();
       if (wasGone) expect(onDisk, `seed ${seed}`).toEqual([]);
-      // Its owner decided the deletion durably before, and asks for it until it is done.
+      // The hub persists the deletion first and retries it until it completes.
       await again.deleteTopic('events', 'old', [1, 2]);
-      const [anew] = await openTopic(again, 'new', 3);
-      await append(anew!, [record('new')]).flushed;
+      const [recreated] = await openTopic(again, 'new', 3);
+      await append(recreated!, [record('new')]).flushed;
       await again.deleteTopic('events', 'old', [1, 2]);
-      expect(valuesOf(await readAll(anew!)), `seed ${seed}`).toEqual(['new']);
+      expect(valuesOf(await readAll(recreated!)), `seed ${seed}`).toEqual(['new']);
       await again.close();
-      const left = machine.paths.filter((path) => path.startsWith('/data/deleted/'));
-      expect(left, `seed ${seed}`).toEqual([]);
+      const remaining = machine.paths.filter((path) => path.startsWith('/data/deleted/'));
+      expect(remaining, `seed ${seed}`).toEqual([]);
       const logIds = new Set(machine.index.rows().map(({ key }) => key.readUInt32BE(1)));
       for (const logId of logIds) expect(logId, `seed ${seed}`).toBeGreaterThan(2);
     }
   });
 
-  it('is deleted while its partitions open, append and are looked after', async () => {
+  it('leaves no files after racing with opens, appends and maintenance', async () => {
     const machine = new Machine();
     const store = await machine.open();
     const [log] = await openTopic(store, 'old', 1);
@@ -137,15 +136,15 @@ describe('a topic that is deleted', () => {
       leaderEpoch: 9,
       config,
     });
-    const round = store.maintain();
+    const cycle = store.maintain();
     await store.deleteTopic('events', 'old');
-    await Promise.all([appended.flushed, round]);
-    expect(await codeOf(() => opening.then((each) => append(each, [record('late')])))).toBe('deleted');
+    await Promise.all([appended.flushed, cycle]);
+    expect(await codeOf(() => opening.then((opened) => append(opened, [record('late')])))).toBe('deleted');
     await store.close();
     expect(machine.paths).toEqual([]);
   });
 
-  it('shares the flushes of names with hundreds of others, and its files go one by one', async () => {
+  it('shares directory syncs with other deletions and is removed sequentially', async () => {
     const machine = new Machine();
     const files = machine.files.process();
     let syncs = 0;
@@ -154,7 +153,7 @@ describe('a topic that is deleted', () => {
       ...files,
       syncDirectory: async (path) => {
         if (path === '/data/topics') syncs++;
-        // A flush takes as long as many a rename.
+        // Make a sync much slower than a rename.
         for (let turns = 0; turns < 100; turns++) await nextTurn();
         await files.syncDirectory(path);
       },
@@ -179,7 +178,7 @@ describe('a topic that is deleted', () => {
 });
 
 describe('coalesced work', () => {
-  it('is done once for those who ask while it is under way, after their asking', async () => {
+  it('runs once more for all callers that arrive during a run', async () => {
     const ends: (() => void)[] = [];
     const work = new CoalescedWork(() => new Promise((resolve) => ends.push(resolve)));
     const first = work.run();
@@ -193,7 +192,7 @@ describe('coalesced work', () => {
     await Promise.all(later);
   });
 
-  it('that fails is tried anew for those behind', async () => {
+  it('runs again for waiting callers after a failure', async () => {
     let runs = 0;
     const work = new CoalescedWork(async () => {
       await nextTurn();

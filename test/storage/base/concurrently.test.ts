@@ -1,10 +1,10 @@
-// Work on many items at once.
+// Bounded concurrency.
 import { expect, test } from 'vitest';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
 
-test('results are in the order of the items, whichever is ready first, and no more than so many are begun', async () => {
+test('preserves item order and respects the concurrency limit', async () => {
   let running = 0;
   let runningMax = 0;
   const doubled = await mapConcurrently([5, 1, 3, 0, 2], 2, async (turns) => {
@@ -17,14 +17,14 @@ test('results are in the order of the items, whichever is ready first, and no mo
   expect(runningMax).toBe(2);
 });
 
-test('after a failure nothing more is begun', async () => {
-  const begun: number[] = [];
+test('starts no further calls after a failure', async () => {
+  const started: number[] = [];
   const work = mapConcurrently([1, 2, 3, 4], 2, async (item) => {
-    begun.push(item);
+    started.push(item);
     await turn();
     if (item === 1) throw new Error('the first');
   });
   await expect(work).rejects.toThrow('the first');
   await turn();
-  expect(begun).toEqual([1, 2]);
+  expect(started).toEqual([1, 2]);
 });

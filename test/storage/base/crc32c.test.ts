@@ -1,4 +1,4 @@
-// The two ways to a checksum agree at every length, and with RFC 3720, appendix B.4.
+// CRC-32C against the native implementation and RFC 3720, appendix B.4.
 
 import { randomBytes } from 'node:crypto';
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';

@@ -1,4 +1,4 @@
-// Things in the order of their use, and the bounds of the caches that evict by it.
+// The LRU list and the caches built on it.
 import { expect, test } from 'vitest';
 import { type Linked, UseOrder } from '../../../storage/base/lru-list.ts';
 import { Gate } from '../../../storage/base/semaphore.ts';
@@ -12,44 +12,44 @@ interface Named extends Linked<Named> {
   readonly name: string;
 }
 
-function orderOf(names: string): { order: UseOrder<Named>; items: Map<string, Named> } {
-  const order = new UseOrder<Named>();
+function listOf(names: string): { order: UseOrder<Named>; items: Map<string, Named> } {
+  const list = new UseOrder<Named>();
   const items = new Map<string, Named>();
   for (const name of names) {
     const item = { name, older: undefined, newer: undefined };
     items.set(name, item);
-    order.add(item);
+    list.add(item);
   }
-  return { order, items };
+  return { order: list, items };
 }
 
-const namesOf = (order: UseOrder<Named>): string => Array.from(order, ({ name }) => name).join('');
+const namesOf = (list: UseOrder<Named>): string => Array.from(list, ({ name }) => name).join('');
 
 test.each([
-  ['the oldest', 'a', 'bcda', 'bcd'],
-  ['one between', 'b', 'acdb', 'acd'],
-  ['the newest', 'd', 'abcd', 'abc'],
-])('%s is used, and then removed', (_, name, used, removed) => {
-  const { order, items } = orderOf('abcd');
-  order.touch(items.get(name)!);
-  expect(namesOf(order)).toBe(used);
-  order.remove(items.get(name)!);
-  expect(namesOf(order)).toBe(removed);
-  expect([order.oldest?.name, order.newest?.name]).toEqual([removed[0], removed.at(-1)]);
+  ['the oldest item', 'a', 'bcda', 'bcd'],
+  ['a middle item', 'b', 'acdb', 'acd'],
+  ['the newest item', 'd', 'abcd', 'abc'],
+])('touches and removes %s', (_, name, used, removed) => {
+  const { order: list, items } = listOf('abcd');
+  list.touch(items.get(name)!);
+  expect(namesOf(list)).toBe(used);
+  list.remove(items.get(name)!);
+  expect(namesOf(list)).toBe(removed);
+  expect([list.oldest?.name, list.newest?.name]).toEqual([removed[0], removed.at(-1)]);
 });
 
-test('all may go while they are looked at, and come back', () => {
-  const { order, items } = orderOf('abc');
-  for (const item of order) order.remove(item);
-  expect([order.oldest, order.newest]).toEqual([undefined, undefined]);
-  order.add(items.get('b')!);
-  expect(namesOf(order)).toBe('b');
-  order.clear();
-  expect(namesOf(order)).toBe('');
+test('allows removal during iteration and reinsertion', () => {
+  const { order: list, items } = listOf('abc');
+  for (const item of list) list.remove(item);
+  expect([list.oldest, list.newest]).toEqual([undefined, undefined]);
+  list.add(items.get('b')!);
+  expect(namesOf(list)).toBe('b');
+  list.clear();
+  expect(namesOf(list)).toBe('');
 });
 
 const ROW_BYTES = 16;
-/** Of the row and of what an entry takes besides. */
+/** Row size plus cache overhead. */
 const ENTRY_BYTES = ROW_BYTES + 256;
 const segment = new Segment('/nowhere', 1, 0);
 
@@ -63,13 +63,12 @@ function putRow(cache: IndexCache, row: number): void {
   cache.put(segment, new IndexRun(10 * row, Buffer.alloc(ROW_BYTES), 1), 10 * row, cache.version);
 }
 
-/** Which of so many rows are there. */
 function rowsIn(cache: IndexCache, count: number): number[] {
   const rows = Array.from({ length: count }, (_, row) => row);
   return rows.filter((row) => cache.floor(segment, 10 * row) !== undefined);
 }
 
-test('index rows stay within their bytes; those looked at lately stay', () => {
+test('the index row cache evicts the least recently used rows at its limit', () => {
   const cache = indexCacheOf(3);
   expect(rowsIn(cache, 9)).toEqual([6, 7, 8]);
   cache.floor(segment, 60);
@@ -81,7 +80,7 @@ test('index rows stay within their bytes; those looked at lately stay', () => {
   expect(rowsIn(cache, 10)).toEqual([1]);
 });
 
-test('rows of aborted transactions stay within their bytes; those looked at lately stay', () => {
+test('the aborted transaction cache evicts the least recently used rows at its limit', () => {
   const cache = new AbortedRunCache(2 * ENTRY_BYTES);
   const put = (row: number): void => cache.put(segment, row, new AbortedRun(Buffer.alloc(ROW_BYTES), 0));
   const rows = (): number[] => [0, 1, 2, 3].filter((row) => cache.get(segment, row) !== undefined);
@@ -94,12 +93,12 @@ test('rows of aborted transactions stay within their bytes; those looked at late
   expect(rows()).toEqual([2, 3]);
 });
 
-test('a gate lets through in the order of asking, whatever the number that waits', async () => {
-  const gate = new Gate(2);
+test('a semaphore stays FIFO with many waiters', async () => {
+  const semaphore = new Gate(2);
   const passed: number[] = [];
   let inside = 0;
-  const pass = (number: number): Promise<void> =>
-    gate.pass(async () => {
+  const run = (number: number): Promise<void> =>
+    semaphore.pass(async () => {
       inside++;
       expect(inside).toBeLessThanOrEqual(2);
       passed.push(number);
@@ -107,7 +106,7 @@ test('a gate lets through in the order of asking, whatever the number that waits
       inside--;
     });
   const numbers = Array.from({ length: 1000 }, (_, index) => index);
-  await Promise.all(numbers.map(pass));
-  await pass(1000);
+  await Promise.all(numbers.map(run));
+  await run(1000);
   expect(passed).toEqual([...numbers, 1000]);
 });

@@ -1,39 +1,39 @@
-// A gate that lets few through at a time, and nobody while it is held.
+// Acquiring all permits of a semaphore.
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { Gate } from '../../../storage/base/semaphore.ts';
 
-describe('a gate', () => {
-  it('that is held lets nobody through, then as many as ever, in the order of asking', async () => {
-    const gate = new Gate(2);
-    const release = gate.hold();
-    const passed: number[] = [];
-    const leave: (() => void)[] = [];
-    for (let each = 0; each < 4; each++) {
-      void gate.pass(async () => {
-        passed.push(each);
-        await new Promise<void>((resolve) => leave.push(resolve));
+describe('Semaphore.acquireAll', () => {
+  it('blocks all callers, then resumes them in order within the limit', async () => {
+    const semaphore = new Gate(2);
+    const release = semaphore.hold();
+    const started: number[] = [];
+    const finish: (() => void)[] = [];
+    for (let index = 0; index < 4; index++) {
+      void semaphore.pass(async () => {
+        started.push(index);
+        await new Promise<void>((resolve) => finish.push(resolve));
       });
     }
     await nextTurn();
-    expect(passed).toEqual([]);
+    expect(started).toEqual([]);
     release();
     await nextTurn();
-    expect(passed).toEqual([0, 1]);
-    leave[0]?.();
+    expect(started).toEqual([0, 1]);
+    finish[0]?.();
     await nextTurn();
-    expect(passed).toEqual([0, 1, 2]);
+    expect(started).toEqual([0, 1, 2]);
   });
 
-  it('is not held twice, nor while somebody is within, nor let go of twice: it would be wider or narrower ever after', async () => {
-    const gate = new Gate(2);
-    const release = gate.hold();
-    expect(() => gate.hold()).toThrow('nobody is within');
+  it('requires an idle semaphore and a single release', async () => {
+    const semaphore = new Gate(2);
+    const release = semaphore.hold();
+    expect(() => semaphore.hold()).toThrow('the semaphore is idle');
     release();
-    expect(() => release()).toThrow('is held');
-    await gate.enter();
-    expect(() => gate.hold()).toThrow('nobody is within');
-    gate.leave();
-    gate.hold()();
+    expect(() => release()).toThrow('released only once');
+    await semaphore.enter();
+    expect(() => semaphore.hold()).toThrow('the semaphore is idle');
+    semaphore.leave();
+    semaphore.hold()();
   });
 });

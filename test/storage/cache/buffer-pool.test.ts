@@ -1,10 +1,10 @@
-// Buffers that are used again, within a bound.
+// Buffer reuse and eviction.
 import { expect, it } from 'vitest';
 import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
 
 const KIB = 1024;
 
-it('what comes back is given out again, for as much or less', () => {
+it('reuses a released buffer within its size class', () => {
   const pool = new BufferPool(256 * KIB);
   const buffer = pool.take(100 * KIB);
   expect(buffer.length).toBe(128 * KIB);
@@ -15,29 +15,29 @@ it('what comes back is given out again, for as much or less', () => {
   expect(pool.take(70 * KIB)).not.toBe(buffer);
 });
 
-it('what is not of the pool, or larger than it keeps, is left to the collector', () => {
+it('does not keep foreign or oversized buffers', () => {
   const pool = new BufferPool(64 * 1024 * KIB);
   pool.giveBack(Buffer.alloc(100));
   pool.giveBack(pool.take(5000 * KIB));
   expect(pool.bytes).toBe(0);
 });
 
-it('when it is full, sizes that nobody has asked for lately make way', () => {
+it('evicts the least recently used size class when full', () => {
   const pool = new BufferPool(128 * KIB);
   const small = Array.from({ length: 8 }, () => pool.take(16 * KIB));
   const large = pool.take(64 * KIB);
-  for (const each of small) pool.giveBack(each);
+  for (const buffer of small) pool.giveBack(buffer);
   expect(pool.bytes).toBe(128 * KIB);
   pool.giveBack(large);
   expect(pool.bytes).toBe(128 * KIB);
   expect(pool.take(64 * KIB)).toBe(large);
 });
 
-it('when it is full of what was asked for later, what comes back is not kept', () => {
+it('drops a released buffer when full of more recently used sizes', () => {
   const pool = new BufferPool(128 * KIB);
   const large = pool.take(64 * KIB);
   const small = Array.from({ length: 8 }, () => pool.take(16 * KIB));
-  for (const each of small) pool.giveBack(each);
+  for (const buffer of small) pool.giveBack(buffer);
   pool.giveBack(large);
   expect(pool.bytes).toBe(128 * KIB);
   expect(pool.take(64 * KIB)).not.toBe(large);

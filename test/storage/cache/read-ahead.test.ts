@@ -1,5 +1,4 @@
-// Sequential readers of files: what is read ahead of them, within which bounds, and what becomes of readers whose
-// segment leaves the log while they wait for its file.
+// Prefetching for sequential readers, and reads that race with segment removal.
 
 import { describe, expect, it } from 'vitest';
 import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
@@ -30,9 +29,9 @@ import {
   valuesOf,
 } from '../../helpers/store-fixture.ts';
 
-/** Reads wait at it while it is shut. */
-class Turnstile {
-  isShut = false;
+/** A file system whose reads can be paused. */
+class PausableReads {
+  isPaused = false;
   waiting: (() => void)[] = [];
   readonly #arrivals: (() => void)[] = [];
   readonly fileSystem: FileSystem;
@@ -44,20 +43,20 @@ class Turnstile {
     };
   }
 
-  /** Resolves when so many reads wait. */
+  /** Resolves when `count` reads are blocked. */
   async waitFor(count: number): Promise<void> {
     while (this.waiting.length < count) await new Promise<void>((resolve) => this.#arrivals.push(resolve));
   }
 
   open(): void {
-    this.isShut = false;
+    this.isPaused = false;
     for (const resolve of this.waiting.splice(0)) resolve();
   }
 
   #wrap(file: OpenFile): OpenFile {
     return {
       read: async (...args) => {
-        if (this.isShut) {
+        if (this.isPaused) {
           const turn = new Promise<void>((resolve) => this.waiting.push(resolve));
           for (const resolve of this.#arrivals.splice(0)) resolve();
           await turn;
@@ -77,17 +76,17 @@ const VALUE_BYTES = 40_000;
 interface Opened extends StoreFixture {
   readonly partition: PartitionLog;
   readonly files: FaultyFileSystem;
-  readonly turnstile: Turnstile;
+  readonly pausable: PausableReads;
   readonly values: readonly string[];
 }
 
-/** A log of some megabytes that is in files only, in batches of very different sizes. */
-async function opened(batches = 120, segmentBytes = 1 << 24): Promise<Opened> {
+/** An uncached log of a few megabytes, with widely varying batch sizes. */
+async function openLog(batches = 120, segmentBytes = 1 << 24): Promise<Opened> {
   const files = new FaultyFileSystem(['/']);
-  const turnstile = new Turnstile(files.process());
+  const pausable = new PausableReads(files.process());
   const fixture = await openStore({
     directory: '/data',
-    fileSystem: turnstile.fileSystem,
+    fileSystem: pausable.fileSystem,
     index: new MemoryIndex(),
     tailCacheBytes: 0,
   });
@@ -97,7 +96,7 @@ async function opened(batches = 120, segmentBytes = 1 << 24): Promise<Opened> {
     String(index).repeat(1 + Math.floor((random() * VALUE_BYTES) / String(index).length)),
   );
   for (const value of values) await append(partition, [record(value)]).flushed;
-  return { ...fixture, partition, files, turnstile, values };
+  return { ...fixture, partition, files, pausable, values };
 }
 
 async function readThrough(log: PartitionLog, from: number, maxBytes: number): Promise<(string | null)[]> {
@@ -112,25 +111,25 @@ async function readThrough(log: PartitionLog, from: number, maxBytes: number): P
 }
 
 describe('a sequential reader', () => {
-  it('gets what is in the file, whatever its limits and whoever else reads', async () => {
-    const { store, partition, values } = await opened(150, 1 << 21);
+  it('reads the correct records with any size limit and concurrent readers', async () => {
+    const { store, partition, values } = await openLog(150, 1 << 21);
     const limits = [1, 50_000, 300_000, 1 << 20, 1 << 30];
     const read = await Promise.all(limits.map((maxBytes, index) => readThrough(partition, index, maxBytes)));
     for (const [index, got] of read.entries()) expect(got).toEqual(values.slice(index));
     expect(store.counters.readAheads).toBeGreaterThan(0);
   });
 
-  it('makes fewer reads of the file than of the log', async () => {
-    const { files, store, partition } = await opened();
+  it('prefetches without rereading much of the file', async () => {
+    const { files, store, partition } = await openLog();
     const before = files.bytesRead;
     await readThrough(partition, 0, 1);
     expect(store.counters.readAheads).toBeGreaterThan(2);
-    // A batch that does not end with its block is read twice.
+    // A batch that spans two blocks is read twice.
     expect(files.bytesRead - before).toBeLessThan(1.3 * partition.byteSize);
   });
 
-  it('does not come of reads at random places', async () => {
-    const { store, partition } = await opened();
+  it('is not inferred from random reads', async () => {
+    const { store, partition } = await openLog();
     const random = seededRandom(3);
     for (let turn = 0; turn < 40; turn++) {
       const range = await partition.read(Math.floor(random() * 60) * 2, 1, partition.flushedOffset);
@@ -139,10 +138,10 @@ describe('a sequential reader', () => {
     expect(store.counters.readAheads).toBe(0);
   });
 
-  it('meets damage as any other does, and not before it is there', async () => {
-    const { files, partition, values } = await opened();
-    const [name = ''] = (await files.process().readdir('/data/topics/events/0')).filter((each) =>
-      each.endsWith('.log'),
+  it('reports corruption only on reaching it', async () => {
+    const { files, partition, values } = await openLog();
+    const [name = ''] = (await files.process().readdir('/data/topics/events/0')).filter((entry) =>
+      entry.endsWith('.log'),
     );
     const file = await files.process().open(`/data/topics/events/0/${name}`, 'write');
     const at = Math.floor(partition.byteSize * 0.7);
@@ -161,47 +160,47 @@ describe('a sequential reader', () => {
     expect(await codeOf(reading())).toBe('corrupt');
     expect(read.length).toBeGreaterThan(60);
     expect(read).toEqual(values.slice(0, read.length));
-    // What was read ahead is not believed again.
+    // The corrupt block must have been evicted.
     await file.write(good, 0, 1, at);
     await reading();
     expect(read).toEqual(values);
   });
 });
 
-describe('what is read ahead', () => {
-  it('takes two of the threads and no more, and closing waits for it', async () => {
-    const { store, partition, turnstile } = await opened(400, 1 << 26);
-    const places = [0, 80, 160, 240, 320];
+describe('read-ahead', () => {
+  it('has at most two reads in flight, and close waits for them', async () => {
+    const { store, partition, pausable } = await openLog(400, 1 << 26);
+    const offsets = [0, 80, 160, 240, 320];
     const nexts = await Promise.all(
-      places.map(async (offset) => {
+      offsets.map(async (offset) => {
         const range = await partition.read(offset, 1, partition.flushedOffset);
         return range.nextOffset;
       }),
     );
-    turnstile.isShut = true;
+    pausable.isPaused = true;
     const reads = nexts.map((offset) => partition.read(offset, 1, partition.flushedOffset));
-    await turnstile.waitFor(reads.length);
-    const first = turnstile.waiting.splice(0);
+    await pausable.waitFor(reads.length);
+    const first = pausable.waiting.splice(0);
     for (const resolve of first) resolve();
     await Promise.all(reads);
-    await turnstile.waitFor(READ_AHEADS_MAX);
-    expect(turnstile.waiting.length).toBe(READ_AHEADS_MAX);
+    await pausable.waitFor(READ_AHEADS_MAX);
+    expect(pausable.waiting.length).toBe(READ_AHEADS_MAX);
     let isClosed = false;
     const closing = store.close().then(() => {
       isClosed = true;
     });
-    // Turns of the event loop, for what could be done without the reads.
+    // Let close() progress as far as it can.
     for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
     expect(isClosed).toBe(false);
-    turnstile.open();
+    pausable.open();
     await closing;
   });
 });
 
-describe('the budget of read-ahead', () => {
-  const counters = { readAheads: 0 } as StoreCounters; // the one that it counts
+describe('the read-ahead budget', () => {
+  const counters = { readAheads: 0 } as StoreCounters;
 
-  it('is never passed; blocks that nobody asks for make way in time', () => {
+  it('stays within its limit by evicting consumed and idle blocks', () => {
     const clock = new TestClock();
     const pool = new BufferPool(0);
     const files = new OpenFiles(new FaultyFileSystem(['/']).process(), 1);
@@ -215,20 +214,20 @@ describe('the budget of read-ahead', () => {
         keptBytes += bytes;
       },
     });
-    const owner = { drop: (block: object) => budget.remove(block as never) }; // a block's owner drops it
-    const kept = Array.from({ length: READ_AHEAD_BYTES_MAX / READ_AHEAD_BLOCK_BYTES }, () => ({
+    const owner = { drop: (block: object) => budget.remove(block as never) };
+    const blocks = Array.from({ length: READ_AHEAD_BYTES_MAX / READ_AHEAD_BLOCK_BYTES }, () => ({
       owner,
       byteLength: READ_AHEAD_BLOCK_BYTES,
       block: {},
-      usedUp: false,
+      consumed: false,
       touchedAtMs: clock.monotonic(),
     }));
-    for (const block of kept) {
+    for (const block of blocks) {
       expect(budget.hasRoom(READ_AHEAD_BLOCK_BYTES)).toBe(true);
-      budget.add(block as never); // what the budget looks at
+      budget.add(block as never);
     }
     expect(budget.hasRoom(READ_AHEAD_BLOCK_BYTES)).toBe(false);
-    kept[5]!.usedUp = true;
+    blocks[5]!.consumed = true;
     expect(budget.hasRoom(READ_AHEAD_BLOCK_BYTES)).toBe(true);
     expect(budget.bytes).toBe(READ_AHEAD_BYTES_MAX - READ_AHEAD_BLOCK_BYTES);
     expect(keptBytes).toBe(budget.bytes);
@@ -238,64 +237,64 @@ describe('the budget of read-ahead', () => {
   });
 });
 
-describe('a segment that leaves the log while a reader waits for its file', () => {
-  it('was deleted: the offset is out of range, and nothing is called damaged', async () => {
-    const { partition, turnstile, log } = await opened(40, 1 << 17);
+describe('a read that races with segment removal', () => {
+  it('reports offset-out-of-range, not corruption, after a deletion', async () => {
+    const { partition, pausable, log } = await openLog(40, 1 << 17);
     await partition.read(3, 1, partition.flushedOffset);
-    turnstile.isShut = true;
+    pausable.isPaused = true;
     const reads = [
       partition.read(0, 1, partition.flushedOffset),
       partition.offsetForTime(1, partition.flushedOffset),
     ];
-    await turnstile.waitFor(1);
+    await pausable.waitFor(1);
     partition.setHighWatermark(partition.flushedOffset);
     await partition.deleteRecords(20);
-    turnstile.open();
+    pausable.open();
     expect(await codeOf(reads[0]!)).toBe('offset-out-of-range');
     expect(await reads[1]).toMatchObject({ offset: 20 });
     expect(log.named('log.damaged')).toEqual([]);
     expect(partition.failed).toBeUndefined();
   });
 
-  it('was replaced: the read starts over with the new one', async () => {
-    const { partition, files, values } = await opened(3);
+  it('restarts on the new segment after a replacement', async () => {
+    const { partition, files, values } = await openLog(3);
     const fileSystem = files.process();
-    const [name = ''] = (await fileSystem.readdir('/data/topics/events/0')).filter((each) =>
-      each.endsWith('.log'),
+    const [name = ''] = (await fileSystem.readdir('/data/topics/events/0')).filter((entry) =>
+      entry.endsWith('.log'),
     );
     const { size } = await fileSystem.stat(`/data/topics/events/0/${name}`);
     const segment = (path = name): Segment => {
-      const made = new Segment('/data/topics/events/0', 1, 0, { byteSize: size, endOffset: 3 });
-      made.path = `/data/topics/events/0/${path}`;
-      return made;
+      const result = new Segment('/data/topics/events/0', 1, 0, { byteSize: size, endOffset: 3 });
+      result.path = `/data/topics/events/0/${path}`;
+      return result;
     };
-    const turnstile = new Turnstile(fileSystem);
-    const openFiles = new OpenFiles(turnstile.fileSystem, 10);
+    const pausable = new PausableReads(fileSystem);
+    const openFiles = new OpenFiles(pausable.fileSystem, 10);
     const pool = new BufferPool(0);
     const segments = new SegmentList([segment()]);
-    const damage: unknown[] = [];
+    const errors: unknown[] = [];
     const readAhead = new ReadAheadBudget({
       files: openFiles,
       pool,
       clock: new TestClock(),
-      counters: { readAheads: 0 } as StoreCounters, // the one that it counts
+      counters: { readAheads: 0 } as StoreCounters,
       onKept: () => {},
     });
     const reader = new LogReader({ files: openFiles, pool, readAhead } as StoreParts, {
       segments,
       tail: new PartitionTail(new TailCache(0, pool), () => {}),
       index: new OffsetIndex(new MemoryIndex(), 1),
-      aborted: {} as AbortedTransactions, // nobody asks
+      aborted: {} as AbortedTransactions, // unused
       logStartOffset: () => 0,
       ensureOpen: () => {},
       onBadIndex: () => {},
-      onCorrupt: (error) => damage.push(error),
+      onCorrupt: (error) => errors.push(error),
     });
 
-    turnstile.isShut = true;
+    pausable.isPaused = true;
     const read = reader.read(0, 1 << 20, 3, 'all');
-    await turnstile.waitFor(1);
-    // The old bytes are overwritten and the file has another name: whatever comes of it is not looked at.
+    await pausable.waitFor(1);
+    // Zero the old file to prove that the pending read's result is discarded.
     const copy = await fileSystem.open('/data/topics/events/0/copy', 'create');
     const old = await fileSystem.open(`/data/topics/events/0/${name}`, 'write');
     const bytes = Buffer.alloc(size);
@@ -304,16 +303,16 @@ describe('a segment that leaves the log while a reader waits for its file', () =
     await old.write(Buffer.alloc(size), 0, size, 0);
     const next = segment('copy');
     segments.replace(segments.all, [next]);
-    turnstile.open();
+    pausable.open();
     expect(valuesOf(recordsOf(await read))).toEqual(values);
 
-    // Renamed while it is opened.
+    // Rename the file while it is being opened.
     openFiles.drop(next.path);
     const again = reader.read(0, 1 << 20, 3, 'all');
     await fileSystem.rename('/data/topics/events/0/copy', '/data/topics/events/0/renamed');
     next.path = '/data/topics/events/0/renamed';
     expect(valuesOf(recordsOf(await again))).toEqual(values);
-    expect(damage).toEqual([]);
+    expect(errors).toEqual([]);
     await partition.close();
   });
 });

@@ -1,11 +1,11 @@
-// The newest batches in memory: what is evicted gives its memory back once nobody reads it any more.
+// Buffer reuse after eviction from the tail cache.
 import { expect, it } from 'vitest';
 import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
 import { type Chunk, ChunkRange, PartitionTail, TailCache } from '../../../storage/cache/tail-cache.ts';
 import { CHUNK_BYTES_MIN } from '../../../storage/limits.ts';
 
-/** A cache of two smallest chunks. */
-function opened(): { readonly pool: BufferPool; readonly tail: PartitionTail; filled(): Chunk } {
+/** A cache that holds two minimum-size chunks. */
+function createCache(): { readonly pool: BufferPool; readonly tail: PartitionTail; filled(): Chunk } {
   const pool = new BufferPool(1 << 20);
   const tail = new PartitionTail(new TailCache(2 * CHUNK_BYTES_MIN, pool), () => {});
   const filled = (): Chunk => {
@@ -19,15 +19,15 @@ function opened(): { readonly pool: BufferPool; readonly tail: PartitionTail; fi
   return { pool, tail, filled };
 }
 
-it('a chunk that is evicted is used again', () => {
-  const { pool, filled } = opened();
+it('returns an evicted chunk to the pool', () => {
+  const { pool, filled } = createCache();
   filled();
   filled();
   expect(pool.bytes).toBe(CHUNK_BYTES_MIN);
 });
 
-it('while it is read it is not, and then it is', () => {
-  const { pool, filled } = opened();
+it('returns a leased chunk only after its last release', () => {
+  const { pool, filled } = createCache();
   const chunk = filled();
   const ranges = [0, 1].map(() => new ChunkRange(chunk, 0, chunk.filled, 1));
   filled();
@@ -40,8 +40,8 @@ it('while it is read it is not, and then it is', () => {
   expect(pool.take(CHUNK_BYTES_MIN)).toBe(chunk.bytes);
 });
 
-it('what may be on its way to the disk is not, whoever lets go of it', () => {
-  const { pool, tail, filled } = opened();
+it('never returns an unflushed chunk to the pool', () => {
+  const { pool, tail, filled } = createCache();
   const chunk = filled();
   chunk.flushed = 0;
   const range = new ChunkRange(chunk, 0, chunk.filled, 1);

@@ -1,4 +1,4 @@
-// The reserve of the disk: appends are refused before the file system fails, the rest goes on, and it ends by itself.
+// The free space reserve.
 import { describe, expect, it, vi } from 'vitest';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
@@ -22,18 +22,18 @@ interface Machine extends StoreFixture {
   readonly partition: PartitionLog;
   readonly internal: PartitionLog;
   /** Calls of `freeBytes`. */
-  readonly asked: () => number;
+  readonly measurements: () => number;
 }
 
 async function openMachine(freeBytes: number, options: Partial<LogStoreOptions> = {}): Promise<Machine> {
   const files = new FaultyFileSystem(['/']);
   files.capacityBytes = freeBytes;
-  let asked = 0;
+  let measurements = 0;
   const process = files.process();
   const fileSystem = {
     ...process,
     freeBytes: (path: string) => {
-      asked++;
+      measurements++;
       return process.freeBytes(path);
     },
   };
@@ -56,25 +56,25 @@ async function openMachine(freeBytes: number, options: Partial<LogStoreOptions> 
     logId: 2,
     internal: true,
   });
-  return { ...fixture, files, partition, internal, asked: () => asked };
+  return { ...fixture, files, partition, internal, measurements: () => measurements };
 }
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 async function turns(count: number): Promise<void> {
-  for (let each = 0; each < count; each++) await turn();
+  for (let index = 0; index < count; index++) await turn();
 }
 
-/** A second later the file system has been asked. */
+/** Advances to the next free space measurement. */
 async function nextCheck({ clock }: Machine): Promise<void> {
   await turns(5);
   clock.advance(1000);
   await turns(5);
 }
 
-/** Appends until it is refused; returns with what. */
+/** Appends until an append is rejected, and returns the error code. */
 async function fill(log: PartitionLog, valueBytes = 1000): Promise<string | undefined> {
-  for (let each = 0; each < 10_000; each++) {
+  for (let index = 0; index < 10_000; index++) {
     let flushed: Promise<unknown> | undefined;
     const code = await codeOf(() => {
       flushed = append(log, [record('x'.repeat(valueBytes))]).flushed;
@@ -102,7 +102,7 @@ describe('the reserve', () => {
     expect(log.named('disk-space-short').length).toBe(1);
   });
 
-  it('leaves reading, deleting and closing alone', async () => {
+  it('still allows reads, deletion and close', async () => {
     const machine = await openMachine(200_000);
     const { partition, store } = machine;
     await fill(partition);
@@ -112,7 +112,7 @@ describe('the reserve', () => {
     await store.close();
   });
 
-  it('ends by itself when there is room, with no append to notice it, and says so once', async () => {
+  it('lets appends resume when space is freed, and logs it once', async () => {
     const machine = await openMachine(200_000);
     const { partition, files, log, store } = machine;
     await fill(partition);
@@ -126,7 +126,7 @@ describe('the reserve', () => {
     expect(log.named('disk-space-short').length).toBe(1);
   });
 
-  it('ends when records are deleted', async () => {
+  it('lets appends resume after records are deleted', async () => {
     const machine = await openMachine(200_000);
     const { partition } = machine;
     expect(await fill(partition)).toBe('disk-full');
@@ -135,7 +135,7 @@ describe('the reserve', () => {
     expect(await append(partition, [record('x')]).flushed).toBeUndefined();
   });
 
-  it('does not end for a few bytes', async () => {
+  it('keeps rejecting appends just above the threshold', async () => {
     const machine = await openMachine(200_000);
     await fill(machine.partition);
     machine.files.capacityBytes += 2000;
@@ -143,7 +143,7 @@ describe('the reserve', () => {
     expect(machine.store.isDiskShort).toBe(true);
   });
 
-  it('is open to internal logs, but for a quarter', async () => {
+  it('lets internal logs use three quarters of it', async () => {
     const machine = await openMachine(200_000);
     const { partition, internal, files } = machine;
     await fill(partition);
@@ -154,7 +154,7 @@ describe('the reserve', () => {
     expect(internal.failed).toBeUndefined();
   });
 
-  it('notices within a second what others write', async () => {
+  it('detects space used by other processes within a second', async () => {
     const machine = await openMachine(1_000_000);
     const { partition, files } = machine;
     await append(partition, [record('x')]).flushed;
@@ -163,33 +163,33 @@ describe('the reserve', () => {
     expect(await codeOf(() => append(partition, [record('x')]))).toBe('disk-full');
   });
 
-  it('counts at the start what an earlier run left', async () => {
+  it('is enforced from startup', async () => {
     const machine = await openMachine(RESERVE / 2);
     expect(await codeOf(() => append(machine.partition, [record('x')]))).toBe('disk-full');
   });
 });
 
-describe('asking the file system', () => {
-  it('takes a few calls, however many the appends, and none when there are none', async () => {
+describe('free space measurement', () => {
+  it('is infrequent under load and stops when idle', async () => {
     const machine = await openMachine(10_000_000);
-    const before = machine.asked();
-    for (let each = 0; each < 1000; each++) await append(machine.partition, [record('x')]).flushed;
-    expect(machine.asked() - before).toBe(0);
+    const before = machine.measurements();
+    for (let index = 0; index < 1000; index++) await append(machine.partition, [record('x')]).flushed;
+    expect(machine.measurements() - before).toBe(0);
     await nextCheck(machine);
-    expect(machine.asked() - before).toBe(1);
-    for (let each = 0; each < 10; each++) await nextCheck(machine);
-    expect(machine.asked() - before).toBe(1);
+    expect(machine.measurements() - before).toBe(1);
+    for (let index = 0; index < 10; index++) await nextCheck(machine);
+    expect(machine.measurements() - before).toBe(1);
     await fill(machine.partition, 10_000);
-    expect(machine.asked() - before).toBeLessThan(40);
+    expect(machine.measurements() - before).toBeLessThan(40);
   });
 
-  it('is not done when there is no reserve', async () => {
+  it('is skipped without a reserve', async () => {
     const machine = await openMachine(50_000, { diskReserveBytes: 0 });
     expect(await fill(machine.partition)).toContain('ENOSPC');
-    expect(machine.asked()).toBe(0);
+    expect(machine.measurements()).toBe(0);
   });
 
-  it('may fail: then nothing is refused, and it is said once', async () => {
+  it('logs a failure once and allows appends', async () => {
     const files = new FaultyFileSystem(['/']);
     const fileSystem = { ...files.process(), freeBytes: () => Promise.reject(new Error('ENOSYS')) };
     const { store, log, clock } = await openStore({
@@ -199,7 +199,7 @@ describe('asking the file system', () => {
       diskReserveBytes: RESERVE,
     });
     const partition = await store.openPartition(PARTITION);
-    for (let each = 0; each < 3; each++) {
+    for (let index = 0; index < 3; index++) {
       await append(partition, [record('x')]).flushed;
       clock.advance(1000);
       await turns(3);

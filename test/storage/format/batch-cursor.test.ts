@@ -1,9 +1,8 @@
-// The writer and the cursor agree on any records; and whatever bytes the cursor is given, it ends, with records or
-// with a coded error.
+// BatchWriter and BatchCursor round trips, and the cursor on corrupt input.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RecordRange } from '../../../storage/base/log-types.ts';
-import { Chunk } from '../../../storage/cache/tail-cache.ts';
+import { Chunk, type ChunkOwner } from '../../../storage/cache/tail-cache.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import { NO_OPTIONS } from '../../../storage/format/batch-frame.ts';
@@ -23,17 +22,17 @@ const records: fc.Arbitrary<TestRecord[]> = fc.array(
 );
 
 /** Starts with a tiny chunk, so that the batch has to move. */
-function encode(each: readonly TestRecord[], chunkBytes = 100): RecordRange {
-  const owner = { forget: () => {} };
+function encode(input: readonly TestRecord[], chunkBytes = 100): RecordRange {
+  const owner: ChunkOwner = { forget: () => {} };
   const writer = new BatchWriter(
     new Chunk(Buffer.alloc(chunkBytes), owner),
-    (roomBytes) => new Chunk(Buffer.alloc(roomBytes), owner),
+    (minBytes) => new Chunk(Buffer.alloc(minBytes), owner),
   );
   writer.begin(writer.chunk, 5, 1, NO_OPTIONS);
-  for (const record of each) write(writer, record);
+  for (const record of input) write(writer, record);
   writer.finish();
   const { chunk, batchAt, byteLength } = writer;
-  return { bytes: chunk.bytes, start: batchAt, end: batchAt + byteLength, nextOffset: 5 + each.length };
+  return { bytes: chunk.bytes, start: batchAt, end: batchAt + byteLength, nextOffset: 5 + input.length };
 }
 
 function walk(range: RecordRange): void {
@@ -48,40 +47,40 @@ function walk(range: RecordRange): void {
 }
 
 describe('writer and cursor', () => {
-  it('agree on any records, wherever the batch had to move', () =>
+  it('round-trip arbitrary records with any chunk size', () =>
     fc.assert(
-      fc.property(records, fc.integer({ min: 1, max: 3000 }), (each, chunkBytes) => {
-        const read = recordsOf(encode(each, chunkBytes));
-        expect(read).toEqual(each.map((record, index) => ({ ...record, offset: 5 + index })));
+      fc.property(records, fc.integer({ min: 1, max: 3000 }), (input, chunkBytes) => {
+        const read = recordsOf(encode(input, chunkBytes));
+        expect(read).toEqual(input.map((record, index) => ({ ...record, offset: 5 + index })));
       }),
     ));
 
-  it('agree on lengths at which prefixes change', () => {
+  it('round-trip lengths at prefix boundaries', () => {
     const lengths = [0, 1, 15, 16, 31, 32, 47, 48, 255, 256, 65_535, 65_536];
-    const each = lengths.map((length) => ({
+    const input = lengths.map((length) => ({
       timestampMs: length,
       key: Buffer.alloc(length, 'k'),
       value: Buffer.alloc(length, 'v'),
       headers: [['n'.repeat(length), Buffer.alloc(length, 'h')] as const],
     }));
-    // toEqual takes seconds over as many bytes.
-    const read = recordsOf(encode(each));
+    // toEqual takes seconds on buffers this large.
+    const read = recordsOf(encode(input));
     for (const [index, { key, value, headers }] of read.entries()) {
-      expect(key?.equals(each[index]!.key)).toBe(true);
-      expect(value?.equals(each[index]!.value)).toBe(true);
-      expect(headers[0]![0] === each[index]!.headers[0]![0]).toBe(true);
-      expect(headers[0]![1]?.equals(each[index]!.headers[0]![1])).toBe(true);
+      expect(key?.equals(input[index]!.key)).toBe(true);
+      expect(value?.equals(input[index]!.value)).toBe(true);
+      expect(headers[0]![0] === input[index]!.headers[0]![0]).toBe(true);
+      expect(headers[0]![1]?.equals(input[index]!.headers[0]![1])).toBe(true);
     }
     expect(read.length).toBe(lengths.length);
   });
 
-  it.each([7, 8, 32_767, 32_768])('agree on %i headers, around where their prefix changes', (count) => {
+  it.each([7, 8, 32_767, 32_768])('round-trip %i headers, at a prefix boundary', (count) => {
     const headers = Array.from({ length: count }, (_, index) => [`${index}`, null] as const);
     const [read] = recordsOf(encode([{ timestampMs: 1, key: null, value: null, headers }]));
     expect(read!.headers.map(([name]) => name).join()).toBe(headers.map(([name]) => name).join());
   });
 
-  it('start over on headers and attributes', () => {
+  it('support rewinding the headers', () => {
     const range = encode([
       {
         timestampMs: 1,
@@ -110,19 +109,19 @@ describe('writer and cursor', () => {
   });
 });
 
-describe('a cursor on damaged bytes', () => {
-  it('ends, and throws nothing but a coded error', () =>
+describe('a cursor on corrupt bytes', () => {
+  it('terminates and throws only StorageError', () =>
     fc.assert(
       fc.property(
         records,
         fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { minLength: 1, maxLength: 6 }),
-        (each, changes) => {
-          const { bytes: encoded, start, end } = encode(each);
-          // Exactly as long as the range, so that reading behind it would be noticed.
-          const damaged = Buffer.from(encoded.subarray(start, end));
-          for (const [at, byte] of changes) damaged[at % damaged.length] = byte;
+        (input, changes) => {
+          const { bytes: encoded, start, end } = encode(input);
+          // An exact-size copy exposes out-of-bounds reads.
+          const corrupt = Buffer.from(encoded.subarray(start, end));
+          for (const [at, byte] of changes) corrupt[at % corrupt.length] = byte;
           try {
-            walk({ bytes: damaged, start: 0, end: damaged.length, nextOffset: 0 });
+            walk({ bytes: corrupt, start: 0, end: corrupt.length, nextOffset: 0 });
           } catch (error) {
             expect(error).toBeInstanceOf(StorageError);
             expect(error).toMatchObject({ code: 'corrupt' });

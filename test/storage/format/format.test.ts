@@ -1,5 +1,4 @@
-// FORMAT.md against the code: its worked example is read from the page and compared byte by byte, both ways, and what its
-// tables and lists say is compared with what the code has and writes.
+// Checks the worked example and the tables in docs/storage-format.md against the code.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Unpackr } from 'msgpackr';
@@ -26,14 +25,14 @@ import {
 
 const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
 
-/** The lines of the example: bytes, and what the page says of them. */
+/** The example's lines: bytes and their annotation. */
 const lines = /```hex\n([\s\S]*?)```/
   .exec(page)![1]!
   .trim()
   .split('\n')
   .map((line) => {
-    const [hex = '', says = ''] = line.split(';');
-    return { bytes: Buffer.from(hex.replaceAll(' ', ''), 'hex'), says: says.trim() };
+    const [hex = '', label = ''] = line.split(';');
+    return { bytes: Buffer.from(hex.replaceAll(' ', ''), 'hex'), label: label.trim() };
   });
 const example = Buffer.concat(lines.map(({ bytes }) => bytes));
 const range = { bytes: example, start: 0, end: example.length, nextOffset: 10 };
@@ -65,38 +64,38 @@ function writeExample(): Buffer {
 }
 
 describe('the worked example', () => {
-  it('is what the writer writes', () => {
+  it('matches the output of BatchWriter', () => {
     expect(writeExample().toString('hex')).toBe(example.toString('hex'));
   });
 
-  it('says of itself how long it is', () => {
+  it('has the documented length', () => {
     expect(page).toContain(`${example.length} bytes, in the file`);
     expect(frame.batchByteLengthAt(frame.viewOf(example), 0)).toBe(example.length);
   });
 
-  it('has a good checksum', () => {
+  it('has a valid checksum', () => {
     expect(frame.verifyBatch(example, frame.viewOf(example), 0, example.length)).toBe('good');
   });
 
-  it('has its fields where the table says', () => {
+  it('has its fields at the documented positions', () => {
     const table = [...page.matchAll(/^\| (\d+) +\| ([ui])(\d+) +\| ([a-z][a-z -]*[a-z]) +\|/gm)].map(
       ([, at, , bits, field = '']) => [field, Number(at), Number(bits) / 8] as const,
     );
     expect(table.length).toBe(13);
-    const places = new Map<string, number>();
+    const positions = new Map<string, number>();
     let at = 0;
-    for (const { bytes, says } of lines) {
-      places.set(says, at);
+    for (const { bytes, label } of lines) {
+      positions.set(label, at);
       at += bytes.length;
     }
     for (const [field, position, bytes] of table) {
-      const line = [...places].find(([says]) => says.startsWith(field));
+      const line = [...positions].find(([label]) => label.startsWith(field));
       expect(line?.[1], field).toBe(position);
-      expect(lines.find(({ says }) => says === line?.[0])?.bytes.length, field).toBe(bytes);
+      expect(lines.find(({ label }) => label === line?.[0])?.bytes.length, field).toBe(bytes);
     }
   });
 
-  it('is read by the cursor as the page tells it', () => {
+  it('decodes to the documented records', () => {
     const cursor = new BatchCursor();
     cursor.reset(range);
     expect(cursor.nextBatch()).toBe(true);
@@ -177,7 +176,7 @@ describe('the worked example', () => {
     ]);
   });
 
-  it('is refused when any single bit of it has changed', () => {
+  it('fails verification after any single bit flip', () => {
     for (let bit = 0; bit < example.length * 8; bit++) {
       const changed = Buffer.from(example);
       changed[bit >>> 3]! ^= 1 << (bit & 7);
@@ -187,14 +186,14 @@ describe('the worked example', () => {
     }
   });
 
-  it('is short or bad at every length but its own', () => {
+  it('fails verification after any truncation', () => {
     for (let length = 0; length < example.length; length++) {
-      const cut = Buffer.from(example.subarray(0, length));
-      expect(['short', 'bad']).toContain(frame.verifyBatch(cut, frame.viewOf(cut), 0, length));
+      const truncated = Buffer.from(example.subarray(0, length));
+      expect(['short', 'bad']).toContain(frame.verifyBatch(truncated, frame.viewOf(truncated), 0, length));
     }
   });
 
-  it('of a newer version is told from a damaged one', () => {
+  it('is reported as newer only with a valid checksum', () => {
     const newer = Buffer.from(example);
     const view = frame.viewOf(newer);
     newer[frame.BATCH_VERSION_AT] = 2;
@@ -204,7 +203,7 @@ describe('the worked example', () => {
   });
 });
 
-/** Cells of the rows of the table below `heading` whose head begins with `first`. */
+/** Returns the cells of the table under `heading` whose first column is titled `first`. */
 function tableOf(heading: string, first: string): string[][] {
   const section = page.slice(page.indexOf(`\n${heading}\n`));
   const table = section.slice(section.search(new RegExp(`^\\| ${first} +\\|`, 'm')));
@@ -212,9 +211,9 @@ function tableOf(heading: string, first: string): string[][] {
   return rows.map((row) => row.split(' | ').map((cell) => cell.replace(/^\| | +\|?$/g, '').trim()));
 }
 
-describe('the tables', () => {
-  it('of the batch frame has the places that the code reads', () => {
-    const places: Readonly<Record<string, number>> = {
+describe('the documented format', () => {
+  it('has the batch field positions that the code uses', () => {
+    const positions: Readonly<Record<string, number>> = {
       mark: frame.BATCH_MARK_AT,
       'format version': frame.BATCH_VERSION_AT,
       checksum: frame.BATCH_CHECKSUM_AT,
@@ -230,13 +229,13 @@ describe('the tables', () => {
       'base sequence': frame.BATCH_BASE_SEQUENCE_AT,
     };
     const table = tableOf('### Batch frame', 'at').map(([at, , field = '']) => [field, Number(at)]);
-    expect(Object.fromEntries(table)).toEqual(places);
+    expect(Object.fromEntries(table)).toEqual(positions);
     expect(page).toContain(`The metadata has ${frame.BATCH_METADATA_BYTES} bytes, so the`);
     expect(page).toContain(`frame has ${frame.BATCH_FRAME_BYTES}.`);
     expect(page).toContain(`${frame.FRAME_FIXED_BYTES} + total_len bytes`);
   });
 
-  it('of attributes has the bits', () => {
+  it('has the attribute bits that the code uses', () => {
     expect(tableOf('### Batch frame', 'bit').map(([bit, name]) => [name, 1 << Number(bit)])).toEqual([
       ['transactional', frame.ATTRIBUTE_TRANSACTIONAL],
       ['control', frame.ATTRIBUTE_CONTROL],
@@ -245,7 +244,7 @@ describe('the tables', () => {
     ]);
   });
 
-  it('and the tree name every file that the code names', () => {
+  it('lists every file name', () => {
     const tree = /```\n(node\.json[\s\S]*?)```/.exec(page)?.[1] ?? '';
     for (const name of Object.values(fileNames)) {
       if (typeof name === 'string') expect(tree).toContain(name);
@@ -259,7 +258,7 @@ describe('the tables', () => {
     expect(tree).toContain(named(fileNames.cleanedFileName(segment)));
   });
 
-  it('of the small files have the fields that are written, and no others', () =>
+  it('lists exactly the fields of each metadata file', () =>
     withDirectory(async (directory) => {
       await writeEverything(directory);
       const documented = new Map(
@@ -274,7 +273,7 @@ describe('the tables', () => {
           .sort(),
       );
       for (const [file, fields] of documented) {
-        const content: unknown = JSON.parse(readFileSync(join(directory, placeOf(file)), 'utf8'));
+        const content: unknown = JSON.parse(readFileSync(join(directory, pathOf(file)), 'utf8'));
         if (Array.isArray(content)) continue;
         const names = [...fields.matchAll(/`([a-z][A-Za-z]+)`/g)].map(([, name]) => name).concat('checksum');
         expect(Object.keys(content as object).at(-1), file).toBe('checksum');
@@ -283,7 +282,7 @@ describe('the tables', () => {
       }
     }));
 
-  it('of the index has the keys and values that are written', () =>
+  it('matches the index keys and values', () =>
     withDirectory(async (directory) => {
       const rows = (await writeEverything(directory)).rows();
       const bytesOf = (layout: string): number =>
@@ -295,9 +294,9 @@ describe('the tables', () => {
       const spaces = table.map(([key = '']) => Number(key.charAt(0)));
       expect(spaces).toEqual([SPACE_OFFSETS, SPACE_TIMES, SPACE_SUMMARIES]);
       for (const [key = '', value = ''] of table) {
-        const some = rows.filter((row) => row.key[0] === Number(key.charAt(0)));
-        expect(some.length, key).toBeGreaterThan(0);
-        for (const row of some) {
+        const matching = rows.filter((row) => row.key[0] === Number(key.charAt(0)));
+        expect(matching.length, key).toBeGreaterThan(0);
+        for (const row of matching) {
           expect(row.key.length, key).toBe(bytesOf(key));
           const entry = value.startsWith('a run') ? bytesOf(value) : row.value.length;
           expect(row.value.length % entry, value).toBe(0);
@@ -306,7 +305,7 @@ describe('the tables', () => {
       }
     }));
 
-  it('of the MetaStore have its keys', () =>
+  it('lists the MetaStore keys', () =>
     withDirectory(async (directory) => {
       const path = join(directory, 'meta');
       const meta = await openMetaStore(path);
@@ -329,10 +328,10 @@ describe('the tables', () => {
 });
 
 const LOG = 'topics/events/0';
-const placeOf = (file: string): string =>
+const pathOf = (file: string): string =>
   file === 'node.json' ? file : file === 'topic.json' ? `topics/events/${file}` : `${LOG}/${file}`;
 
-/** A log with every kind of file beside it, closed; returns its index. */
+/** Writes and closes a log with every kind of metadata file. Returns its index. */
 async function writeEverything(directory: string): Promise<MemoryIndex> {
   const index = new MemoryIndex();
   const { store } = await openStore({ directory, index, indexIntervalBytes: 100, checkIntervalMs: 0 });
@@ -349,7 +348,7 @@ async function writeEverything(directory: string): Promise<MemoryIndex> {
   return index;
 }
 
-describe('a newer format is refused with a sentence', () => {
+describe('a newer format is rejected with a clear message', () => {
   const open = async (directory: string): Promise<void> => {
     const { store } = await openStore({ directory, index: new MemoryIndex() });
     try {
@@ -358,8 +357,8 @@ describe('a newer format is refused with a sentence', () => {
       await store.close();
     }
   };
-  const sentence =
-    /written in ((format 2; this version reads up to 1|format 3; this version reads up to 2): use a newer one|a newer format than this version reads)$/;
+  const message =
+    /(version 2, but this release supports up to 1|version 3, but this release supports up to 2|written in a newer format); upgrade to a newer release$/;
 
   it.each([
     ['node.json', 3],
@@ -368,7 +367,7 @@ describe('a newer format is refused with a sentence', () => {
   ])('%s', (file, formatVersion) =>
     withDirectory(async (directory) => {
       await writeEverything(directory);
-      const path = join(directory, placeOf(file));
+      const path = join(directory, pathOf(file));
       const content = readFileSync(path, 'utf8');
       expect(content).toContain(`"formatVersion":${frame.FORMAT_VERSION}`);
       const { checksum, ...fields } = JSON.parse(content) as Record<string, unknown>;
@@ -377,7 +376,7 @@ describe('a newer format is refused with a sentence', () => {
       writeFileSync(path, jsonFileOf({ ...fields, formatVersion }));
       const opening = open(directory);
       expect(await codeOf(opening)).toBe('format');
-      await expect(opening).rejects.toThrow(sentence);
+      await expect(opening).rejects.toThrow(message);
       expect(readFileSync(path, 'utf8')).toContain(`"formatVersion":${formatVersion}`);
     }),
   );
@@ -400,7 +399,7 @@ describe('a newer format is refused with a sentence', () => {
       writeFileSync(join(directory, LOG, fileNames.CHECKPOINT_FILE), '');
       const opening = open(directory);
       expect(await codeOf(opening)).toBe('format');
-      await expect(opening).rejects.toThrow(sentence);
+      await expect(opening).rejects.toThrow(message);
       expect(readFileSync(path).equals(bytes)).toBe(true);
     }));
 });

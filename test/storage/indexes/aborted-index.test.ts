@@ -1,5 +1,4 @@
-// The rows of the index that say which transactions were aborted: spoilt or lost, they are made anew by whoever needs them,
-// and `log verify` tells. And what the control batches say of their transactions, held against the batches.
+// Verification and rebuilding of the aborted transaction index, and verification of transaction markers.
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,7 +23,7 @@ import {
 
 const COUNT = 5;
 
-/** Transactions of producer 1, aborted one after the other, each of one record: offsets 0 and 1, 2 and 3, … */
+/** Writes one-record aborted transactions at offsets 0–1, 2–3 and so on. */
 async function writeAborted(log: PartitionLog): Promise<void> {
   for (let sequence = 0; sequence < COUNT; sequence++) {
     append(log, [record('void')], {
@@ -49,7 +48,7 @@ async function abortedOf(log: PartitionLog) {
   const found = [];
   for (let offset = 0; offset < log.logEndOffset; ) {
     const range = await log.read(offset, 1, log.logEndOffset, 'committed');
-    for (const each of range.aborted ?? []) if (each.firstOffset >= offset) found.push(each);
+    for (const entry of range.aborted ?? []) if (entry.firstOffset >= offset) found.push(entry);
     offset = range.nextOffset;
   }
   return found;
@@ -67,12 +66,12 @@ async function verify(directory: string, database?: MemoryIndex, fileSystem = no
   return found.filter(({ severity }) => severity === 'error');
 }
 
-describe.each(['a stop', 'a crash right behind it'])('a row of the index after %s', (how) => {
+describe.each(['a stop', 'a crash following close'])('an index row after %s', (shutdown) => {
   it.each<[string, (row: Buffer) => Buffer]>([
     ['with a changed byte', (row) => row.with(9, row[9]! ^ 1) as Buffer],
-    ['cut in half', (row) => row.subarray(0, row.length / 2)],
+    ['truncated by half', (row) => row.subarray(0, row.length / 2)],
     ['that is empty', () => Buffer.alloc(0)],
-  ])('%s is told, and made anew', async (_title, spoil) => {
+  ])('%s is reported and rebuilt', async (_title, corrupt) => {
     const files = new FaultyFileSystem(['/']);
     const memory = new MemoryIndex();
     const open = async (leaderEpoch: number) => {
@@ -84,7 +83,7 @@ describe.each(['a stop', 'a crash right behind it'])('a row of the index after %
     };
     const first = await open(1);
     await writeAborted(first.log);
-    if (how === 'a stop') await first.store.close();
+    if (shutdown === 'a stop') await first.store.close();
     else {
       await first.store.closePartition(first.log);
       files.crash('nothing', seededRandom(1));
@@ -93,7 +92,7 @@ describe.each(['a stop', 'a crash right behind it'])('a row of the index after %
     const row = await memory.get(key);
     expect(row?.length).toBeGreaterThan(32 * COUNT);
     expect(await verify('/data', memory, files.process())).toEqual([]);
-    await memory.put([{ key, value: Buffer.from(spoil(row!)) }]);
+    await memory.put([{ key, value: Buffer.from(corrupt(row!)) }]);
     expect(await verify('/data', memory, files.process())).toMatchObject([{ code: 'index' }]);
     const second = await open(2);
     expect(await abortedOf(second.log)).toEqual(ABORTED);
@@ -103,10 +102,10 @@ describe.each(['a stop', 'a crash right behind it'])('a row of the index after %
 });
 
 describe('a control batch', () => {
-  /** Changes the last control batch of the log, under a right checksum. */
+  /** Modifies the last control batch and recomputes its checksum. */
   function change(directory: string, apply: (value: Buffer) => void): void {
     const partition = join(directory, 'topics', PARTITION.topic, '0');
-    const name = readdirSync(partition).find((each) => each.endsWith('.log'))!;
+    const name = readdirSync(partition).find((entry) => entry.endsWith('.log'))!;
     const bytes = readFileSync(join(partition, name));
     const view = frame.viewOf(bytes);
     let at = 0;
@@ -117,7 +116,7 @@ describe('a control batch', () => {
     writeFileSync(join(partition, name), bytes);
   }
 
-  async function written(directory: string): Promise<void> {
+  async function writeLog(directory: string): Promise<void> {
     const { store } = await openStore({ directory, index: new MemoryIndex() });
     const log = await store.openPartition({ ...PARTITION, leaderEpoch: 1, config: logConfig({}) });
     log.onCommitted = (offset) => log.setHighWatermark(offset);
@@ -128,34 +127,38 @@ describe('a control batch', () => {
   }
 
   it.each<[string, (value: Buffer) => void, string]>([
-    ['of another first offset', (value) => value.writeBigInt64BE(7n, 4), 'first offset 7, expected 9'],
-    ['of no transaction', (value) => value.writeBigInt64BE(-1n, 4), 'first offset none, expected 9'],
+    ['with a wrong first offset', (value) => value.writeBigInt64BE(7n, 4), 'first offset 7, expected 9'],
     [
-      'of another stable offset',
+      'that denies an open transaction',
+      (value) => value.writeBigInt64BE(-1n, 4),
+      'first offset none, expected 9',
+    ],
+    [
+      'with a wrong stable offset',
       (value) => value.writeBigInt64BE(11n, 12),
       'last stable offset 11, expected 0',
     ],
-  ])('%s is told', (_title, spoil, message) =>
+  ])('%s is reported', (_title, corrupt, message) =>
     withDirectory(async (directory) => {
-      await written(directory);
+      await writeLog(directory);
       expect(await verify(directory)).toEqual([]);
-      change(directory, spoil);
+      change(directory, corrupt);
       expect(await verify(directory)).toMatchObject([
         { code: 'batch', message: expect.stringContaining(message) },
       ]);
     }),
   );
 
-  it('of a transaction whose beginning is deleted may say where that was', () =>
+  it('may refer to a first offset that has been deleted', () =>
     withDirectory(async (directory) => {
       const index = new MemoryIndex();
       const { store } = await openStore({ directory, index });
       const config = logConfig({ segmentBytes: 200 });
       const log = await store.openPartition({ ...PARTITION, leaderEpoch: 1, config });
       log.onCommitted = (offset) => log.setHighWatermark(offset);
-      const own = { producerId: 2, producerEpoch: 0, recordCount: 1, transactional: true };
+      const producer = { producerId: 2, producerEpoch: 0, recordCount: 1, transactional: true };
       for (let sequence = 0; sequence < 6; sequence++)
-        await append(log, [record('long')], { ...own, baseSequence: sequence }).flushed;
+        await append(log, [record('long')], { ...producer, baseSequence: sequence }).flushed;
       await log.deleteRecords(4);
       await log.endTransaction({ producerId: 2, producerEpoch: 0, aborts: true, coordinatorEpoch: 0 })
         .flushed;

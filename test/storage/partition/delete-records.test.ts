@@ -1,4 +1,4 @@
-// The log's start moves on demand: at once, durably, and with the files below it, whatever crashes and whatever fails.
+// DeleteRecords, including I/O failures and crashes.
 import { describe, expect, it } from 'vitest';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -17,15 +17,15 @@ import {
 
 const LOG = '/data/topics/events/0';
 
-/** A batch of one record per segment. */
-const ONE_EACH = logConfig({ segmentBytes: 1 });
+/** Puts each batch in its own segment. */
+const SEGMENT_PER_BATCH = logConfig({ segmentBytes: 1 });
 
 class Machine {
   readonly files = new FaultyFileSystem(['/']);
   readonly index = new MemoryIndex();
   #epoch = 0;
 
-  async open(config = ONE_EACH): Promise<StoreFixture & { readonly partition: PartitionLog }> {
+  async open(config = SEGMENT_PER_BATCH): Promise<StoreFixture & { readonly partition: PartitionLog }> {
     const { files, index } = this;
     const fixture = await openStore({
       directory: '/data',
@@ -42,7 +42,7 @@ class Machine {
   /** Records 0 to count − 1, flushed. */
   async filled(
     count: number,
-    config = ONE_EACH,
+    config = SEGMENT_PER_BATCH,
   ): Promise<StoreFixture & { readonly partition: PartitionLog }> {
     const opened = await this.open(config);
     await fill(opened.partition, count);
@@ -64,21 +64,21 @@ const valuesBetween = (from: number, to: number): string[] =>
   Array.from({ length: to - from }, (_, index) => String(from + index));
 
 describe('deleting records', () => {
-  it('moves the start at once, and makes readers below it start over', async () => {
+  it('advances the log start offset immediately', async () => {
     const { partition } = await new Machine().filled(6);
-    let told = -1;
+    let notified = -1;
     partition.onStartMoved = () => {
-      told = partition.logStartOffset;
+      notified = partition.logStartOffset;
     };
     const deleting = partition.deleteRecords(4);
     expect(partition.logStartOffset).toBe(4);
-    expect(told).toBe(4);
+    expect(notified).toBe(4);
     expect(await codeOf(partition.read(3, 1000, 6))).toBe('offset-out-of-range');
     expect(await deleting).toBe(4);
     expect(valuesOf(await readAll(partition))).toEqual(['4', '5']);
   });
 
-  it('removes the files that lie wholly below the start, and no other', async () => {
+  it('removes only segments entirely below the log start offset', async () => {
     const machine = new Machine();
     const { partition } = await machine.filled(6, logConfig({ segmentBytes: 250 }));
     const before = machine.segments.length;
@@ -91,7 +91,7 @@ describe('deleting records', () => {
     expect(valuesOf(await readAll(partition, 5))).toContain('5');
   });
 
-  it('empties a log whole, which then goes on at its end, across a restart and a crash', async () => {
+  it('keeps the end offset of an emptied log across a restart and a crash', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.filled(3);
     expect(await partition.deleteRecords(3)).toBe(3);
@@ -121,7 +121,7 @@ describe('deleting records', () => {
     expect(machine.files.isArmed).toBe(true);
   });
 
-  it('above the high watermark is refused', async () => {
+  it('above the high watermark is rejected', async () => {
     const { partition } = await new Machine().filled(4);
     partition.setHighWatermark(3);
     expect(await codeOf(partition.deleteRecords(4))).toBe('offset-out-of-range');
@@ -129,7 +129,7 @@ describe('deleting records', () => {
     expect(partition.logStartOffset).toBe(0);
   });
 
-  it('leaves a segment alone that an append is under way to, and takes it in the next round', async () => {
+  it('keeps a segment with an append in flight until later', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.filled(3, logConfig({}));
     const appending = append(partition, [record('3')]);
@@ -143,7 +143,7 @@ describe('deleting records', () => {
     expect(valuesOf(await readAll(partition))).toEqual(['4']);
   });
 
-  it('several times at once writes the manifest once for those that wait', async () => {
+  it('concurrently resolves every call with the highest offset', async () => {
     const machine = new Machine();
     const { partition } = await machine.filled(8);
     const starts = await Promise.all([2, 5, 3, 7].map((offset) => partition.deleteRecords(offset)));
@@ -151,7 +151,7 @@ describe('deleting records', () => {
     expect(machine.segments.length).toBe(1);
   });
 
-  it('while another deletion is being written says nothing against that one', async () => {
+  it('during another deletion lets both succeed', async () => {
     for (const ticks of [1, 3, 5, 7, 9, 12, 15]) {
       const machine = new Machine();
       const { partition } = await machine.filled(8);
@@ -165,7 +165,7 @@ describe('deleting records', () => {
     }
   });
 
-  it('is refused by a log that has failed or is closed', async () => {
+  it('is rejected by a failed or closed log', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.filled(3);
     machine.files.arm({ kind: 'datasync-fails' });
@@ -178,7 +178,7 @@ describe('deleting records', () => {
 });
 
 describe('when the file system fails', () => {
-  it('the error is told, and the next round makes the start durable', async () => {
+  it('the error is reported and maintenance persists the offset later', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.filled(4);
     machine.files.arm({ kind: 'rename-fails', files: /manifest/ });
@@ -191,7 +191,7 @@ describe('when the file system fails', () => {
     expect((await machine.open()).partition.logStartOffset).toBe(3);
   });
 
-  it('because the disk is full, room is made first', async () => {
+  it('with ENOSPC, segments are deleted first to free space', async () => {
     const machine = new Machine();
     const { partition } = await machine.filled(4);
     machine.files.arm({ kind: 'write-fails', code: 'ENOSPC', afterBytes: 0, files: /manifest/ });
@@ -201,7 +201,7 @@ describe('when the file system fails', () => {
     expect([again.logStartOffset, again.logEndOffset]).toEqual([4, 4]);
   });
 
-  it('to remove a file, the log goes on without it, and the next opening removes it', async () => {
+  it('to remove a file, recovery removes it later', async () => {
     const machine = new Machine();
     const { partition, store, log } = await machine.filled(4);
     machine.files.arm({ kind: 'unlink-fails', files: /\.log$/ });
@@ -220,9 +220,9 @@ describe('a crash at any point', () => {
     ['of some records', 4, 6],
     ['of all records', 6, 6],
   ])(
-    'while records are deleted, %s, leaves the old start or the new one',
+    'during deletion %s leaves either the old or the new log start offset',
     { timeout: 120_000 },
-    async (_what, before, end) => {
+    async (_title, before, end) => {
       for (let seed = 0; seed < 120; seed++) {
         const random = seededRandom(seed);
         const machine = new Machine();
@@ -232,11 +232,11 @@ describe('a crash at any point', () => {
           acknowledged = true;
         });
         for (let turns = Math.floor(random() * 40); turns > 0; turns--) await nextTurn();
-        // Of a process that was killed the next one sees what is not on disk yet.
+        // After a kill, the next process still sees unflushed data.
         if (seed % 4 === 3) machine.files.kill();
         else machine.files.crash((['nothing', 'everything', 'anything'] as const)[seed % 4]!, random);
 
-        // The next opening may be interrupted as well, while it removes what is left.
+        // Also interrupt the recovery that removes the remaining files.
         const reopening = machine.open().catch(() => undefined);
         for (let turns = Math.floor(random() * 60); turns > 0; turns--) await nextTurn();
         machine.files.crash('anything', random);
@@ -257,11 +257,11 @@ describe('a crash at any point', () => {
 });
 
 describe('a manifest that a killed process has renamed and not flushed', () => {
-  it('is on disk before the next process removes files for its sake', async () => {
+  it('is made durable before recovery deletes segments', async () => {
     for (let seed = 0; seed < 40; seed++) {
       const machine = new Machine();
       const { partition } = await machine.filled(2);
-      // Whatever else is being written would flush the directory too.
+      // Let background writes finish, since they would also sync the directory.
       for (let turns = 0; turns < 50; turns++) await nextTurn();
       void partition.deleteRecords(2).catch(() => {});
       while (!machine.files.bytesOf(`${LOG}/manifest.json`).includes('"logStartOffset":2')) await nextTurn();

@@ -1,4 +1,4 @@
-// What does not grow with the number of segments: lookups by time and by offset, epochs' ends, open files.
+// Lookup cost and open descriptors must not grow with the number of segments.
 import { describe, expect, it } from 'vitest';
 import { OpenFiles } from '../../../storage/files/open-files.ts';
 import type { IndexRow } from '../../../storage/indexes/database.ts';
@@ -14,20 +14,19 @@ import {
   recordsOf,
 } from '../../helpers/store-fixture.ts';
 
-/** Counts what it is asked. */
 class CountingIndex extends MemoryIndex {
-  questions = 0;
+  queries = 0;
 
   override get(key: Buffer): Promise<Buffer | undefined> {
-    this.questions++;
+    this.queries++;
     return super.get(key);
   }
   override getMany(keys: readonly Buffer[]): Promise<readonly (Buffer | undefined)[]> {
-    this.questions++;
+    this.queries++;
     return super.getMany(keys);
   }
   override floor(low: Buffer, high: Buffer): Promise<IndexRow | undefined> {
-    this.questions++;
+    this.queries++;
     return super.floor(low, high);
   }
 }
@@ -35,7 +34,7 @@ class CountingIndex extends MemoryIndex {
 const SEGMENTS = 500;
 
 describe('a log of many segments', () => {
-  it('asks the index as often as one of a few', async () => {
+  it('needs a constant number of index queries per lookup', async () => {
     const fileSystem = new FaultyFileSystem(['/']).process();
     const index = new CountingIndex();
     const config = logConfig({ segmentBytes: 1 });
@@ -49,29 +48,29 @@ describe('a log of many segments', () => {
     const { store } = await openStore({ directory: '/data', fileSystem, index });
     const log = await store.openPartition({ ...PARTITION, leaderEpoch: 2, config });
     expect(log.segmentCount).toBe(SEGMENTS);
-    const asking = async (ask: () => Promise<unknown>): Promise<number> => {
-      const { questions } = index;
-      await ask();
-      return index.questions - questions;
+    const countQueries = async (lookup: () => Promise<unknown>): Promise<number> => {
+      const { queries } = index;
+      await lookup();
+      return index.queries - queries;
     };
-    expect(await asking(() => log.offsetForTime(1400, SEGMENTS))).toBeLessThan(4);
+    expect(await countQueries(() => log.offsetForTime(1400, SEGMENTS))).toBeLessThan(4);
     for (const timestampMs of [0, 1001, 1250, 1499]) {
-      expect(await asking(() => log.offsetForTime(timestampMs, SEGMENTS))).toBeLessThan(3);
+      expect(await countQueries(() => log.offsetForTime(timestampMs, SEGMENTS))).toBeLessThan(3);
       expect((await log.offsetForTime(timestampMs, SEGMENTS))?.offset).toBe(Math.max(0, timestampMs - 1000));
     }
-    expect(await asking(() => log.offsetForTime(1500, SEGMENTS))).toBe(0);
-    expect(await asking(() => log.offsetOfMaxTimestamp(SEGMENTS))).toBeLessThan(3);
-    expect(await asking(() => log.read(333, 1, SEGMENTS))).toBeLessThan(2);
+    expect(await countQueries(() => log.offsetForTime(1500, SEGMENTS))).toBe(0);
+    expect(await countQueries(() => log.offsetOfMaxTimestamp(SEGMENTS))).toBeLessThan(3);
+    expect(await countQueries(() => log.read(333, 1, SEGMENTS))).toBeLessThan(2);
     expect(recordsOf(await log.read(333, 1, SEGMENTS)).map(({ offset }) => offset)).toEqual([333]);
     expect(log.endOfEpoch(1)).toEqual({ leaderEpoch: 1, endOffset: SEGMENTS });
     await store.close();
   });
 });
 
-describe('the budget of open files', () => {
+describe('the open file limit', () => {
   const names = Array.from({ length: 20 }, (_, index) => `/file-${index}`);
 
-  async function made(max: number): Promise<{ files: OpenFiles; peak: () => number }> {
+  async function createFiles(max: number): Promise<{ files: OpenFiles; peak: () => number }> {
     const fileSystem = new FaultyFileSystem(['/']).process();
     for (const name of names) await (await fileSystem.open(name, 'create')).close();
     let open = 0;
@@ -104,8 +103,8 @@ describe('the budget of open files', () => {
     return { files, peak: () => peak };
   }
 
-  it('is not passed, whoever asks at once, and everybody gets his turn', async () => {
-    const { files, peak } = await made(3);
+  it('is never exceeded, and every caller is served', async () => {
+    const { files, peak } = await createFiles(3);
     const used: string[] = [];
     await Promise.all(
       [...names, ...names].map((name) =>
@@ -122,11 +121,11 @@ describe('the budget of open files', () => {
     await files.close();
   });
 
-  it('gets back what a file that cannot be opened took', async () => {
-    const { files, peak } = await made(2);
+  it('releases the slot of a failed open', async () => {
+    const { files, peak } = await createFiles(2);
     const missing = Array.from({ length: 9 }, (_, index) => files.with(`/missing-${index}`, async () => {}));
-    expect(await Promise.all(missing.map((each) => codeOf(each)))).toEqual(missing.map(() => 'ENOENT'));
-    await files.with(names[0]!, async () => {}); // there are twenty
+    expect(await Promise.all(missing.map((attempt) => codeOf(attempt)))).toEqual(missing.map(() => 'ENOENT'));
+    await files.with(names[0]!, async () => {});
     expect(peak()).toBeLessThanOrEqual(2);
     await files.close();
   });

@@ -18,7 +18,6 @@ import {
   write,
 } from '../../helpers/store-fixture.ts';
 
-/** A store with one partition, for one test. */
 function withLog<Result>(
   use: (log: PartitionLog, fixture: StoreFixture, directory: string) => Promise<Result>,
   options: { segmentBytes?: number; indexIntervalBytes?: number; tailCacheBytes?: number } = {},
@@ -41,7 +40,7 @@ function withLog<Result>(
 }
 
 describe('append', () => {
-  it('gives each of many concurrent appends its own offsets, contiguous, in the order of the calls', () =>
+  it('assigns contiguous offsets in call order', () =>
     withLog(async (log) => {
       const appends = Array.from({ length: 50 }, (_, index) =>
         append(
@@ -61,9 +60,9 @@ describe('append', () => {
       expect((await readAll(log)).map(({ offset }) => offset)).toEqual([...Array(expected).keys()]);
     }));
 
-  it('gives the appends of a tick one flush and the same promises', () =>
+  it('shares one flush and its promises within a tick', () =>
     withLog(async (log, { store }) => {
-      const [first, second, third] = [1, 2, 3].map((each) => append(log, [record(String(each))]));
+      const [first, second, third] = [1, 2, 3].map((item) => append(log, [record(String(item))]));
       expect(first!.flushed).toBe(second!.flushed);
       expect(first!.written).toBe(third!.written);
       expect(await first!.written).toBeUndefined();
@@ -77,17 +76,17 @@ describe('append', () => {
       expect(append(log, [record('later')]).flushed).not.toBe(first!.flushed);
     }));
 
-  it('tells its owner the flushed offset before the promises resolve', () =>
+  it('reports the flushed offset before the promises resolve', () =>
     withLog(async (log) => {
-      const told: number[] = [];
+      const notified: number[] = [];
       log.onCommitted = (offset) => {
-        told.push(offset, log.flushedOffset);
+        notified.push(offset, log.flushedOffset);
       };
       await append(log, [record('a'), record('b')]).flushed;
-      expect(told).toEqual([2, 2]);
+      expect(notified).toEqual([2, 2]);
     }));
 
-  it('appends nothing when fill throws, and throws the same', () =>
+  it('appends nothing and rethrows when fill throws', () =>
     withLog(async (log) => {
       const thrown = new Error('not today');
       await append(log, [record('before')]).flushed;
@@ -103,7 +102,7 @@ describe('append', () => {
       expect(valuesOf(await readAll(log))).toEqual(['before', 'after']);
     }));
 
-  it('refuses a batch without records, and one whose last record is not ended', () =>
+  it('rejects an empty batch and an unfinished record', () =>
     withLog(async (log) => {
       expect(() => log.append({}, () => {})).toThrow('at least one record');
       expect(() => log.append({}, (writer) => writer.startRecord(1, Buffer.alloc(0), 0, 0, 0))).toThrow(
@@ -114,7 +113,7 @@ describe('append', () => {
       expect(valuesOf(await readAll(log))).toEqual(['good']);
     }));
 
-  it('keeps null, empty and duplicate apart in keys, values and headers', () =>
+  it('preserves null, empty and duplicate keys, values and headers', () =>
     withLog(async (log) => {
       const empty = Buffer.alloc(0);
       const records = [
@@ -135,17 +134,17 @@ describe('append', () => {
       ];
       await append(log, records).flushed;
       const read = await readAll(log);
-      expect(read).toEqual(records.map((each, offset) => ({ ...each, offset })));
+      expect(read).toEqual(records.map((item, offset) => ({ ...item, offset })));
     }));
 
-  it('refuses an older leader epoch and a newer one', () =>
+  it('rejects an older or newer leader epoch', () =>
     withLog(async (log) => {
       expect(await codeOf(() => append(log, [record('x')], { leaderEpoch: 0 }))).toBe('fenced-epoch');
       expect(await codeOf(() => append(log, [record('x')], { leaderEpoch: 2 }))).toBe('unknown-epoch');
       expect(await append(log, [record('x')], { leaderEpoch: 1 }).flushed).toBeUndefined();
     }));
 
-  it('takes a batch larger than a chunk and than a segment', () =>
+  it('accepts a batch larger than a chunk and a segment', () =>
     withLog(
       async (log) => {
         const large = 'x'.repeat(3 * CHUNK_BYTES_MAX);
@@ -160,7 +159,7 @@ describe('append', () => {
       { segmentBytes: 10_000 },
     ));
 
-  it('says in the batch what the options say', () =>
+  it('stores the options in the batch header', () =>
     withLog(async (log) => {
       await append(log, [record('x')], {
         producerId: 2 ** 40,
@@ -186,7 +185,7 @@ describe('append', () => {
 });
 
 describe('stage', () => {
-  it('gives the same records as slices of a foreign source, also when the batch outgrows its chunk', () =>
+  it('copies slices correctly even when the batch outgrows its chunk', () =>
     withLog(async (log) => {
       const source = Buffer.from(Array.from({ length: 60_000 }, (_, index) => index & 255));
       log.append({ byteLengthHint: 100 }, (writer) => {
@@ -209,13 +208,13 @@ describe('stage', () => {
 });
 
 describe('join', () => {
-  it('puts the records of a tick into one batch, each with its offset at once', () =>
+  it('batches the records of a tick and assigns offsets immediately', () =>
     withLog(async (log, { store }) => {
       const ends: number[] = [];
-      const joins = [0, 1, 2].map((each) => {
-        const commit = log.join((writer) => write(writer, record(`j${each}`)));
+      const joins = [0, 1, 2].map((item) => {
+        const progress = log.join((writer) => write(writer, record(`j${item}`)));
         ends.push(log.logEndOffset);
-        return commit;
+        return progress;
       });
       expect(ends).toEqual([1, 2, 3]);
       expect(joins[0]!.flushed).toBe(joins[2]!.flushed);
@@ -232,7 +231,7 @@ describe('join', () => {
       expect(store.counters).toMatchObject({ flushes: 1, flushedBatches: 3 });
     }));
 
-  it('takes back only the record whose fill throws, and the batch goes on', () =>
+  it('rolls back only the record whose fill throws', () =>
     withLog(async (log) => {
       log.join((writer) => write(writer, record('a', 10)));
       expect(() =>
@@ -297,7 +296,7 @@ describe('read', () => {
     ),
   );
 
-  it.each([1, 1 << 20])('gives the same from memory, %i bytes at a time', (maxBytes) =>
+  it.each([1, 1 << 20])('returns cached records, %i bytes at a time', (maxBytes) =>
     withLog(async (log) => {
       await fill(log);
       expect(log.readCached(0, maxBytes, 60)).toBeDefined();
@@ -306,7 +305,7 @@ describe('read', () => {
   );
 
   it.each([0, 64 << 20])(
-    'gives the batch that holds an offset in its middle (cache of %i bytes)',
+    'returns the whole batch containing an offset (cache of %i bytes)',
     (tailCacheBytes) =>
       withLog(
         async (log) => {
@@ -334,23 +333,21 @@ describe('read', () => {
       ),
   );
 
-  it.each([0, 64 << 20])(
-    'never shows what lies at or above the bound (cache of %i bytes)',
-    (tailCacheBytes) =>
-      withLog(
-        async (log) => {
-          await fill(log);
-          for (let bound = 0; bound <= 60; bound++) {
-            const range = await log.read(0, 1 << 20, bound);
-            expect(range.nextOffset).toBe(bound - (bound % 3));
-            expect(recordsOf(range).length).toBe(bound - (bound % 3));
-          }
-        },
-        { tailCacheBytes },
-      ),
+  it.each([0, 64 << 20])('returns nothing at or above the bound (cache of %i bytes)', (tailCacheBytes) =>
+    withLog(
+      async (log) => {
+        await fill(log);
+        for (let bound = 0; bound <= 60; bound++) {
+          const range = await log.read(0, 1 << 20, bound);
+          expect(range.nextOffset).toBe(bound - (bound % 3));
+          expect(recordsOf(range).length).toBe(bound - (bound % 3));
+        }
+      },
+      { tailCacheBytes },
+    ),
   );
 
-  it('refuses offsets below the log start and above the bound; the end itself is an empty range', () =>
+  it('rejects out-of-range offsets and returns an empty range at the end', () =>
     withLog(async (log) => {
       expect(await log.read(0, 100, 0)).toMatchObject({ start: 0, end: 0, nextOffset: 0 });
       await fill(log);
@@ -361,7 +358,7 @@ describe('read', () => {
       expect(log.readCached(61, 100, 1000)).toBeUndefined();
     }));
 
-  it('keeps a range as it is while appends go on', () =>
+  it('keeps a range unchanged during later appends', () =>
     withLog(async (log) => {
       await append(log, [record('first')]).flushed;
       const range = await log.read(0, 1000, 1);
@@ -373,15 +370,15 @@ describe('read', () => {
 
   it.each([
     ['kept until each of its ranges is released', false],
-    ['used again once each of its ranges is released', true],
-  ])('the memory of a chunk is %s', (_what, again) =>
+    ['reused once each of its ranges is released', true],
+  ])('the memory of a chunk is %s', (_title, again) =>
     withLog(
       async (log) => {
         const { flushed } = append(log, [record('first')]);
         const ranges = [await log.read(0, 1000, 1), await log.read(0, 1000, 1)];
         const { bytes } = ranges[0]!;
         const before = Buffer.from(bytes);
-        // Twice by one reader is not once by each.
+        // A double release must count only once.
         ranges[0]!.release?.();
         ranges[0]!.release?.();
         if (again) ranges[1]!.release?.();
@@ -393,7 +390,7 @@ describe('read', () => {
     ),
   );
 
-  it('shows records to readers of the log end before they are flushed, and others not', () =>
+  it('returns unflushed records only when the bound allows it', () =>
     withLog(async (log) => {
       const { flushed } = append(log, [record('x')]);
       expect(recordsOf(await log.read(0, 1000, log.logEndOffset)).length).toBe(1);
@@ -402,7 +399,7 @@ describe('read', () => {
       expect(recordsOf(await log.read(0, 1000, log.flushedOffset)).length).toBe(1);
     }));
 
-  it('stays within the bound of the cache', () =>
+  it('stays within the cache limit', () =>
     withLog(
       async (log) => {
         for (let index = 0; index < 100; index++) await append(log, [record('x'.repeat(10_000))]).flushed;
@@ -415,7 +412,7 @@ describe('read', () => {
 });
 
 describe('a closed log', () => {
-  it('refuses everything as closed, a deleted one as deleted', () =>
+  it('rejects operations as closed or deleted', () =>
     withLog(async (log, { store }) => {
       await append(log, [record('x')]).flushed;
       await store.closePartition(log);
@@ -428,7 +425,7 @@ describe('a closed log', () => {
       expect(await codeOf(again.offsetForTime(0, 1))).toBe('deleted');
     }));
 
-  it('has flushed what was appended before it was closed', () =>
+  it('has flushed all earlier appends', () =>
     withDirectory(async (directory) => {
       const first = await openStore({ directory });
       const log = await first.store.openPartition(PARTITION);

@@ -1,4 +1,4 @@
-// Where batches lie: what the log says of its files and positions, held against the bytes on disk.
+// Reported segment and batch positions, checked against the files.
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
@@ -22,8 +22,7 @@ async function fill(log: PartitionLog): Promise<void> {
   }
 }
 
-/** Every offset's batch is in the file, at the byte, that the log names. */
-async function expectPlaces(log: PartitionLog, directory: string): Promise<void> {
+async function expectPositions(log: PartitionLog, directory: string): Promise<void> {
   const segments = await log.reads.segments();
   expect(segments.length).toBeGreaterThan(2);
   let offset = 0;
@@ -54,13 +53,13 @@ async function expectPlaces(log: PartitionLog, directory: string): Promise<void>
   }
 }
 
-it('are told of batches in memory and in files alike, before and after a restart', async () => {
+it('reports positions of cached and uncached batches, before and after a restart', async () => {
   await withDirectory(async (directory) => {
     const config = logConfig({ segmentBytes: 4000 });
     const before = await openStore({ directory });
     const written = await before.store.openPartition({ ...PARTITION, config });
     await fill(written);
-    await expectPlaces(written, directory);
+    await expectPositions(written, directory);
     expect((await written.reads.segments()).map(({ active }) => active).lastIndexOf(true)).toBe(
       written.segmentCount - 1,
     );
@@ -68,7 +67,7 @@ it('are told of batches in memory and in files alike, before and after a restart
 
     const { store } = await openStore({ directory });
     const log = await store.openPartition({ ...PARTITION, leaderEpoch: 2, config });
-    await expectPlaces(log, directory);
+    await expectPositions(log, directory);
     expect((await log.reads.segments()).some(({ active }) => active)).toBe(false);
     expect(await log.reads.positionOf(2 * BATCHES, log.flushedOffset)).toBeUndefined();
     expect(await codeOf(log.reads.positionOf(2 * BATCHES + 1, log.flushedOffset))).toBe(

@@ -1,8 +1,5 @@
-// Random programs of transactions over one log: who reads committed records sees what the model says, whatever happens
-// to the process, the index and the disk. In half of the programs the log is compacted, too.
-//
-// Seeds are fixed, so that a failure repeats; POLYLOG_TRANSACTION_RUNS sets how many run, POLYLOG_TRANSACTION_SEED runs
-// one.
+// Model-based test of read_committed under crashes, index loss and, for half of the seeds, compaction.
+// POLYLOG_TRANSACTION_RUNS sets the number of seeds, and POLYLOG_TRANSACTION_SEED runs a single one.
 import { describe, expect, it } from 'vitest';
 import type { RecordRange } from '../../../storage/base/log-types.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
@@ -26,7 +23,7 @@ const KEYS = 6;
 interface Batch {
   readonly offset: number;
   readonly records: readonly { readonly key: string; readonly value: string }[];
-  /** −1: of nobody. */
+  /** −1 for a batch without a producer. */
   readonly producerId: number;
   readonly epoch: number;
   readonly ends?: 'commit' | 'abort';
@@ -52,13 +49,13 @@ class Program {
   constructor(seed: number) {
     this.#random = seededRandom(seed);
     this.#compacts = seed % 2 === 0;
-    this.#segmentBytes = 400 + this.#below(4000);
+    this.#segmentBytes = 400 + this.#randomBelow(4000);
     this.#files.now = () => this.#clock.now();
   }
 
   async run(): Promise<void> {
     await this.#open();
-    for (let step = 30 + this.#below(80); step > 0; step--) await this.#step();
+    for (let step = 30 + this.#randomBelow(80); step > 0; step--) await this.#step();
     await this.#check();
     await this.#fixture.store.close();
   }
@@ -70,7 +67,7 @@ class Program {
       index: this.#index,
       clock: this.#clock,
       indexIntervalBytes: 200,
-      checkpointBytes: 300 + this.#below(3000),
+      checkpointBytes: 300 + this.#randomBelow(3000),
       checkIntervalMs: 0,
       compactionBytesPerSecond: Number.POSITIVE_INFINITY,
     });
@@ -90,27 +87,27 @@ class Program {
   }
 
   async #step(): Promise<void> {
-    const choice = this.#below(100);
+    const choice = this.#randomBelow(100);
     if (choice < 55) await this.#send();
     else if (choice < 77) await this.#endTransaction();
     else if (choice < 83) await this.#restart();
-    else if (choice < 86) this.#spoilIndex();
+    else if (choice < 86) this.#truncateIndex();
     else if (choice < 90) await this.#maintain();
     else if (choice < 91) await this.#deleteRecords();
     else await this.#check();
   }
 
   async #send(): Promise<void> {
-    const producerId = this.#below(PRODUCERS + 1) - 1;
-    const records = Array.from({ length: 1 + this.#below(3) }, () => ({
-      key: `k${this.#below(KEYS)}`,
+    const producerId = this.#randomBelow(PRODUCERS + 1) - 1;
+    const records = Array.from({ length: 1 + this.#randomBelow(3) }, () => ({
+      key: `k${this.#randomBelow(KEYS)}`,
       value: `v${++this.#values}`,
     }));
-    const own = this.#batches.filter((each) => each.producerId === producerId);
-    const epoch = own.at(-1)?.epoch ?? 0;
-    const sent = own.filter((each) => each.epoch === epoch && each.ends === undefined);
-    // Known from a control batch alone, or not at all: any number may follow, and so may this.
-    const baseSequence = sent.reduce((sum, each) => sum + each.records.length, 0);
+    const history = this.#batches.filter((item) => item.producerId === producerId);
+    const epoch = history.at(-1)?.epoch ?? 0;
+    const sent = history.filter((item) => item.epoch === epoch && item.ends === undefined);
+    // Also valid if the log has lost the producer's sequence, since it then accepts any.
+    const baseSequence = sent.reduce((sum, item) => sum + item.records.length, 0);
     const options =
       producerId < 0
         ? {}
@@ -131,15 +128,15 @@ class Program {
     this.trace.push(`${producerId} e${epoch} s${baseSequence} at ${baseOffset} +${records.length}`);
     this.#batches.push({ offset: baseOffset, records, producerId, epoch });
     this.#end += records.length;
-    if (this.#below(4) > 0) await flushed;
+    if (this.#randomBelow(4) > 0) await flushed;
   }
 
   async #endTransaction(): Promise<void> {
-    const producerId = this.#below(PRODUCERS);
-    const last = this.#batches.findLast((each) => each.producerId === producerId);
+    const producerId = this.#randomBelow(PRODUCERS);
+    const last = this.#batches.findLast((item) => item.producerId === producerId);
     if (last === undefined) return;
-    const epoch = last.epoch + (this.#below(3) === 0 ? 1 : 0);
-    const ends = this.#below(2) === 0 ? 'commit' : 'abort';
+    const epoch = last.epoch + (this.#randomBelow(3) === 0 ? 1 : 0);
+    const ends = this.#randomBelow(2) === 0 ? 'commit' : 'abort';
     const aborts = ends === 'abort';
     const { baseOffset, flushed } = this.#log.endTransaction({
       producerId,
@@ -150,51 +147,51 @@ class Program {
     this.trace.push(`${producerId} e${epoch} ${ends} at ${baseOffset}`);
     this.#batches.push({ offset: baseOffset, records: [], producerId, epoch, ends });
     this.#end++;
-    if (this.#below(4) > 0) await flushed;
+    if (this.#randomBelow(4) > 0) await flushed;
   }
 
   async #restart(): Promise<void> {
-    const how = this.#below(3);
-    if (how === 0) await this.#fixture.store.close();
-    else if (how === 1) this.#files.kill();
+    const shutdown = this.#randomBelow(3);
+    if (shutdown === 0) await this.#fixture.store.close();
+    else if (shutdown === 1) this.#files.kill();
     else {
-      this.#files.crash(this.#below(2) === 0 ? 'nothing' : 'anything', this.#random);
-      if (this.#below(2) === 0) this.#index.truncateTo(this.#below(40));
+      this.#files.crash(this.#randomBelow(2) === 0 ? 'nothing' : 'anything', this.#random);
+      if (this.#randomBelow(2) === 0) this.#index.truncateTo(this.#randomBelow(40));
     }
     await this.#open();
     const { logEndOffset } = this.#log;
     this.#batches = this.#batches.filter(({ offset }) => offset < logEndOffset);
     this.#end = logEndOffset;
-    this.trace.push(`${['stop', 'kill', 'crash'][how]}, end ${logEndOffset}`);
+    this.trace.push(`${['stop', 'kill', 'crash'][shutdown]}, end ${logEndOffset}`);
     await this.#check();
   }
 
-  #spoilIndex(): void {
-    this.trace.push('index spoilt');
-    this.#index.truncateTo(this.#below(40));
+  #truncateIndex(): void {
+    this.trace.push('index truncated');
+    this.#index.truncateTo(this.#randomBelow(40));
   }
 
   async #maintain(): Promise<void> {
     await this.#log.flush();
-    if (this.#below(2) === 0) this.#clock.advance(3_600_000);
+    if (this.#randomBelow(2) === 0) this.#clock.advance(3_600_000);
     await this.#fixture.store.maintain();
     this.trace.push('maintained');
   }
 
   async #deleteRecords(): Promise<void> {
     const { logStartOffset, highWatermark } = this.#log;
-    const offset = logStartOffset + this.#below((highWatermark - logStartOffset) / 4 + 1);
+    const offset = logStartOffset + this.#randomBelow((highWatermark - logStartOffset) / 4 + 1);
     await this.#log.deleteRecords(offset);
     this.trace.push(`deleted before ${offset}`);
   }
 
-  /** How the transactions of the batches ended, in their order. */
+  /** The transaction outcome of each batch, in offset order. */
   #outcomes(): Map<Batch, Outcome> {
     const outcomes = new Map<Batch, Outcome>();
     const open = new Map<number, Batch[]>();
     for (const batch of this.#batches) {
       if (batch.ends !== undefined) {
-        for (const each of open.get(batch.producerId) ?? []) outcomes.set(each, batch.ends);
+        for (const item of open.get(batch.producerId) ?? []) outcomes.set(item, batch.ends);
         open.delete(batch.producerId);
       } else if (batch.producerId < 0) {
         outcomes.set(batch, 'commit');
@@ -215,7 +212,7 @@ class Program {
     const unstable = firstOpen ?? Number.POSITIVE_INFINITY;
     expect(log.firstUnstableOffset).toBe(unstable);
     const stable = Math.max(log.logStartOffset, Math.min(log.highWatermark, unstable));
-    const from = log.logStartOffset + this.#below(stable - log.logStartOffset + 1);
+    const from = log.logStartOffset + this.#randomBelow(stable - log.logStartOffset + 1);
     const expected: string[] = [];
     for (const [{ offset, records }, outcome] of outcomes) {
       if (outcome !== 'commit') continue;
@@ -230,19 +227,19 @@ class Program {
       expect(read).toEqual(expected);
       return;
     }
-    const wanted = new Set(expected);
-    expect(read.filter((each) => !wanted.has(each))).toEqual([]);
+    const allowed = new Set(expected);
+    expect(read.filter((item) => !allowed.has(item))).toEqual([]);
     const latest = new Map(
-      expected.map((each) => [each.slice(each.indexOf(':') + 1, each.indexOf('=')), each]),
+      expected.map((item) => [item.slice(item.indexOf(':') + 1, item.indexOf('=')), item]),
     );
     const found = new Set(read);
-    expect([...latest.values()].filter((each) => !found.has(each))).toEqual([]);
+    expect([...latest.values()].filter((item) => !found.has(item))).toEqual([]);
   }
 
   async #read(from: number, stable: number): Promise<string[]> {
     const cursor = new BatchCursor();
     const read: string[] = [];
-    const maxBytes = 1 + this.#below(2000);
+    const maxBytes = 1 + this.#randomBelow(2000);
     for (let offset = from; offset < stable; ) {
       const range = await this.#log.read(offset, maxBytes, stable, 'committed');
       this.#checkAborted(range);
@@ -261,7 +258,7 @@ class Program {
     return read;
   }
 
-  /** What is said to be aborted was aborted, is in order, and reaches into the range. */
+  /** Reported transactions must be aborted, sorted and overlap the range. */
   #checkAborted({ aborted = [], start, end, bytes, nextOffset }: RecordRange): void {
     const cursor = new BatchCursor();
     cursor.reset({ bytes, start, end, nextOffset });
@@ -275,20 +272,20 @@ class Program {
     }
   }
 
-  #below(bound: number): number {
+  #randomBelow(bound: number): number {
     return Math.floor(this.#random() * bound);
   }
 }
 
-describe('random programs of transactions', () => {
+describe('random transaction workloads', () => {
   const seeds =
     ONE_SEED === undefined ? Array.from({ length: RUNS }, (_, index) => index + 1) : [Number(ONE_SEED)];
-  it(`${seeds.length} of them: committed records are read, aborted ones never`, async () => {
+  it(`expose only committed records (${seeds.length} seeds)`, async () => {
     for (const seed of seeds) {
       const program = new Program(seed);
       await program.run().catch((error: unknown) => {
-        const said = error instanceof Error ? error.message : String(error);
-        throw new Error(`seed ${seed}: ${said}\n${program.trace.join('\n')}`, { cause: error });
+        const message = error instanceof Error ? error.message : String(error);
+        throw new Error(`seed ${seed}: ${message}\n${program.trace.join('\n')}`, { cause: error });
       });
     }
   }, 120_000);

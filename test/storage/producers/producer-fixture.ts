@@ -1,4 +1,4 @@
-// One log with producers, opened again and again over what a crash leaves.
+// A log with idempotent producers that can be crashed and reopened.
 
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
@@ -78,7 +78,7 @@ export class ProducerLog {
     await this.open();
   }
 
-  /** The machine stops: what was not flushed is gone. */
+  /** Simulates a power failure and reopens. */
   async crash(keep: CrashMode = 'nothing'): Promise<void> {
     this.files.crash(keep, seededRandom(1));
     await this.open();
@@ -102,7 +102,7 @@ export class ProducerLog {
     });
   }
 
-  /** Sends and waits for the flush; the base offset, or the code of the refusal. */
+  /** Sends and waits for the flush. Returns the base offset, `again <offset>` for a duplicate, or an error code. */
   async tell(producerId: number, baseSequence: number, options: ProducerBatchOptions = {}): Promise<unknown> {
     try {
       const sent = this.send(producerId, baseSequence, options);
@@ -110,7 +110,7 @@ export class ProducerLog {
       if (error !== undefined) return error.code;
       return sent.repeats === undefined ? sent.baseOffset : `again ${sent.baseOffset}`;
     } catch (error) {
-      return (error as { code?: string }).code ?? error; // a StorageError, or it is shown whole
+      return (error as { code?: string }).code ?? error;
     }
   }
 

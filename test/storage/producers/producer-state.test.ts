@@ -1,15 +1,14 @@
-// One producer: what may come next of it, and what a batch that comes again is told. Sequences go round at 2^31 − 1.
+// Sequence validation and duplicate detection for one producer.
 import { describe, expect, it } from 'vitest';
 import { ProducerBudget } from '../../../storage/producers/budget.ts';
 import { ProducerState, SEQUENCE_MAX, sequenceAfter } from '../../../storage/producers/producer-state.ts';
 import { ProducerStates } from '../../../storage/producers/producer-states.ts';
 
 const counters = { evictedProducers: 0 };
-// Of the store's counters the budget has the one.
 const budget = new ProducerBudget({ producersMax: 10, expirationMs: 1000, counters: counters as never });
 const owner = new ProducerStates('t-0', budget);
 
-/** A producer of epoch 0 that has written batches of these sizes from `first` on. */
+/** A producer that has written batches of these sizes, starting at sequence `first`. */
 function producer(first: number, sizes: readonly number[], epoch = 0): ProducerState {
   const state = new ProducerState(7, 0, owner);
   let baseSequence = first;
@@ -22,14 +21,14 @@ function producer(first: number, sizes: readonly number[], epoch = 0): ProducerS
   return state;
 }
 
-describe('what may come next', () => {
-  it('is the sequence behind the last', () => {
+describe('the expected sequence number', () => {
+  it('follows the last one', () => {
     const state = producer(0, [3, 2]);
     expect(state.judge(0, 5, 4)).toBe('next');
     expect([state.judge(0, 6, 1), state.judge(0, 4, 2), state.judge(0, 7, 1)]).toEqual(['gap', 'gap', 'gap']);
   });
 
-  it('goes round at 2^31 − 1, between batches and within one', () => {
+  it('wraps at 2^31 − 1, between batches and within one', () => {
     expect(producer(SEQUENCE_MAX - 1, [2]).judge(0, 0, 1)).toBe('next');
     const state = producer(SEQUENCE_MAX - 1, [5]);
     expect(state.judge(0, 3, 1)).toBe('next');
@@ -37,7 +36,7 @@ describe('what may come next', () => {
     expect(state.judge(0, 0, 1)).toBe('gap');
   });
 
-  it('is 0 with a new epoch, and nothing with an old one', () => {
+  it('is 0 for a new epoch, while an old epoch is fenced', () => {
     const state = producer(0, [3], 4);
     expect([state.judge(5, 0, 1), state.judge(5, 3, 1), state.judge(3, 3, 1)]).toEqual([
       'next',
@@ -59,15 +58,15 @@ describe('what may come next', () => {
     ]);
   });
 
-  it('is anything when a control batch is all that is known', () => {
+  it('is unrestricted when only a marker is known', () => {
     const state = producer(0, []);
     state.controlled(2, 0, 9);
     expect([state.judge(2, 41, 1), state.judge(1, 0, 1)]).toEqual(['next', 'fenced']);
   });
 });
 
-describe('a batch that comes again', () => {
-  it('is told from the last five by its first and last sequence', () => {
+describe('a retried batch', () => {
+  it('is matched against the last five by its sequence range', () => {
     const state = producer(10, [1, 2, 3, 4, 5]);
     for (const [sequence, count, baseOffset] of [
       [10, 1, 1000],
@@ -83,10 +82,10 @@ describe('a batch that comes again', () => {
     expect(state.judge(0, 21, 4)).toBe('gap');
   });
 
-  it('is an old duplicate when it lies before them and was appended', () => {
+  it('is an old duplicate if it precedes the cached batches', () => {
     const state = producer(10, [1, 2, 3, 4, 5, 6, 7]);
     expect([state.judge(0, 10, 1), state.judge(0, 11, 2)]).toEqual(['old-duplicate', 'old-duplicate']);
-    // Half of it is remembered otherwise; it was never seen.
+    // These overlap a cached batch or were never appended.
     expect([state.judge(0, 11, 3), state.judge(0, 9, 1), state.judge(0, 9, 2)]).toEqual([
       'gap',
       'gap',
@@ -94,7 +93,7 @@ describe('a batch that comes again', () => {
     ]);
   });
 
-  it('of before the wrap is as old as any', () => {
+  it('is recognised across sequence wraparound', () => {
     const state = producer(SEQUENCE_MAX - 3, [2, 2, 2, 2, 2, 2, 2]);
     expect(state.judge(0, SEQUENCE_MAX - 3, 2)).toBe('old-duplicate');
     expect(state.judge(0, SEQUENCE_MAX - 1, 2)).toBe('old-duplicate');
@@ -103,7 +102,7 @@ describe('a batch that comes again', () => {
   });
 });
 
-it('what the log says counts: a batch that does not follow begins anew', () => {
+it('a non-contiguous batch in the log resets the state', () => {
   const state = producer(0, [3, 3]);
   state.appended(0, { baseSequence: 100, recordCount: 2, baseOffset: 5000, maxTimestampMs: 1 });
   expect(state.batches).toHaveLength(1);
@@ -115,15 +114,15 @@ it('what the log says counts: a batch that does not follow begins anew', () => {
   expect(state.newestBaseOffset).toBe(5000);
 });
 
-it('is the same again from what a snapshot keeps', () => {
+it('restores equivalent state from snapshot fields', () => {
   const state = producer(SEQUENCE_MAX - 3, [2, 2, 2, 2, 2, 2, 2]);
-  const again = new ProducerState(7, 0, owner);
+  const restored = new ProducerState(7, 0, owner);
   const { epoch, lastSequence, covered, coordinatorEpoch, controlOffset, batches } = state;
-  again.restore({ epoch, lastSequence, covered, coordinatorEpoch, controlOffset, batches });
-  expect(again.batches).toEqual(state.batches);
+  restored.restore({ epoch, lastSequence, covered, coordinatorEpoch, controlOffset, batches });
+  expect(restored.batches).toEqual(state.batches);
   for (const sequence of [0, 1, 9, 10, SEQUENCE_MAX - 3, SEQUENCE_MAX - 5]) {
     for (const count of [1, 2]) {
-      expect(again.judge(0, sequence, count)).toBe(state.judge(0, sequence, count));
+      expect(restored.judge(0, sequence, count)).toBe(state.judge(0, sequence, count));
     }
   }
 });

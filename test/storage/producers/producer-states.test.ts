@@ -1,5 +1,4 @@
-// The producers of a log: appends that are repeated, refused, forgotten; transactions; and what is known of them after
-// the log was opened again, whatever is left of its snapshot.
+// Producer state of a log: deduplication, eviction, transactions and recovery.
 import { describe, expect, it } from 'vitest';
 import { readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -8,8 +7,8 @@ import { CHECKPOINT, PARTITION_DIRECTORY, ProducerLog, SNAPSHOT } from './produc
 
 const DAY_MS = 24 * 3_600_000;
 
-describe('a batch that comes again', () => {
-  it('is not appended, has its offset of then, and its largest timestamp', async () => {
+describe('a duplicate batch', () => {
+  it('is not appended and returns the original offset and timestamp', async () => {
     const producers = await ProducerLog.open();
     expect(await producers.tell(7, 0, { count: 3 })).toBe(0);
     expect(await producers.tell(7, 3)).toBe(3);
@@ -23,12 +22,12 @@ describe('a batch that comes again', () => {
     await producers.close();
   });
 
-  it('is as safe as the first one, not safer: it waits for its flush', async () => {
+  it('waits for the flush of the original', async () => {
     const producers = await ProducerLog.open();
     await producers.tell(7, 0);
     producers.files.arm({ kind: 'datasync-hangs' });
     const first = producers.send(7, 1);
-    // The first is under way, then others are, too.
+    // Let the first write start, so that the second joins another group.
     await producers.ticks(20);
     const second = producers.send(7, 2);
     const [firstAgain, secondAgain, oldAgain] = [
@@ -37,8 +36,8 @@ describe('a batch that comes again', () => {
       producers.send(7, 0),
     ];
     const settled: string[] = [];
-    for (const [name, each] of Object.entries({ first, second, firstAgain, secondAgain, oldAgain })) {
-      each.committed.then(() => settled.push(name));
+    for (const [name, item] of Object.entries({ first, second, firstAgain, secondAgain, oldAgain })) {
+      item.committed.then(() => settled.push(name));
     }
     await producers.ticks(20);
     expect(settled).toEqual(['oldAgain']);
@@ -48,7 +47,7 @@ describe('a batch that comes again', () => {
     await producers.close();
   });
 
-  it('is told that the first one was lost', async () => {
+  it('fails if the original fails', async () => {
     const producers = await ProducerLog.open();
     producers.files.arm({ kind: 'datasync-fails' });
     const first = producers.send(7, 0);
@@ -61,7 +60,7 @@ describe('a batch that comes again', () => {
     await producers.close();
   });
 
-  it('waits for the write alone where that is all that is promised', async () => {
+  it('waits only for the write when flushing is deferred', async () => {
     const producers = await ProducerLog.open({}, { flushMessages: 1000, flushMs: Number.POSITIVE_INFINITY });
     const first = producers.send(7, 0);
     await first.committed;
@@ -73,21 +72,21 @@ describe('a batch that comes again', () => {
   });
 });
 
-describe('a batch that is refused', () => {
-  it('says why, and changes nothing', async () => {
+describe('a rejected batch', () => {
+  it('reports the reason and changes nothing', async () => {
     const producers = await ProducerLog.open();
     for (let sequence = 0; sequence < 7; sequence++) await producers.tell(7, sequence, { epoch: 3 });
     expect(await producers.tell(7, 8, { epoch: 3 })).toBe('sequence-gap');
     expect(await producers.tell(7, 1, { epoch: 3 })).toBe('old-duplicate');
     expect(await producers.tell(7, 7, { epoch: 2 })).toBe('fenced-producer');
     expect(await producers.tell(7, 7, { epoch: 4 })).toBe('sequence-gap');
-    expect(() => producers.end(7, 2)).toThrow('the epoch is 3');
+    expect(() => producers.end(7, 2)).toThrow('fenced by producer epoch 3');
     expect(producers.log.logEndOffset).toBe(7);
     expect(await producers.tell(7, 7, { epoch: 3 })).toBe(7);
     await producers.close();
   });
 
-  it('because of its own records leaves the state as it was', async () => {
+  it('leaves producer state unchanged when encoding fails', async () => {
     const producers = await ProducerLog.open();
     const options = { producerId: 7, producerEpoch: 0, baseSequence: 0, recordCount: 1 };
     const fail = () => {
@@ -95,18 +94,18 @@ describe('a batch that is refused', () => {
     };
     expect(() => producers.log.append(options, fail)).toThrow('no such record');
     const two = (writer: Parameters<typeof write>[0]) => {
-      for (const each of [record('a'), record('b')]) write(writer, each);
+      for (const item of [record('a'), record('b')]) write(writer, item);
     };
-    expect(() => producers.log.append(options, two)).toThrow('as many records');
+    expect(() => producers.log.append(options, two)).toThrow('options.recordCount records');
     expect(producers.log.logEndOffset).toBe(0);
     expect(await producers.tell(7, 5)).toBe(0);
     await producers.close();
   });
 });
 
-describe('what is known after an opening', () => {
+describe('producer state', () => {
   /** Two producers; the second wrote last. */
-  async function written(config = {}): Promise<ProducerLog> {
+  async function writeLog(config = {}): Promise<ProducerLog> {
     const producers = await ProducerLog.open({}, config);
     for (let sequence = 0; sequence < 8; sequence++) {
       await producers.tell(7, sequence);
@@ -115,7 +114,7 @@ describe('what is known after an opening', () => {
     return producers;
   }
 
-  async function expectAllKnown(producers: ProducerLog): Promise<void> {
+  async function expectRestored(producers: ProducerLog): Promise<void> {
     expect(await producers.tell(7, 3)).toBe('again 9');
     expect(await producers.tell(7, 7)).toBe('again 21');
     expect(await producers.tell(7, 9)).toBe('sequence-gap');
@@ -126,31 +125,31 @@ describe('what is known after an opening', () => {
     expect(await producers.tell(8, 16, { count: 2, epoch: 1 })).toBe(25);
   }
 
-  it('is all, after a clean stop, and the log is not read for it', async () => {
-    const producers = await written();
+  it('is restored after a clean stop without reading the log', async () => {
+    const producers = await writeLog();
     await producers.close();
     const before = producers.files.bytesRead;
     await producers.open();
     expect(producers.files.bytesRead - before).toBeLessThan(8192);
-    await expectAllKnown(producers);
+    await expectRestored(producers);
     await producers.close();
   });
 
   it.each(['nothing', 'anything', 'everything'] as const)(
-    'is all, after a crash that keeps %s',
+    'is restored after a crash that keeps %s',
     async (keep) => {
-      const producers = await written();
+      const producers = await writeLog();
       await producers.crash(keep);
-      await expectAllKnown(producers);
+      await expectRestored(producers);
       await producers.close();
     },
   );
 
-  it('is all, after a crash behind a roll or a checkpoint', async () => {
-    const producers = await written({ segmentBytes: 600 });
+  it('is restored after a crash that follows segment rolls', async () => {
+    const producers = await writeLog({ segmentBytes: 600 });
     expect(producers.log.segmentCount).toBeGreaterThan(3);
     await producers.crash();
-    await expectAllKnown(producers);
+    await expectRestored(producers);
     await producers.close();
   });
 
@@ -161,23 +160,23 @@ describe('what is known after an opening', () => {
       'has a changed byte',
       async (files: ProducerLog['files']) => {
         const bytes = Buffer.from(files.bytesOf(SNAPSHOT));
-        bytes[40]! ^= 1; // it has some 500
+        bytes[40]! ^= 1;
         files.overwrite(SNAPSHOT, bytes);
       },
     ],
     [
-      'is cut',
+      'is truncated',
       async (files: ProducerLog['files']) =>
         files.overwrite(SNAPSHOT, files.bytesOf(SNAPSHOT).subarray(0, 99)),
     ],
-  ])('is all, when the snapshot %s', async (_title, spoil) => {
+  ])('is restored when the snapshot %s', async (_title, corrupt) => {
     for (const config of [{}, { segmentBytes: 600 }]) {
-      const producers = await written(config);
+      const producers = await writeLog(config);
       await producers.close();
-      await spoil(producers.files);
+      await corrupt(producers.files);
       await producers.open();
-      await expectAllKnown(producers);
-      // And the next opening has a good one.
+      await expectRestored(producers);
+      // Closing writes a valid snapshot again.
       await producers.close();
       await producers.open();
       expect(await producers.tell(7, 9)).toBe(27);
@@ -185,13 +184,13 @@ describe('what is known after an opening', () => {
     }
   });
 
-  it('is all, when the checkpoint is of an earlier version, or missing, or wrong', async () => {
+  it('is restored when the checkpoint is outdated, missing or wrong', async () => {
     for (const change of ['old', 'missing', 'wrong']) {
-      const producers = await written();
+      const producers = await writeLog();
       await producers.close();
       const { segmentBase, bytePosition, logEndOffset } = JSON.parse(
         producers.files.bytesOf(CHECKPOINT).toString(),
-      ) as Record<string, number>; // what the store writes
+      ) as Record<string, number>;
       const old = { segmentBase, bytePosition, logEndOffset };
       await producers.files.process().unlink(CHECKPOINT);
       await producers.files.process().unlink(SNAPSHOT);
@@ -199,16 +198,16 @@ describe('what is known after an opening', () => {
       const wrong = { ...old, bytePosition: 77, logEndOffset: 3, producers: false };
       if (change === 'wrong') producers.files.overwrite(CHECKPOINT, Buffer.from(JSON.stringify(wrong)));
       await producers.open();
-      await expectAllKnown(producers);
+      await expectRestored(producers);
       await producers.close();
     }
   });
 
-  it('is what the log says, when the snapshot is of a later or of another end of it', async () => {
-    const producers = await written();
+  it('ignores a snapshot that is ahead of the log or has diverged from it', async () => {
+    const producers = await writeLog();
     await producers.close();
     const later = producers.files.bytesOf(SNAPSHOT);
-    const path = producers.files.paths().find((each) => each.endsWith('.log'))!;
+    const path = producers.files.paths().find((item) => item.endsWith('.log'))!;
     const bytes = producers.files.bytesOf(path);
     // The log loses its last two batches, as by `log cut`.
     const cutAt = bytes.lastIndexOf(Buffer.from('7/7+0')) - 78 - 16 - 13 - 8;
@@ -217,7 +216,7 @@ describe('what is known after an opening', () => {
     await producers.open();
     expect(producers.log.logEndOffset).toBe(21);
     expect(await producers.tell(7, 7)).toBe(21);
-    // It goes on otherwise than the snapshot says, past the snapshot's end, and nothing newer is written.
+    // Diverge from the snapshot and pass its end offset.
     for (let sequence = 0; sequence < 5; sequence++) await producers.tell(9, sequence);
     producers.files.overwrite(SNAPSHOT, later);
     await producers.crash();
@@ -228,14 +227,14 @@ describe('what is known after an opening', () => {
     await producers.close();
   });
 
-  it('is not written before all that it speaks of is on disk', async () => {
+  it('is not snapshotted before its batches are flushed', async () => {
     const producers = await ProducerLog.open({ checkpointBytes: 1 });
     await producers.tell(7, 0);
     await producers.ticks(50);
     const first = producers.send(7, 1);
     await producers.ticks(1);
     producers.files.arm({ kind: 'datasync-hangs', files: /\.log$/, after: 1 });
-    // With the next flush, which hangs, while the checkpoint of the first one is due.
+    // This batch's flush hangs while the previous checkpoint is due.
     producers.send(7, 2);
     await first.flushed;
     await producers.ticks(50);
@@ -248,11 +247,11 @@ describe('what is known after an opening', () => {
     await producers.close();
   });
 
-  it('outlives the records, until it expires', async () => {
-    for (const ends of ['clean', 'crash']) {
-      const producers = await written({ segmentBytes: 600 });
+  it('survives the deletion of its records', async () => {
+    for (const shutdown of ['clean', 'crash']) {
+      const producers = await writeLog({ segmentBytes: 600 });
       await producers.log.deleteRecords(24);
-      if (ends === 'clean') await producers.reopen();
+      if (shutdown === 'clean') await producers.reopen();
       else await producers.crash();
       expect(await producers.tell(7, 3)).toBe('again 9');
       expect(await producers.tell(7, 8)).toBe(24);
@@ -260,11 +259,11 @@ describe('what is known after an opening', () => {
     }
   });
 
-  it('outlives the records wherever a crash comes while they are deleted', async () => {
+  it('survives a crash at any point of DeleteRecords', async () => {
     for (let ticks = 0; ticks < 30; ticks++) {
-      const producers = await written({ segmentBytes: 600 });
+      const producers = await writeLog({ segmentBytes: 600 });
       producers.files.crash('nothing', seededRandom(1));
-      // What is known of them is in the log alone, until it is written down for the sake of what goes.
+      // Leave the state only in the log, so that DeleteRecords has to snapshot it.
       await producers.files.process().unlink(SNAPSHOT);
       await producers.files.process().syncDirectory(PARTITION_DIRECTORY);
       await producers.open();
@@ -276,9 +275,9 @@ describe('what is known after an opening', () => {
     }
   });
 
-  it('outlives the records that are deleted while an append is under way', async () => {
+  it('survives DeleteRecords with an append in flight', async () => {
     for (const isFlushed of [false, true]) {
-      const producers = await written();
+      const producers = await writeLog();
       const { log, files } = producers;
       log.setConfig({ ...log.config, segmentBytes: log.byteSize });
       files.arm({ kind: 'datasync-hangs', files: /24\.log$/ });
@@ -298,7 +297,7 @@ describe('what is known after an opening', () => {
     }
   });
 
-  it('needs no file where there are no producers', async () => {
+  it('needs no snapshot without producers', async () => {
     const producers = await ProducerLog.open({}, { segmentBytes: 600 });
     for (let count = 0; count < 20; count++) await append(producers.log, [record('plain')]).flushed;
     expect(producers.log.producers).toBeUndefined();
@@ -314,8 +313,8 @@ describe('what is known after an opening', () => {
     await producers.close();
   });
 
-  it('is nothing, of a topic that was deleted and made again', async () => {
-    const producers = await written();
+  it('is empty in a recreated topic', async () => {
+    const producers = await writeLog();
     await producers.fixture.store.deleteTopic('events', 'incarnation-1');
     const log = await producers.fixture.store.openPartition({
       topic: 'events',
@@ -331,8 +330,8 @@ describe('what is known after an opening', () => {
   });
 });
 
-describe('memory', () => {
-  it('has a bound: the longest unused producer of the store is forgotten', async () => {
+describe('the producer budget', () => {
+  it('evicts the least recently used producer', async () => {
     const producers = await ProducerLog.open({ producersMax: 3 });
     for (const producerId of [1, 2, 3]) await producers.tell(producerId, 0);
     await producers.tell(1, 1);
@@ -345,7 +344,7 @@ describe('memory', () => {
     await producers.close();
   });
 
-  it('keeps those in a transaction, and then takes no more', async () => {
+  it('pins producers with open transactions and rejects new ones when full', async () => {
     const producers = await ProducerLog.open({ producersMax: 2 });
     for (const producerId of [1, 2]) await producers.tell(producerId, 0, { transactional: true });
     expect(await producers.tell(3, 0)).toBe('busy');
@@ -356,7 +355,7 @@ describe('memory', () => {
     await producers.close();
   });
 
-  it('is given back when a log closes', async () => {
+  it('is released when a log closes', async () => {
     const producers = await ProducerLog.open({ producersMax: 3 });
     for (const producerId of [1, 2, 3]) await producers.tell(producerId, 0);
     await producers.fixture.store.closePartition(producers.log);
@@ -366,7 +365,7 @@ describe('memory', () => {
     await producers.close();
   });
 
-  it('lets go of who wrote nothing for a day, in maintenance and while nothing ran', async () => {
+  it('expires idle producers after a day, during maintenance and on restart', async () => {
     const producers = await ProducerLog.open({ checkIntervalMs: 0 });
     await producers.tell(1, 0);
     await producers.tell(2, 0, { transactional: true });
@@ -391,7 +390,7 @@ describe('memory', () => {
 });
 
 describe('transactions', () => {
-  it('hold the first unstable offset, until their end is seen', async () => {
+  it('hold the first unstable offset until their marker is visible', async () => {
     const producers = await ProducerLog.open();
     const { log } = producers;
     expect(log.firstUnstableOffset).toBe(Number.POSITIVE_INFINITY);
@@ -410,19 +409,19 @@ describe('transactions', () => {
   });
 
   it.each(['clean', 'crash', 'no snapshot', 'no snapshot, days later'])(
-    'are open again after an opening: %s',
-    async (how) => {
+    'stay open across a restart: %s',
+    async (scenario) => {
       const producers = await ProducerLog.open({}, { segmentBytes: 400 });
       await producers.tell(1, 0);
       await producers.tell(2, 0, { transactional: true });
       await producers.tell(1, 1, { transactional: true });
       await producers.end(2).flushed;
       await producers.tell(2, 1, { transactional: true });
-      if (how === 'crash') await producers.crash();
+      if (scenario === 'crash') await producers.crash();
       else {
         await producers.close();
-        if (how !== 'clean') await producers.files.process().unlink(SNAPSHOT);
-        if (how.endsWith('days later')) producers.clock.advance(7 * 24 * 3_600_000);
+        if (scenario !== 'clean') await producers.files.process().unlink(SNAPSHOT);
+        if (scenario.endsWith('days later')) producers.clock.advance(7 * 24 * 3_600_000);
         await producers.open();
       }
       expect(producers.log.firstUnstableOffset).toBe(2);
@@ -433,8 +432,8 @@ describe('transactions', () => {
     },
   );
 
-  describe('one that is open for longer than a producer is remembered, while others write', () => {
-    /** Producer 2 began at offset 1, days ago; what producer 3 wrote then is over. */
+  describe('a transaction open for longer than the producer expiry', () => {
+    /** Producer 2 has been in a transaction since offset 1, days ago. Producer 3 has expired. */
     async function openForDays(): Promise<ProducerLog> {
       const producers = await ProducerLog.open({}, { segmentBytes: 600 });
       await producers.tell(3, 0);
@@ -451,7 +450,7 @@ describe('transactions', () => {
       ['the snapshot', [SNAPSHOT]],
       ['the snapshot and the checkpoint', [SNAPSHOT, CHECKPOINT]],
       ['nothing', []],
-    ])('is open after a crash that leaves it without %s', async (_title, lost) => {
+    ])('stays open after a crash that loses %s', async (_title, lost) => {
       const producers = await openForDays();
       producers.files.crash('nothing', seededRandom(1));
       for (const path of lost) await producers.files.process().unlink(path);
@@ -464,7 +463,7 @@ describe('transactions', () => {
       await producers.close();
     });
 
-    it('costs no reading of what is older than all that is open', async () => {
+    it('no longer causes old segments to be replayed once it has ended', async () => {
       const producers = await openForDays();
       await producers.end(2).flushed;
       await producers.reopen();
@@ -484,7 +483,7 @@ describe('transactions', () => {
     });
   });
 
-  it('a control batch that raises the epoch fences', async () => {
+  it('a marker that bumps the epoch fences the old one', async () => {
     const producers = await ProducerLog.open();
     await producers.tell(1, 0, { transactional: true });
     await producers.end(1, 1).flushed;
@@ -496,7 +495,7 @@ describe('transactions', () => {
   });
 });
 
-it('a batch without a producer costs no state', async () => {
+it('a batch without a producer creates no state', async () => {
   const producers = await ProducerLog.open();
   await append(producers.log, [record('plain')]).flushed;
   await append(producers.log, [record('plain')], { producerId: -1, producerEpoch: -1, baseSequence: -1 })

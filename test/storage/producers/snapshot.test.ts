@@ -1,4 +1,4 @@
-// producer-state.snapshot is what FORMAT.md says: the example on that page is written and read byte by byte.
+// The producer snapshot encoding, checked against docs/storage-format.md and a reference encoder.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
@@ -12,17 +12,16 @@ import { producerImage, readProducerSnapshot } from '../../../storage/producers/
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 
 const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
-const example = exampleBehind('### producer-state.snapshot');
+const example = exampleAfter('### producer-state.snapshot');
 
-function exampleBehind(title: string): Buffer {
+function exampleAfter(title: string): Buffer {
   const [, hex = ''] = /```hex\n([\s\S]*?)```/.exec(page.slice(page.indexOf(title))) ?? [];
   return Buffer.from(hex.replace(/;.*/g, '').replace(/\s/g, ''), 'hex');
 }
 
 const batch = { baseSequence: 42, recordCount: 3, baseOffset: 7, maxTimestampMs: 1_764_000_000_005 };
 
-function noStates(): ProducerStates {
-  // Of the store's counters the budget has the one.
+function emptyStates(): ProducerStates {
   const counters = { evictedProducers: 0 } as never;
   return new ProducerStates('t-0', new ProducerBudget({ producersMax: 1000, expirationMs: 1000, counters }));
 }
@@ -33,14 +32,20 @@ async function read(bytes: Buffer) {
   return readProducerSnapshot(files.process(), '/log');
 }
 
-it('the example is written', () => {
-  const states = noStates();
-  const own = { producerId: 1000, epoch: 3, isTransactional: true, isControl: false, coordinatorEpoch: -1 };
-  states.replay({ ...batch, ...own }, 1_764_000_000_006);
+it('encodes the documented example', () => {
+  const states = emptyStates();
+  const producer = {
+    producerId: 1000,
+    epoch: 3,
+    isTransactional: true,
+    isControl: false,
+    coordinatorEpoch: -1,
+  };
+  states.replay({ ...batch, ...producer }, 1_764_000_000_006);
   expect(producerImage(states, 2, 10).bytes.toString('hex')).toBe(example.toString('hex'));
 });
 
-it('the example is read, by us and by any MessagePack library', async () => {
+it('decodes the documented example, which is plain MessagePack', async () => {
   const snapshot = await read(example);
   expect(snapshot).toEqual({
     leaderEpoch: 2,
@@ -59,7 +64,7 @@ it('the example is read, by us and by any MessagePack library', async () => {
       },
     ],
   });
-  const states = noStates();
+  const states = emptyStates();
   states.restore(snapshot?.producers ?? [], 0);
   expect(producerImage(states, 2, 10).bytes.equals(example)).toBe(true);
   const unpacked = new Unpackr({ int64AsType: 'number' }).unpack(example.subarray(4));
@@ -69,10 +74,10 @@ it('the example is read, by us and by any MessagePack library', async () => {
   ]);
 });
 
-it('a changed bit, a missing end or one byte more is no snapshot', async () => {
+it('rejects a flipped bit, truncation and trailing bytes', async () => {
   for (let bit = 0; bit < example.length * 8; bit++) {
     const changed = Buffer.from(example);
-    changed[bit >> 3]! ^= 1 << (bit & 7); // within
+    changed[bit >> 3]! ^= 1 << (bit & 7);
     expect(await read(changed)).toBeUndefined();
   }
   for (let length = 0; length < example.length; length++) {
@@ -127,7 +132,7 @@ it('round-trips random snapshots to the bytes of the reference encoder', async (
     producers.sort((a, b) => Number(a[5]) - Number(b[5]));
     const file = referenceFile([2, bits(32), bits(53), producers]);
     const snapshot = (await read(file))!;
-    const states = noStates();
+    const states = emptyStates();
     states.restore(snapshot.producers, 0);
     expect(producerImage(states, snapshot.leaderEpoch, snapshot.logEndOffset).bytes.toString('hex')).toBe(
       file.toString('hex'),

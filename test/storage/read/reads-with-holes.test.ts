@@ -1,5 +1,4 @@
-// Reads of logs that compaction has been at: records are missing within batches, batches between batches, and some
-// batches have no record left. Against a model that knows which batches there are.
+// Model-based reads of compacted logs with missing records, missing batches and empty batches.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RecordRange } from '../../../storage/base/log-types.ts';
@@ -20,7 +19,7 @@ import {
 
 const DIRECTORY = '/data/topics/events/0';
 
-/** What becomes of a record, and of a batch that has none left. */
+/** Selects the records that survive compaction, and whether an emptied batch does. */
 const batch = fc.record({
   kept: fc.array(fc.boolean(), { minLength: 1, maxLength: 5 }),
   staysWhenEmpty: fc.boolean(),
@@ -44,8 +43,8 @@ interface ModelBatch {
   readonly offsets: readonly number[];
 }
 
-/** Timestamps of the records are their offsets, so that lookups by time have one answer. */
-async function made(random: RandomLog): Promise<{ log: PartitionLog; model: ModelBatch[] }> {
+/** Each record's timestamp equals its offset, so timestamp lookups are unambiguous. */
+async function createLog(random: RandomLog): Promise<{ log: PartitionLog; model: ModelBatch[] }> {
   const { compacted, fresh, segmentBytes, indexed, ...options } = random;
   const files = new FaultyFileSystem(['/']);
   const index = new MemoryIndex();
@@ -70,7 +69,7 @@ async function made(random: RandomLog): Promise<{ log: PartitionLog; model: Mode
   for (const count of fresh) {
     await append(
       log,
-      Array.from({ length: count }, (_, each) => record('fresh', log.logEndOffset + each)),
+      Array.from({ length: count }, (_, item) => record('fresh', log.logEndOffset + item)),
     ).flushed;
   }
   return { log, model: await modelOf(files) };
@@ -135,7 +134,7 @@ function batchesOf(range: RecordRange): ModelBatch[] {
 }
 
 describe('any compacted log', () => {
-  it('is read batch by batch without a gap and without a repeat, from any offset to any bound', () =>
+  it('is read without gaps or duplicates between any two offsets', () =>
     fc.assert(
       fc.asyncProperty(
         logs,
@@ -143,19 +142,16 @@ describe('any compacted log', () => {
         fc.nat(),
         fc.array(fc.integer({ min: 0, max: 5000 }), { minLength: 1, maxLength: 6 }),
         async (random, a, b, limits) => {
-          const { log, model } = await made(random);
+          const { log, model } = await createLog(random);
           const ends = [0, ...model.map(({ lastOffset }) => lastOffset + 1)];
           const [from, bound] = [a % (log.logEndOffset + 1), ends[b % ends.length]!].sort(
             (x, y) => x - y,
-          ) as [
-            number,
-            number, // as many as were sorted
-          ];
+          ) as [number, number];
           const expected = model.filter(({ lastOffset }) => lastOffset >= from && lastOffset < bound);
           let next = 0;
-          let turn = 0;
+          let readCount = 0;
           for (let offset = from; offset < bound; ) {
-            const maxBytes = limits[turn++ % limits.length]!;
+            const maxBytes = limits[readCount++ % limits.length]!;
             const range = await log.read(offset, maxBytes, bound);
             const got = batchesOf(range);
             if (got.length === 0) break;
@@ -172,11 +168,11 @@ describe('any compacted log', () => {
       { numRuns: 60 },
     ));
 
-  it('gives by time what a linear scan gives, and the largest time of all', () =>
+  it('matches a linear scan in timestamp lookups', () =>
     fc.assert(
       fc.asyncProperty(logs, fc.integer({ min: -1, max: 250 }), async (random, timestampMs) => {
-        const { log, model } = await made(random);
-        const offsets = model.flatMap((each) => each.offsets);
+        const { log, model } = await createLog(random);
+        const offsets = model.flatMap((item) => item.offsets);
         const found = await log.offsetForTime(timestampMs, log.logEndOffset);
         expect(found?.offset).toBe(offsets.find((offset) => offset >= timestampMs));
         expect((await log.offsetOfMaxTimestamp(log.logEndOffset))?.offset).toBe(offsets.at(-1));
@@ -186,10 +182,10 @@ describe('any compacted log', () => {
     ));
 });
 
-describe('a log with batches that have no record', () => {
+describe('an empty batch', () => {
   const emptied = (kept: boolean[][]) =>
-    made({
-      compacted: kept.map((each) => ({ kept: each, staysWhenEmpty: true, valueBytes: 100 })),
+    createLog({
+      compacted: kept.map((item) => ({ kept: item, staysWhenEmpty: true, valueBytes: 100 })),
       fresh: [],
       segmentBytes: 300,
       indexIntervalBytes: 1,
@@ -197,7 +193,7 @@ describe('a log with batches that have no record', () => {
       indexed: true,
     });
 
-  it('moves a reader on where there is nothing else', async () => {
+  it('advances the reader', async () => {
     const { log } = await emptied([[false], [false, false], [false], [true]]);
     const range = await log.read(0, 1, log.logEndOffset);
     expect(recordsOf(range)).toEqual([]);
@@ -206,7 +202,7 @@ describe('a log with batches that have no record', () => {
     expect((await readAll(log)).map(({ offset }) => offset)).toEqual([4]);
   });
 
-  it('is passed over by lookups by time', async () => {
+  it('is skipped by timestamp lookups', async () => {
     const { log } = await emptied([[true], [false], [false], [false, false], [true]]);
     expect((await log.offsetForTime(1, log.logEndOffset))?.offset).toBe(5);
     expect((await log.offsetForTime(-1, log.logEndOffset))?.offset).toBe(0);

@@ -1,4 +1,4 @@
-// What an opening knows of a directory because somebody has asked for its epochs: it is of this opening or not used.
+// Reuse and invalidation of cached directory scans.
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
@@ -21,10 +21,10 @@ function openOn(fileSystem: FileSystem): Promise<StoreFixture> {
   return openStore({ directory: '/data', fileSystem, index: new MemoryIndex() });
 }
 
-/** The answer of one directory waits, after `hold`, until it is released. */
+/** After `hold`, delays the next readdir result until `release`. */
 class HeldDirectory {
   readonly fileSystem: FileSystem;
-  asked = 0;
+  scans = 0;
   #isHeld = false;
   #release: (() => void) | undefined;
 
@@ -34,7 +34,7 @@ class HeldDirectory {
       readdir: async (path) => {
         const names = await fileSystem.readdir(path);
         if (path !== DIRECTORY) return names;
-        this.asked++;
+        this.scans++;
         if (!this.#isHeld) return names;
         this.#isHeld = false;
         await new Promise<void>((resolve) => {
@@ -49,8 +49,7 @@ class HeldDirectory {
     this.#isHeld = true;
   }
 
-  /** Resolves when somebody waits for it. */
-  async isWaitedFor(): Promise<void> {
+  async untilBlocked(): Promise<void> {
     while (this.#release === undefined) await nextTurn();
   }
 
@@ -59,21 +58,21 @@ class HeldDirectory {
   }
 }
 
-describe('the leader epoch on disk', () => {
-  it('spares the opening that follows a look at the directory', async () => {
+describe('the directory scan made by diskLeaderEpoch', () => {
+  it('is reused by the next open only', async () => {
     const directory = new HeldDirectory(new FaultyFileSystem(['/']).process());
     const { store } = await openOn(directory.fileSystem);
     await store.closePartition(await store.openPartition(PARTITION));
-    const before = directory.asked;
+    const before = directory.scans;
     expect(await store.diskLeaderEpoch(topic, topicId, 0)).toBe(1);
     await store.closePartition(await store.openPartition({ ...PARTITION, leaderEpoch: 2 }));
-    expect(directory.asked).toBe(before + 1);
+    expect(directory.scans).toBe(before + 1);
     await store.openPartition({ ...PARTITION, leaderEpoch: 3 });
-    expect(directory.asked).toBe(before + 2);
+    expect(directory.scans).toBe(before + 2);
     await store.close();
   });
 
-  it('says nothing to a later opening when it was asked for while the log was open', async () => {
+  it('is not cached while the log is open', async () => {
     const { store } = await openOn(new FaultyFileSystem(['/']).process());
     const log = await store.openPartition(PARTITION);
     await store.diskLeaderEpoch(topic, topicId, 0);
@@ -84,16 +83,16 @@ describe('the leader epoch on disk', () => {
     await store.close();
   });
 
-  it('says nothing to a later opening when the answer comes after one before it', async () => {
+  it('is discarded if the log is opened before it completes', async () => {
     const directory = new HeldDirectory(new FaultyFileSystem(['/']).process());
     const { store } = await openOn(directory.fileSystem);
     await store.closePartition(await store.openPartition(PARTITION));
     directory.hold();
-    const asking = store.diskLeaderEpoch(topic, topicId, 0);
-    await directory.isWaitedFor();
+    const scanning = store.diskLeaderEpoch(topic, topicId, 0);
+    await directory.untilBlocked();
     const log = await store.openPartition({ ...PARTITION, leaderEpoch: 2 });
     directory.release();
-    await asking;
+    await scanning;
     await append(log, [record('acknowledged')]).flushed;
     await store.closePartition(log);
     const again = await store.openPartition({ ...PARTITION, leaderEpoch: 3 });
@@ -101,21 +100,21 @@ describe('the leader epoch on disk', () => {
     await store.close();
   });
 
-  it('says nothing of a topic that was deleted meanwhile to the one in its place', async () => {
+  it('is not reused for a recreated topic', async () => {
     const directory = new HeldDirectory(new FaultyFileSystem(['/']).process());
     const { store } = await openOn(directory.fileSystem);
     const old = await store.openPartition(PARTITION);
     await append(old, [record('old')]).flushed;
     await store.closePartition(old);
     directory.hold();
-    const asking = store.diskLeaderEpoch(topic, topicId, 0);
-    await directory.isWaitedFor();
+    const scanning = store.diskLeaderEpoch(topic, topicId, 0);
+    await directory.untilBlocked();
     await store.deleteTopic(topic, topicId, [1]);
     directory.release();
-    await asking;
-    const anew = await store.openPartition({ ...PARTITION, topicId: 'incarnation-2', logId: 2 });
-    await append(anew, [record('new')]).flushed;
-    expect(valuesOf(await readAll(anew))).toEqual(['new']);
+    await scanning;
+    const recreated = await store.openPartition({ ...PARTITION, topicId: 'incarnation-2', logId: 2 });
+    await append(recreated, [record('new')]).flushed;
+    expect(valuesOf(await readAll(recreated))).toEqual(['new']);
     await store.close();
   });
 });

@@ -1,4 +1,4 @@
-// What an opening finds and what it makes of it: torn and zero-filled tails, checkpoints, damage, other versions.
+// Recovery from torn tails, bad checkpoints, corruption and newer formats.
 import { describe, expect, it } from 'vitest';
 import { jsonFileOf } from '../../../storage/files/metadata-file.ts';
 import { batchByteLengthAt, batchChecksum, viewOf } from '../../../storage/format/frame.ts';
@@ -45,7 +45,7 @@ class Machine {
     return { ...fixture, partition };
   }
 
-  /** Six flushed batches a0 … a5, then the process is gone. */
+  /** Flushes batches a0 to a5, then kills the process. */
   async killedAfterSix(segmentBytes?: number): Promise<void> {
     const { partition } = await this.open(segmentBytes);
     for (let index = 0; index < 6; index++) await append(partition, [record(`a${index}`)]).flushed;
@@ -67,8 +67,8 @@ class Machine {
 const batchLength = (bytes: Buffer): number => batchByteLengthAt(viewOf(bytes), 0);
 const ALL = ['a0', 'a1', 'a2', 'a3', 'a4', 'a5'];
 
-/** After `stoppedAfterSix(300)`. Returns its path. */
-function damageSecondSegment(machine: Machine): string {
+/** Requires `stoppedAfterSix(300)`. Returns the segment's path. */
+function corruptSecondSegment(machine: Machine): string {
   const path = `${LOG}/00000001-00000000000000000002.log`;
   machine.change(path, (bytes) => {
     bytes[bytes.length - 1]! ^= 1;
@@ -77,12 +77,11 @@ function damageSecondSegment(machine: Machine): string {
   return path;
 }
 
-/** Where the last byte is that is not zero. */
 const lastByteOf = (bytes: Buffer): number => bytes.findLastIndex((byte) => byte !== 0);
 
 describe('a torn tail', () => {
   it.each([
-    ['cut in the middle of a batch', (bytes: Buffer) => bytes.subarray(0, bytes.length - 5)],
+    ['ending in the middle of a batch', (bytes: Buffer) => bytes.subarray(0, bytes.length - 5)],
     ['with only a part of a frame', (bytes: Buffer) => bytes.subarray(0, 5 * batchLength(bytes) + 30)],
     [
       'whose last batch has a wrong byte',
@@ -92,12 +91,12 @@ describe('a torn tail', () => {
       },
     ],
     [
-      'whose last batch is zeros but for its first bytes, with room behind it',
+      'whose last batch is partly zeroed and followed by preallocated space',
       (bytes: Buffer) =>
         Buffer.concat([bytes.fill(0, 5 * batchLength(bytes) + 12), Buffer.alloc(CUT_ZEROS_MAX + 70_000)]),
       CUT_ZEROS_MAX,
     ],
-  ])('%s is cut there, kept aside and told', async (_what, change, zerosKept = 0) => {
+  ])('%s is truncated, backed up and logged', async (_title, change, zerosKept = 0) => {
     const machine = new Machine();
     await machine.killedAfterSix();
     const before = machine.files.bytesOf(FIRST);
@@ -116,7 +115,7 @@ describe('a torn tail', () => {
     expect(store.counters.cutBytes).toBe(torn.length);
   });
 
-  it('is kept aside durably', async () => {
+  it('is backed up durably', async () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     machine.change(FIRST, (bytes) => bytes.subarray(0, bytes.length - 5));
@@ -127,22 +126,19 @@ describe('a torn tail', () => {
     expect(machine.files.bytesOf(kept).equals(torn)).toBe(true);
   });
 
-  it.each([0, 1])(
-    'of zeros behind the last batch, or in its place, is room: cut and not kept',
-    async (lost) => {
-      const machine = new Machine();
-      await machine.killedAfterSix();
-      const end = (6 - lost) * batchLength(machine.files.bytesOf(FIRST));
-      machine.change(FIRST, (bytes) => Buffer.concat([bytes.subarray(0, end), Buffer.alloc(3_000_000)]));
-      const { partition, log, store } = await machine.open();
-      expect(valuesOf(await readAll(partition))).toEqual(ALL.slice(0, 6 - lost));
-      expect(machine.files.bytesOf(FIRST).length).toBe(end);
-      expect([store.counters.cutBytes, log.named('log.tail-cut')]).toEqual([0, []]);
-      expect(machine.files.paths().filter((path) => path.endsWith('.cut'))).toEqual([]);
-    },
-  );
+  it.each([0, 1])('of only zeros is truncated without a backup (%i batches lost)', async (lost) => {
+    const machine = new Machine();
+    await machine.killedAfterSix();
+    const end = (6 - lost) * batchLength(machine.files.bytesOf(FIRST));
+    machine.change(FIRST, (bytes) => Buffer.concat([bytes.subarray(0, end), Buffer.alloc(3_000_000)]));
+    const { partition, log, store } = await machine.open();
+    expect(valuesOf(await readAll(partition))).toEqual(ALL.slice(0, 6 - lost));
+    expect(machine.files.bytesOf(FIRST).length).toBe(end);
+    expect([store.counters.cutBytes, log.named('log.tail-cut')]).toEqual([0, []]);
+    expect(machine.files.paths().filter((path) => path.endsWith('.cut'))).toEqual([]);
+  });
 
-  it('of zeros where batches were on disk once is no room: it is told', async () => {
+  it('of zeros over checkpointed batches is logged', async () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     const bytes = machine.files.bytesOf(FIRST);
@@ -154,7 +150,7 @@ describe('a torn tail', () => {
     expect(log.named('log.tail-cut').length).toBe(1);
   });
 
-  it('that is all of the newest segment makes it vanish, and its offsets are given again', async () => {
+  it('that spans the newest segment removes it, and its offsets are reused', async () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     const again = await machine.open();
@@ -169,25 +165,24 @@ describe('a torn tail', () => {
     expect(valuesOf(await readAll(partition))).toEqual([...ALL, 'c6', 'c7']);
   });
 
-  it('is cut even when no copy of it can be kept', async () => {
+  it('is truncated by the next open after a read error', async () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     machine.change(FIRST, (bytes) => bytes.subarray(0, bytes.length - 5));
     machine.files.arm({ kind: 'read-fails' });
-    // The first read fails the opening; a disk that is well again opens.
     expect(await codeOf(machine.open())).toBe('io');
     expect((await machine.open()).partition.logEndOffset).toBe(5);
   });
 });
 
-describe('a segment without a byte', () => {
-  it('does not say where the log ended: the one before it may have been cut', async () => {
+describe('an empty segment', () => {
+  it('does not determine the log end offset', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open(200);
     await append(partition, [record('kept')]).flushed;
-    // The small files are written meanwhile.
+    // Let the metadata writes finish.
     for (let turns = 0; turns < 50; turns++) await new Promise((resolve) => setImmediate(resolve));
-    // One group, two new segments: the second one gets its name and nothing else, and the first one is cut again.
+    // One group creates two segments. The second stays empty and the first is rolled back.
     machine.files.arm({ kind: 'directory-sync-fails', files: /./, after: 1 });
     const lost = [append(partition, [record('lost')]), append(partition, [record('lost too')])];
     expect((await lost[1]!.flushed)?.code).toBe('io');
@@ -200,7 +195,7 @@ describe('a segment without a byte', () => {
 });
 
 describe('a process that was killed', () => {
-  it('leaves all it wrote, and a crash after the opening does not take it', async () => {
+  it('has its unflushed writes made durable by recovery', async () => {
     const machine = new Machine();
     const { partition } = await machine.open();
     await append(partition, [record('a')]).flushed;
@@ -214,9 +209,9 @@ describe('a process that was killed', () => {
   });
 });
 
-describe('a process that was killed when a flush had failed', () => {
+describe('a process killed after a failed flush', () => {
   it.each(['datasync-fails', 'truncate-fails'] as const)(
-    'leaves bytes that a later flush does not write: they are written again (%s)',
+    'has its tail rewritten by recovery (%s)',
     async (kind) => {
       const machine = new Machine();
       const { partition } = await machine.open();
@@ -232,7 +227,7 @@ describe('a process that was killed when a flush had failed', () => {
 });
 
 describe('a clean stop', () => {
-  it('leaves nothing to read, however long the log', async () => {
+  it('needs no recovery scan', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix(300);
     machine.files.bytesRead = 0;
@@ -244,7 +239,7 @@ describe('a clean stop', () => {
   });
 
   it.each(['nothing', 'everything', 'anything'] as const)(
-    'behind which the power fails loses nothing, of what was not flushed %s kept',
+    'loses no records in a power failure that keeps %s of the unflushed data',
     async (keep) => {
       const machine = new Machine();
       await machine.stoppedAfterSix(300);
@@ -255,7 +250,7 @@ describe('a clean stop', () => {
     },
   );
 
-  it('is told from another one', async () => {
+  it('is distinguished from an unclean one', async () => {
     const machine = new Machine();
     const first = await machine.open();
     expect(first.store.identity).toMatchObject({
@@ -277,12 +272,12 @@ describe('a checkpoint', () => {
   it.each([
     ['ahead of the log', checkpoint({ segmentBase: 0, bytePosition: 1e6, logEndOffset: 5000 })],
     ['for another segment', checkpoint({ segmentBase: 4, bytePosition: 10, logEndOffset: 4 })],
-    ['with other fields', checkpoint({ segmentBase: '0', bytePosition: 10, logEndOffset: 4 })],
+    ['with invalid fields', checkpoint({ segmentBase: '0', bytePosition: 10, logEndOffset: 4 })],
     ['that is an array', checkpoint([1, 2, 3])],
     ['that is empty', () => Buffer.alloc(0)],
-    ['that is no JSON', () => Buffer.from('{"segmentBase":0,"byte')],
+    ['that is invalid JSON', () => Buffer.from('{"segmentBase":0,"byte')],
     ['of zeros', () => Buffer.alloc(60)],
-  ])('%s is ignored', async (_what, change) => {
+  ])('%s is ignored', async (_title, change) => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     machine.change(CHECKPOINT, change);
@@ -294,12 +289,9 @@ describe('a checkpoint', () => {
 
   it.each([
     ['in the middle of a batch', { segmentBase: 0, bytePosition: 300, logEndOffset: 2 }],
-    ['at another offset than the one it names', { segmentBase: 0, bytePosition: 0, logEndOffset: 3 }],
-    [
-      'at the beginning, and names an offset behind it,',
-      { segmentBase: 0, bytePosition: -1, logEndOffset: 3 },
-    ],
-  ])('that lies %s does not cut what is behind it', async (_what, fields) => {
+    ['with a mismatched offset', { segmentBase: 0, bytePosition: 0, logEndOffset: 3 }],
+    ['at position 0 with a later offset', { segmentBase: 0, bytePosition: -1, logEndOffset: 3 }],
+  ])('%s does not cause truncation', async (_title, fields) => {
     const machine = new Machine();
     await machine.killedAfterSix();
     const bytes = machine.files.bytesOf(FIRST);
@@ -312,7 +304,7 @@ describe('a checkpoint', () => {
     expect(store.counters.cutBytes).toBe(0);
   });
 
-  it('behind which everything is torn is where the log ends', async () => {
+  it('followed only by torn data marks the log end', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     machine.change(FIRST, (bytes) => Buffer.concat([bytes, Buffer.alloc(50, 1)]));
@@ -321,7 +313,7 @@ describe('a checkpoint', () => {
     expect([partition.failed, store.counters.cutBytes]).toEqual([undefined, 50]);
   });
 
-  it('is written when enough has been flushed, and the opening scans from there only', async () => {
+  it('is written periodically and limits the recovery scan', async () => {
     const machine = new Machine();
     const fixture = await openStore({
       directory: '/data',
@@ -343,11 +335,11 @@ describe('a checkpoint', () => {
   });
 });
 
-describe('a checkpoint behind which the first batch is torn', () => {
+describe('a checkpoint followed by a torn batch', () => {
   const TORN_BYTES = 50;
 
-  /** Several runs of the index, a checkpoint behind them, and a torn batch behind that. */
-  async function tornBehindCheckpoint(): Promise<{ readonly machine: Machine; readonly position: number }> {
+  /** Writes enough for several index runs, then a checkpoint and a torn batch. */
+  async function tornAfterCheckpoint(): Promise<{ readonly machine: Machine; readonly position: number }> {
     const machine = new Machine();
     const { store } = await openStore({
       directory: '/data',
@@ -366,8 +358,8 @@ describe('a checkpoint behind which the first batch is torn', () => {
     return { machine, position: bytePosition };
   }
 
-  it('is found right by what lies before it from the last index entry on, and only what is behind is written', async () => {
-    const { machine, position } = await tornBehindCheckpoint();
+  it('is confirmed by scanning from the last index entry', async () => {
+    const { machine, position } = await tornAfterCheckpoint();
     const before = Buffer.from(machine.files.bytesOf(FIRST));
     machine.files.bytesRead = 0;
     const { partition, store } = await machine.open();
@@ -378,8 +370,8 @@ describe('a checkpoint behind which the first batch is torn', () => {
     expect((await readAll(partition)).length).toBe(partition.logEndOffset);
   });
 
-  it('is found right by a scan of the whole file without an index, and nothing is written again', async () => {
-    const { machine, position } = await tornBehindCheckpoint();
+  it('is confirmed by a full scan when the index is missing', async () => {
+    const { machine, position } = await tornAfterCheckpoint();
     machine.index = new MemoryIndex();
     const { partition, store } = await machine.open();
     expect(store.counters).toMatchObject({ recoveredBytes: 0, cutBytes: TORN_BYTES });
@@ -387,8 +379,8 @@ describe('a checkpoint behind which the first batch is torn', () => {
     expect((await readAll(partition)).length).toBe(partition.logEndOffset);
   });
 
-  it('does not hide damage before it', async () => {
-    const { machine, position } = await tornBehindCheckpoint();
+  it('does not hide earlier corruption', async () => {
+    const { machine, position } = await tornAfterCheckpoint();
     machine.change(FIRST, (bytes) => {
       bytes[position - 2500]! ^= 1;
       return bytes;
@@ -398,8 +390,8 @@ describe('a checkpoint behind which the first batch is torn', () => {
   });
 });
 
-describe('damage', () => {
-  it('before the proven end is not a torn tail: the log is read up to it and takes no appends', async () => {
+describe('corruption', () => {
+  it('in flushed data makes the log read-only instead of truncating it', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     machine.change(CHECKPOINT, () => Buffer.alloc(0));
@@ -420,10 +412,10 @@ describe('damage', () => {
     expect((await machine.open()).partition.failed?.code).toBe('corrupt');
   });
 
-  it('in a closed segment is an error of the read that meets it, and of no other', async () => {
+  it('in a closed segment fails only the reads that reach it', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix(300);
-    damageSecondSegment(machine);
+    corruptSecondSegment(machine);
     const { partition, log } = await machine.open();
     expect(valuesOf(await readAll(partition, 0, 1 << 16, 2))).toEqual(['a0', 'a1']);
     expect(await codeOf(partition.read(3, 1000, 6))).toBe('corrupt');
@@ -433,34 +425,34 @@ describe('damage', () => {
     expect(log.named('log.damaged').length).toBe(1);
   });
 
-  it('that readers met stays no longer than its segment: records are deleted, and appends come back', async () => {
+  it('found by a reader blocks appends until its segment is deleted', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix(300);
-    const damaged = damageSecondSegment(machine);
+    const corruptPath = corruptSecondSegment(machine);
     const { partition } = await machine.open();
-    let told = 0;
-    partition.onFailed = () => told++;
+    let notifications = 0;
+    partition.onFailed = () => notifications++;
     expect(await codeOf(partition.read(3, 1000, 6))).toBe('corrupt');
     expect(await codeOf(partition.read(3, 1000, 6))).toBe('corrupt');
-    expect([partition.failed?.code, told]).toEqual(['corrupt', 1]);
+    expect([partition.failed?.code, notifications]).toEqual(['corrupt', 1]);
     expect(await partition.deleteRecords(2)).toBe(2);
     expect(await codeOf(() => append(partition, [record('x')]))).toBe('corrupt');
     expect(await partition.deleteRecords(4)).toBe(4);
-    expect(machine.files.paths()).not.toContain(damaged);
+    expect(machine.files.paths()).not.toContain(corruptPath);
     expect(partition.failed).toBeUndefined();
     expect(await append(partition, [record('a6')]).flushed).toBeUndefined();
     expect(valuesOf(await readAll(partition, 4))).toEqual(['a4', 'a5', 'a6']);
   });
 
-  it('of any single byte is found, or changes nothing', async () => {
+  it('of any single byte is detected', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix(400);
     const segments = machine.files.paths().filter((path) => path.endsWith('.log'));
     const originals = segments.map((path) => Buffer.from(machine.files.bytesOf(path)));
-    for (const [which, path] of segments.entries()) {
-      const original = originals[which]!;
+    for (const [target, path] of segments.entries()) {
+      const original = originals[target]!;
       for (let at = 0; at < original.length; at++) {
-        for (const [each, bytes] of originals.entries()) machine.files.overwrite(segments[each]!, bytes);
+        for (const [index, bytes] of originals.entries()) machine.files.overwrite(segments[index]!, bytes);
         machine.change(path, (bytes) => {
           bytes[at]! ^= 1 << (at % 8);
           return bytes;
@@ -480,47 +472,45 @@ describe('damage', () => {
   });
 });
 
-describe('files whose names contradict each other', () => {
+describe('conflicting segment names', () => {
   it.each([
-    [
-      'one of an older epoch behind the second',
-      '00000000-00000000000000000004.log',
-      4,
-      ['a0', 'a1', 'a2', 'a3'],
-    ],
-    ['two that begin at one offset', '00000002-00000000000000000002.log', 2, ['a0', 'a1']],
-    ['two that begin at the start', '00000002-00000000000000000000.log', 0, []],
-  ])('leave a log that is read up to them and is not changed: %s', async (_what, name, endOffset, values) => {
-    const machine = new Machine();
-    await machine.stoppedAfterSix(300);
-    machine.files.overwrite(`${LOG}/${name}`, Buffer.from(machine.files.bytesOf(FIRST)));
-    if (endOffset === 4) await machine.files.process().unlink(`${LOG}/00000001-00000000000000000004.log`);
-    await machine.open().then(
-      ({ store }) => store.close(),
-      () => {},
-    );
-    const names = (): string[] =>
-      machine.files.paths().filter((path) => path.startsWith(LOG) && path.endsWith('.log'));
-    const before = names();
-    const { partition, log, store } = await machine.open();
-    expect(partition.failed).toMatchObject({
-      code: 'corrupt',
-      message: expect.stringContaining('contradicts'),
-    });
-    expect(partition.logEndOffset).toBe(endOffset);
-    expect(valuesOf(await readAll(partition))).toEqual(values);
-    expect(await codeOf(() => append(partition, [record('x')]))).toBe('corrupt');
-    expect(log.named('log.damaged').length).toBe(1);
-    const other = await store.openPartition({ ...PARTITION, partition: 1, logId: 2 });
-    expect(await append(other, [record('fine')]).flushed).toBeUndefined();
-    await store.closePartition(other);
-    await store.close();
-    expect(names()).toEqual(before);
-  });
+    ['a decreasing leader epoch', '00000000-00000000000000000004.log', 4, ['a0', 'a1', 'a2', 'a3']],
+    ['a duplicate base offset', '00000002-00000000000000000002.log', 2, ['a0', 'a1']],
+    ['a duplicate first base offset', '00000002-00000000000000000000.log', 0, []],
+  ])(
+    'leave the log unmodified and readable up to the conflict: %s',
+    async (_title, name, endOffset, values) => {
+      const machine = new Machine();
+      await machine.stoppedAfterSix(300);
+      machine.files.overwrite(`${LOG}/${name}`, Buffer.from(machine.files.bytesOf(FIRST)));
+      if (endOffset === 4) await machine.files.process().unlink(`${LOG}/00000001-00000000000000000004.log`);
+      await machine.open().then(
+        ({ store }) => store.close(),
+        () => {},
+      );
+      const names = (): string[] =>
+        machine.files.paths().filter((path) => path.startsWith(LOG) && path.endsWith('.log'));
+      const before = names();
+      const { partition, log, store } = await machine.open();
+      expect(partition.failed).toMatchObject({
+        code: 'corrupt',
+        message: expect.stringContaining('conflicts with'),
+      });
+      expect(partition.logEndOffset).toBe(endOffset);
+      expect(valuesOf(await readAll(partition))).toEqual(values);
+      expect(await codeOf(() => append(partition, [record('x')]))).toBe('corrupt');
+      expect(log.named('log.damaged').length).toBe(1);
+      const other = await store.openPartition({ ...PARTITION, partition: 1, logId: 2 });
+      expect(await append(other, [record('fine')]).flushed).toBeUndefined();
+      await store.closePartition(other);
+      await store.close();
+      expect(names()).toEqual(before);
+    },
+  );
 });
 
-describe('damage of what was not checkpointed', () => {
-  it('of any single byte ends the log before it, or changes nothing', async () => {
+describe('corruption after the checkpoint', () => {
+  it('of any single byte truncates the log before that batch', async () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     const original = Buffer.from(machine.files.bytesOf(FIRST));
@@ -530,15 +520,15 @@ describe('damage of what was not checkpointed', () => {
       bytes[at]! ^= 1 << (at % 8);
       machine.files.overwrite(FIRST, bytes);
       const { partition } = await machine.open();
-      const whole = Math.floor(at / length);
-      expect(valuesOf(await readAll(partition)), `byte ${at}`).toEqual(ALL.slice(0, whole));
+      const intact = Math.floor(at / length);
+      expect(valuesOf(await readAll(partition)), `byte ${at}`).toEqual(ALL.slice(0, intact));
       machine.files.kill();
     }
   });
 });
 
-describe('versions', () => {
-  it('newer than this one are refused with a sentence, in a batch', async () => {
+describe('a newer format version', () => {
+  it('is rejected in a batch', async () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     machine.change(FIRST, (bytes) => {
@@ -547,26 +537,35 @@ describe('versions', () => {
       view.setUint32(18, batchChecksum(bytes, view, 0, batchLength(bytes)));
       return bytes;
     });
-    await expect(machine.open()).rejects.toMatchObject({ code: 'format', message: /newer format/ });
+    await expect(machine.open()).rejects.toMatchObject({
+      code: 'format',
+      message: expect.stringMatching(/newer format/),
+    });
   });
 
-  it.each([MANIFEST, '/data/node.json', '/data/topics/events/topic.json'])('and in %s', async (path) => {
-    const machine = new Machine();
-    await machine.stoppedAfterSix();
-    machine.change(path, (bytes) => {
-      const { checksum: _, ...fields } = JSON.parse(bytes.toString());
-      return Buffer.from(jsonFileOf({ ...fields, formatVersion: 3 }));
-    });
-    await expect(machine.open()).rejects.toMatchObject({ code: 'format', message: /format 3/ });
-  });
+  it.each([MANIFEST, '/data/node.json', '/data/topics/events/topic.json'])(
+    'is rejected in %s',
+    async (path) => {
+      const machine = new Machine();
+      await machine.stoppedAfterSix();
+      machine.change(path, (bytes) => {
+        const { checksum: _, ...fields } = JSON.parse(bytes.toString());
+        return Buffer.from(jsonFileOf({ ...fields, formatVersion: 3 }));
+      });
+      await expect(machine.open()).rejects.toMatchObject({
+        code: 'format',
+        message: expect.stringMatching(/format version 3/),
+      });
+    },
+  );
 });
 
 describe('a manifest', () => {
   it.each([
     ['that is missing', undefined],
     ['that is empty', Buffer.alloc(0)],
-    ['that is no manifest', Buffer.from('[]')],
-  ])('%s is made anew', async (_what, bytes) => {
+    ['that is invalid', Buffer.from('[]')],
+  ])('%s is recreated', async (_title, bytes) => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     if (bytes === undefined) await machine.files.process().unlink(MANIFEST);
@@ -582,7 +581,7 @@ describe('a manifest', () => {
     });
   });
 
-  it('that knows of more records than there are is told of', async () => {
+  it('that is ahead of the log causes an error to be logged', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     machine.change(CHECKPOINT, () => Buffer.alloc(0));
@@ -594,7 +593,7 @@ describe('a manifest', () => {
 });
 
 describe('segments', () => {
-  it('hold one leader epoch each; the first append of an opening makes its file', async () => {
+  it('hold one leader epoch each and are created on the first append', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     const names = (): string[] =>
@@ -619,7 +618,7 @@ describe('segments', () => {
     expect(await store.diskLeaderEpoch('events', PARTITION.topicId, 0)).toBe(3);
   });
 
-  it('of a higher epoch than the opening claims fence it', async () => {
+  it('fence an open with a lower leader epoch', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     const { store } = await openStore({
@@ -630,7 +629,7 @@ describe('segments', () => {
     expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 0 }))).toBe('fenced-epoch');
   });
 
-  it('end where the next one begins, whatever a crash brought back behind that', async () => {
+  it('end where the next one begins, ignoring overlapping batches', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix();
     const again = await machine.open();

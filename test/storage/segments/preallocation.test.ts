@@ -1,5 +1,4 @@
-// Room ahead in a segment's file: made behind the commits, never over a batch, cut before a successor and at the close,
-// and nothing that anybody misses when it cannot be made.
+// Segment preallocation: it must never overwrite a batch or remain in a closed segment.
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
@@ -33,21 +32,21 @@ function newFiles(): FaultyFileSystem {
 
 const openOn = (
   files: FaultyFileSystem,
-  roomAfterBytes = 1000,
+  preallocateAfterBytes = 1000,
   fileSystem: FileSystem = files.process(),
 ): Promise<StoreFixture> =>
   openStore({
     directory: '/data',
     fileSystem,
     index: new MemoryIndex(),
-    roomAfterBytes,
+    roomAfterBytes: preallocateAfterBytes,
     commitBesideBytes: 1,
     diskReserveBytes: 1,
   });
 
 const sizeOf = (files: FaultyFileSystem, path = FIRST): number => files.bytesOf(path).length;
 
-/** Behind the last byte that is not zero: where the last batch ends, for its value is none. */
+/** The end of the last batch, given that test values end in a non-zero byte. */
 const batchesEnd = (files: FaultyFileSystem, path = FIRST): number =>
   files.bytesOf(path).findLastIndex((byte) => byte !== 0) + 1;
 
@@ -55,21 +54,21 @@ async function turns(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn++) await nextTurn();
 }
 
-/** Appends one by one, each when the one before is on disk. */
+/** Appends records, flushing each before the next. */
 async function appendEach(log: PartitionLog, count: number): Promise<void> {
   for (let number = 0; number < count; number++) {
     expect(await append(log, [record(VALUE)]).flushed).toBeUndefined();
   }
 }
 
-interface Roomy {
+interface PreallocatedLog {
   readonly files: FaultyFileSystem;
   readonly fixture: StoreFixture;
   readonly log: PartitionLog;
 }
 
-/** A log of ten records, with room ahead. */
-async function roomy(segmentBytes = 1 << 20): Promise<Roomy> {
+/** A log of ten records with preallocated space. */
+async function openPreallocated(segmentBytes = 1 << 20): Promise<PreallocatedLog> {
   const files = newFiles();
   const fixture = await openOn(files);
   const log = await fixture.store.openPartition({ ...PARTITION, config: logConfig({ segmentBytes }) });
@@ -79,8 +78,8 @@ async function roomy(segmentBytes = 1 << 20): Promise<Roomy> {
   return { files, fixture, log };
 }
 
-describe('room ahead', () => {
-  it('is made from a size on, of a quarter of that, and is used up', async () => {
+describe('preallocated space', () => {
+  it('starts at a size threshold, is proportional to the segment and is used by appends', async () => {
     const files = newFiles();
     const { store } = await openOn(files, 3000);
     const log = await store.openPartition(PARTITION);
@@ -100,7 +99,7 @@ describe('room ahead', () => {
     expect((await readAll(log)).length).toBe(16);
   });
 
-  it('never comes over a batch, whatever order the disk takes', async () => {
+  it('never overwrites a batch, in any I/O order', async () => {
     for (let seed = 0; seed < 30; seed++) {
       const random = seededRandom(seed);
       const files = newFiles();
@@ -108,14 +107,14 @@ describe('room ahead', () => {
       const { store } = await openOn(files, 500);
       const log = await store.openPartition(PARTITION);
       const values: string[] = [];
-      const commits: Promise<unknown>[] = [];
+      const flushes: Promise<unknown>[] = [];
       for (let number = 0; number < 60; number++) {
         const value = `${number}.${'y'.repeat(Math.floor(random() * 900))}`;
         values.push(value);
-        commits.push(append(log, [record(value)]).flushed);
+        flushes.push(append(log, [record(value)]).flushed);
         if (random() < 0.7) await turns(Math.floor(random() * 12));
       }
-      expect((await Promise.all(commits)).filter((error) => error !== undefined)).toEqual([]);
+      expect((await Promise.all(flushes)).filter((error) => error !== undefined)).toEqual([]);
       expect(store.counters.roomMadeBytes).toBeGreaterThan(0);
       files.crash('nothing', random);
       const again = await (await openOn(files)).store.openPartition({ ...PARTITION, leaderEpoch: 2 });
@@ -123,8 +122,8 @@ describe('room ahead', () => {
     }
   });
 
-  it('is gone, durably, before the next segment has a name', async () => {
-    const { files, fixture, log } = await roomy(5000);
+  it('is durably truncated before the next segment is created', async () => {
+    const { files, fixture, log } = await openPreallocated(5000);
     await appendEach(log, 10);
     expect(files.paths().filter((path) => path.endsWith('.log')).length).toBe(2);
     files.crash('nothing', Math.random);
@@ -135,8 +134,8 @@ describe('room ahead', () => {
     expect(fixture.log.named('log.no-room-ahead')).toEqual([]);
   });
 
-  it('is gone when the log has closed, and the next opening reads nothing', async () => {
-    const { files, fixture } = await roomy();
+  it('is truncated on close, so reopening needs no scan', async () => {
+    const { files, fixture } = await openPreallocated();
     await fixture.store.close();
     expect([sizeOf(files), fixture.store.counters.roomBytes]).toEqual([batchesEnd(files), 0]);
     files.bytesRead = 0;
@@ -146,8 +145,8 @@ describe('room ahead', () => {
     expect((await readAll(again)).length).toBe(10);
   });
 
-  it('is gone when all below the end is deleted, and the file with it', async () => {
-    const { files, fixture, log } = await roomy();
+  it('is released when all records are deleted', async () => {
+    const { files, fixture, log } = await openPreallocated();
     log.setHighWatermark(10);
     await log.deleteRecords(10);
     expect(files.paths().filter((path) => path.endsWith('.log'))).toEqual([]);
@@ -156,8 +155,8 @@ describe('room ahead', () => {
     expect((await readAll(log)).length).toBe(3);
   });
 
-  it('is gone when the log is deleted meanwhile', async () => {
-    const { files, fixture, log } = await roomy();
+  it('is released when the topic is deleted', async () => {
+    const { files, fixture, log } = await openPreallocated();
     append(log, [record(VALUE.repeat(20))]);
     await fixture.store.deleteTopic(PARTITION.topic, PARTITION.topicId);
     await turns(30);
@@ -165,8 +164,8 @@ describe('room ahead', () => {
     expect(fixture.store.counters.roomBytes).toBe(0);
   });
 
-  it('that a killed process left is cut, and is no torn batch', async () => {
-    const { files } = await roomy();
+  it('is truncated after a kill without being reported as a torn tail', async () => {
+    const { files } = await openPreallocated();
     files.kill();
     const { store, log } = await openOn(files);
     const again = await store.openPartition({ ...PARTITION, leaderEpoch: 2 });
@@ -175,8 +174,8 @@ describe('room ahead', () => {
     expect([store.counters.cutBytes, log.named('log.tail-cut')]).toEqual([0, []]);
   });
 
-  it('is cut with what nobody was told of when a flush fails', async () => {
-    const { files, fixture, log } = await roomy();
+  it('is truncated with the unacknowledged data when a flush fails', async () => {
+    const { files, fixture, log } = await openPreallocated();
     files.arm({ kind: 'datasync-fails' });
     expect((await append(log, [record('lost')]).flushed)?.code).toBe('io');
     await turns(20);
@@ -187,7 +186,7 @@ describe('room ahead', () => {
     expect(fixture.store.counters.roomBytes).toBe(0);
   });
 
-  it('is not waited for by a commit that does not go where it is being made', async () => {
+  it('does not block a write that does not overlap it', async () => {
     const files = newFiles();
     const { store } = await openOn(files, 1000);
     const log = await store.openPartition(PARTITION);
@@ -203,7 +202,7 @@ describe('room ahead', () => {
     expect((await readAll(log)).length).toBe(24);
   });
 
-  it('that hangs lets the log neither close for long nor be opened again', async () => {
+  it('whose write hangs allows close but prevents reopening', async () => {
     const files = newFiles();
     const { store, clock } = await openOn(files, 1000);
     const log = await store.openPartition(PARTITION);
@@ -223,7 +222,7 @@ describe('room ahead', () => {
     expect((await readAll(again)).length).toBe(3);
   });
 
-  it('that hangs lets what waits for it write nothing into the files of the topic that has its name by then', async () => {
+  it('whose write hangs does not let a waiting append reach a recreated topic', async () => {
     const files = newFiles();
     const { store, clock } = await openOn(files, 1000);
     const log = await store.openPartition(PARTITION);
@@ -247,7 +246,7 @@ describe('room ahead', () => {
     expect(valuesOf(await readAll(reopened))).toEqual(Array.from({ length: 10 }, () => VALUE));
   });
 
-  it('that hangs while a quiet log is to be closed for its age fails those who append meanwhile in their time', async () => {
+  it('whose write hangs during a roll by age makes appends time out', async () => {
     const files = newFiles();
     const { store, clock } = await openOn(files, 1000);
     const log = await store.openPartition({ ...PARTITION, config: logConfig({ segmentMs: 1000 }) });
@@ -266,48 +265,45 @@ describe('room ahead', () => {
     files.releaseHanging();
   });
 
-  it.each(['closed', 'deleted'])(
-    'that hangs lets a log that nobody appends to be %s all the same',
-    async (how) => {
-      const files = newFiles();
-      const { store, clock } = await openOn(files, 1000);
-      const log = await store.openPartition(PARTITION);
-      await appendEach(log, 2);
-      files.arm({ kind: 'write-hangs', after: 1 });
-      await appendEach(log, 1);
-      await turns(10);
-      expect(files.isHanging).toBe(true);
-      const ending =
-        how === 'closed' ? store.closePartition(log) : store.deleteTopic(PARTITION.topic, PARTITION.topicId);
-      await turns(20);
-      clock.advance(30_000);
-      await ending;
-      files.releaseHanging();
-    },
-  );
+  it.each(['closed', 'deleted'])('whose write hangs still lets an idle log be %s', async (action) => {
+    const files = newFiles();
+    const { store, clock } = await openOn(files, 1000);
+    const log = await store.openPartition(PARTITION);
+    await appendEach(log, 2);
+    files.arm({ kind: 'write-hangs', after: 1 });
+    await appendEach(log, 1);
+    await turns(10);
+    expect(files.isHanging).toBe(true);
+    const ending =
+      action === 'closed' ? store.closePartition(log) : store.deleteTopic(PARTITION.topic, PARTITION.topicId);
+    await turns(20);
+    clock.advance(30_000);
+    await ending;
+    files.releaseHanging();
+  });
 
-  it('that is appended into while the file is dumped hides no batch, and is no damage', async () => {
-    const { files, log } = await roomy();
-    // As many bytes of it that two batches fit in.
+  it('that is filled during a dump causes no gaps or corruption reports', async () => {
+    const { files, log } = await openPreallocated();
+    // Grow until two batches fit in the preallocated space.
     while (sizeOf(files) - batchesEnd(files) < 2000) {
       await appendEach(log, 1);
       await turns(20);
     }
     const all = { fromOffset: 0, toOffset: Number.POSITIVE_INFINITY };
     const offsets: bigint[] = [];
-    const damage: string[] = [];
+    const reasons: string[] = [];
     for await (const frame of dumpFrames(files.process(), FIRST, all)) {
-      // By now it has read to the end of the file.
+      // The dump has already buffered the whole file.
       if (offsets.length === 0) await appendEach(log, 2);
       if (frame.kind === 'batch') offsets.push(frame.offset);
-      if (frame.kind === 'invalid') damage.push(frame.reason);
+      if (frame.kind === 'invalid') reasons.push(frame.reason);
     }
-    expect(damage.filter((reason) => reason !== INVALID_REASONS.preallocated)).toEqual([]);
+    expect(reasons.filter((reason) => reason !== INVALID_REASONS.preallocated)).toEqual([]);
     expect(offsets).toEqual(offsets.map((_, index) => BigInt(index)));
   });
 
-  it('that is cut while the file is dumped ends the dump, and is no damage', async () => {
-    const { files, fixture } = await roomy();
+  it('that is truncated during a dump is not reported as corruption', async () => {
+    const { files, fixture } = await openPreallocated();
     const all = { fromOffset: 0, toOffset: Number.POSITIVE_INFINITY };
     const kinds: string[] = [];
     const fileSystem = files.process();
@@ -324,8 +320,8 @@ describe('room ahead', () => {
     expect(kinds).not.toContain('invalid');
   });
 
-  it('that batches go beyond while the file is dumped ends the dump with the last that is whole', async () => {
-    const { files, log } = await roomy();
+  it('that is outgrown during a dump ends it at the last complete batch', async () => {
+    const { files, log } = await openPreallocated();
     const all = { fromOffset: 0, toOffset: Number.POSITIVE_INFINITY };
     const kinds: string[] = [];
     for await (const frame of dumpFrames(files.process(), FIRST, all)) {
@@ -336,8 +332,8 @@ describe('room ahead', () => {
     expect(kinds).not.toContain('invalid');
   });
 
-  it('is no finding, and not in the way of a cut by hand', async () => {
-    const { files } = await roomy();
+  it('is recognised by inspection and by manual truncation', async () => {
+    const { files } = await openPreallocated();
     files.kill();
     const end = batchesEnd(files);
     const parts: unknown[] = [];
@@ -351,12 +347,12 @@ describe('room ahead', () => {
     expect(await codeOf(planCut(files.process(), LOG, 11))).toBe('offset-out-of-range');
   });
 
-  it('is left alone while many records share a flush, and goes with the segment', async () => {
-    const { files, fixture, log } = await roomy(20_000);
+  it('does not grow while flushing is deferred, and is truncated on roll', async () => {
+    const { files, fixture, log } = await openPreallocated(20_000);
     log.setConfig(logConfig({ segmentBytes: 20_000, flushMessages: 5 }));
-    const made = fixture.store.counters.roomMadeBytes;
+    const before = fixture.store.counters.roomMadeBytes;
     for (let number = 0; number < 20; number++) await append(log, [record(VALUE)]).written;
-    expect(fixture.store.counters.roomMadeBytes).toBe(made);
+    expect(fixture.store.counters.roomMadeBytes).toBe(before);
     log.setConfig(logConfig({ segmentBytes: 20_000 }));
     await appendEach(log, 40);
     files.crash('nothing', Math.random);
@@ -365,8 +361,8 @@ describe('room ahead', () => {
     expect((await readAll(again)).length).toBe(70);
   });
 
-  it('that cannot be cut when the log closes costs nothing that was acknowledged', async () => {
-    const { files, fixture, log } = await roomy();
+  it('that cannot be truncated on close loses no acknowledged records', async () => {
+    const { files, fixture, log } = await openPreallocated();
     log.setConfig(logConfig({ segmentBytes: 1 << 20, flushMessages: 100 }));
     expect(await append(log, [record('acknowledged')]).committed).toBeUndefined();
     files.arm({ kind: 'truncate-fails' });
@@ -377,8 +373,8 @@ describe('room ahead', () => {
     expect(sizeOf(files)).toBe(batchesEnd(files));
   });
 
-  it('of a log that nobody appends to is given back, and made again behind the next append', async () => {
-    const { files, fixture, log } = await roomy();
+  it('is released once the log is idle', async () => {
+    const { files, fixture, log } = await openPreallocated();
     fixture.clock.advance(30_000);
     await fixture.store.maintain();
     expect(sizeOf(files)).toBeGreaterThan(batchesEnd(files));
@@ -395,10 +391,10 @@ describe('room ahead', () => {
     expect((await readAll(log)).length).toBe(11);
   });
 
-  it('is made of two logs at once at most', async () => {
+  it('is written for at most two logs at once', async () => {
     const files = newFiles();
     let zeros = 0;
-    let most = 0;
+    let peak = 0;
     const fileSystem = files.process();
     const { open } = fileSystem;
     fileSystem.open = async (...parameters) => {
@@ -406,7 +402,7 @@ describe('room ahead', () => {
       const write = file.write.bind(file);
       file.write = async (bytes, at, length, position) => {
         const isZeros = bytes.subarray(at, at + length).every((byte) => byte === 0);
-        if (isZeros) most = Math.max(most, ++zeros);
+        if (isZeros) peak = Math.max(peak, ++zeros);
         await write(bytes, at, length, position);
         if (isZeros) zeros--;
       };
@@ -421,10 +417,10 @@ describe('room ahead', () => {
     files.latencyTicks = () => 20;
     await Promise.all(logs.map((log) => append(log, [record(VALUE)]).flushed));
     await turns(50);
-    expect(most).toBe(2);
+    expect(peak).toBe(2);
   });
 
-  it('that cannot be made is told once, and appends go on', async () => {
+  it('that cannot be written is logged once, and appends continue', async () => {
     const files = newFiles();
     const { store, log: logged } = await openOn(files, 1000);
     const log = await store.openPartition(PARTITION);
@@ -443,9 +439,9 @@ describe('room ahead', () => {
       'the file system does not overwrite in place',
       (files: FaultyFileSystem) => (files.overwritesInPlace = false),
     ],
-    ['no write is its flush', (files: FaultyFileSystem) => (files.hasSynchronousFiles = false)],
-    ['little of the disk is free', (files: FaultyFileSystem) => (files.capacityBytes = 1 << 30)],
-  ])('is not made where %s', async (_where, change) => {
+    ['O_DSYNC is unavailable', (files: FaultyFileSystem) => (files.hasSynchronousFiles = false)],
+    ['free space is low', (files: FaultyFileSystem) => (files.capacityBytes = 1 << 30)],
+  ])('is not created when %s', async (_title, change) => {
     const files = newFiles();
     change(files);
     const { store } = await openOn(files);

@@ -1,4 +1,4 @@
-// How old segments are, and which go: against examples, and against a model under a clock that jumps both ways.
+// Retention rules, by example and against a model with a jumping wall clock.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
@@ -32,26 +32,16 @@ const ofEarlierProcess = (maxTimestampMs: number, appendedAtMs: number) => ({
 
 describe('the age of a segment', () => {
   it.each([
-    [
-      'of records with the time of their append is the time since',
-      NOW_MS - HOUR_MS,
-      NOW_MS - HOUR_MS,
-      HOUR_MS,
-    ],
-    ['of back-dated records is what they say', NOW_MS - 9 * HOUR_MS, NOW_MS - HOUR_MS, 9 * HOUR_MS],
-    [
-      'of records from the future is the time since their append',
-      NOW_MS + 9 * HOUR_MS,
-      NOW_MS - HOUR_MS,
-      HOUR_MS,
-    ],
-    ['of records without a time is the time since their append', -1, NOW_MS - HOUR_MS, HOUR_MS],
-    ['is negative when only the future knows it', NOW_MS + 2 * HOUR_MS, NOW_MS + HOUR_MS, -HOUR_MS],
-  ])('%s', (_what, maxTimestampMs, appendedAtMs, ageMs) => {
+    ['is the time since the append for append-time timestamps', NOW_MS - HOUR_MS, NOW_MS - HOUR_MS, HOUR_MS],
+    ['follows backdated timestamps', NOW_MS - 9 * HOUR_MS, NOW_MS - HOUR_MS, 9 * HOUR_MS],
+    ['is the time since the append for future timestamps', NOW_MS + 9 * HOUR_MS, NOW_MS - HOUR_MS, HOUR_MS],
+    ['is the time since the append without timestamps', -1, NOW_MS - HOUR_MS, HOUR_MS],
+    ['is negative when both times are in the future', NOW_MS + 2 * HOUR_MS, NOW_MS + HOUR_MS, -HOUR_MS],
+  ])('%s', (_title, maxTimestampMs, appendedAtMs, ageMs) => {
     expect(ageMsOf(ofEarlierProcess(maxTimestampMs, appendedAtMs), now)).toBe(ageMs);
   });
 
-  it('is measured by the monotonic clock where this process has appended', () => {
+  it('uses the monotonic clock for appends by this process', () => {
     const segment = {
       maxTimestampMs: -1,
       appendedAtMs: 5,
@@ -61,14 +51,14 @@ describe('the age of a segment', () => {
     expect(isAppendedInFuture({ ...segment, appendedAtMs: NOW_MS + 1 }, now)).toBe(false);
   });
 
-  it('is told when the clock of the append was ahead', () => {
+  it('detects an append time in the future', () => {
     expect(isAppendedInFuture(ofEarlierProcess(0, NOW_MS + 1), now)).toBe(true);
     expect(isAppendedInFuture(ofEarlierProcess(0, NOW_MS), now)).toBe(false);
   });
 });
 
-describe('what goes', () => {
-  it('is older than retention.ms, not as old', () => {
+describe('retention', () => {
+  it('expires only segments strictly older than retention.ms', () => {
     const segment = ofEarlierProcess(-1, NOW_MS - HOUR_MS);
     expect(isExpired(segment, now, logConfig({ retentionMs: HOUR_MS }))).toBe(false);
     expect(isExpired(segment, now, logConfig({ retentionMs: HOUR_MS - 1 }))).toBe(true);
@@ -84,20 +74,19 @@ describe('what goes', () => {
     [[10, 10, 10], 35, Number.POSITIVE_INFINITY, 0],
     [[], 35, 0, 0],
   ])(
-    'of closed segments %j of a log of %i bytes with retention.bytes %d: the oldest %i',
+    'with closed segments %j, %i total bytes and retention.bytes %d deletes %i',
     (sizes, bytes, retentionBytes, count) => {
       expect(surplusCount(sizes, bytes, logConfig({ retentionBytes }))).toBe(count);
     },
   );
 
-  it('a segment of a compacted topic closes before compaction has waited too long for it', () => {
+  it('rolls a compacted topic by max.compaction.lag.ms', () => {
     const config = logConfig({ segmentMs: 10 * HOUR_MS, maxCompactionLagMs: HOUR_MS });
     expect(rollAfterMs(config)).toBe(10 * HOUR_MS);
     expect(rollAfterMs({ ...config, compacts: true })).toBe(HOUR_MS);
   });
 });
 
-/** One closed or active segment of the model. */
 interface ModelSegment {
   bytes: number;
   endOffset: number;
@@ -161,8 +150,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 const SEGMENT_BYTES = 800;
 const SEGMENT_MS = 3 * HOUR_MS;
 
-describe('retention against a clock', () => {
-  it('keeps and lets go of what the model does', { timeout: 120_000 }, async () => {
+describe('retention with a jumping clock', () => {
+  it('matches the model', { timeout: 120_000 }, async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
         const files = new FaultyFileSystem(['/']);
@@ -184,22 +173,22 @@ describe('retention against a clock', () => {
         let model: ModelSegment[] = [];
         let startOffset = 0;
 
-        for (const each of steps) {
-          if (each.kind === 'advance') clock.advance(each.ms);
-          else if (each.kind === 'jump') clock.skewMs = each.skewMs;
-          else if (each.kind === 'config') {
-            const { retentionMs, retentionBytes, deletes } = each;
+        for (const action of steps) {
+          if (action.kind === 'advance') clock.advance(action.ms);
+          else if (action.kind === 'jump') clock.skewMs = action.skewMs;
+          else if (action.kind === 'config') {
+            const { retentionMs, retentionBytes, deletes } = action;
             config = { ...config, retentionMs, retentionBytes, deletes };
             log.setConfig(config);
-          } else if (each.kind === 'append') {
+          } else if (action.kind === 'append') {
             const timestampMs =
-              each.timestamp === 'now'
+              action.timestamp === 'now'
                 ? clock.now()
-                : each.timestamp === 'none'
+                : action.timestamp === 'none'
                   ? -1
-                  : clock.now() + each.timestamp;
+                  : clock.now() + action.timestamp;
             const before = log.byteSize;
-            await append(log, [record('v'.repeat(each.valueBytes), timestampMs)]).flushed;
+            await append(log, [record('v'.repeat(action.valueBytes), timestampMs)]).flushed;
             const bytes = log.byteSize - before;
             const active = model.find((segment) => segment.active);
             const isFull =
@@ -226,27 +215,27 @@ describe('retention against a clock', () => {
           } else {
             await store.maintain();
             for (const segment of model) {
-              const isQuiet = config.deletes && clock.monotonic() - segment.appendedAtMs > config.retentionMs;
-              if (isQuiet || clock.monotonic() - segment.firstAppendMs >= SEGMENT_MS) segment.active = false;
+              const isIdle = config.deletes && clock.monotonic() - segment.appendedAtMs > config.retentionMs;
+              if (isIdle || clock.monotonic() - segment.firstAppendMs >= SEGMENT_MS) segment.active = false;
             }
             const isOld = (segment: ModelSegment): boolean =>
               clock.monotonic() - segment.appendedAtMs > config.retentionMs ||
               (segment.maxTimestampMs >= 0 && clock.now() - segment.maxTimestampMs > config.retentionMs);
             const bytesFrom = (index: number): number =>
               model.slice(index).reduce((sum, segment) => sum + segment.bytes, 0);
-            let gone = 0;
+            let deleted = 0;
             while (
-              gone < model.length &&
-              !model[gone]!.active &&
-              bytesFrom(gone + 1) >= config.retentionBytes
+              deleted < model.length &&
+              !model[deleted]!.active &&
+              bytesFrom(deleted + 1) >= config.retentionBytes
             ) {
-              gone++;
+              deleted++;
             }
-            // What is left begins with a segment that may be too old, whatever went before it for the size.
-            while (gone < model.length && !model[gone]!.active && isOld(model[gone]!)) gone++;
-            if (!config.deletes) gone = 0;
-            if (gone > 0) startOffset = model[gone - 1]!.endOffset;
-            model = model.slice(gone);
+            // Time retention applies to the segments that size retention leaves.
+            while (deleted < model.length && !model[deleted]!.active && isOld(model[deleted]!)) deleted++;
+            if (!config.deletes) deleted = 0;
+            if (deleted > 0) startOffset = model[deleted - 1]!.endOffset;
+            model = model.slice(deleted);
           }
           expect(log.logStartOffset).toBe(startOffset);
           expect(log.segmentCount).toBe(model.length);

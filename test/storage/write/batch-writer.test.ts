@@ -1,15 +1,15 @@
-// The batch writer's short ways (records like the one before, slices of one source) give what the long way gives.
+// BatchWriter's fast paths: repeated records and source windows.
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect, it } from 'vitest';
-import { Chunk } from '../../../storage/cache/tail-cache.ts';
+import { Chunk, type ChunkOwner } from '../../../storage/cache/tail-cache.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import { NO_OPTIONS } from '../../../storage/format/batch-frame.ts';
 import { BatchWriter } from '../../../storage/write/batch-writer.ts';
 
-const owner = { forget: () => {} };
+const owner: ChunkOwner = { forget: () => {} };
 const KEYS = [Buffer.from('a/key'), Buffer.alloc(60, 'k'), Buffer.alloc(0)];
 const ATTRIBUTES = [null, Buffer.from([0x90]), Buffer.from([0x92, 0xa1, 0x61, 0xc4, 0x01, 0x01])];
-/** No two stretches of it are alike. */
+/** Every part of each source is unique. */
 const SOURCES = [300, 5000, 200_000].map((length, seed) => {
   const bytes = Buffer.alloc(length);
   for (let at = 0; at + 4 <= length; at += 4) bytes.writeUInt32BE(at * 8 + seed, at);
@@ -26,14 +26,15 @@ interface Planned {
 }
 
 function newWriter(chunkBytes: number): BatchWriter {
-  const next = (room: number): Chunk => new Chunk(Buffer.alloc(Math.max(room, chunkBytes), 0xee), owner);
+  const next = (minBytes: number): Chunk =>
+    new Chunk(Buffer.alloc(Math.max(minBytes, chunkBytes), 0xee), owner);
   const chunk = next(chunkBytes);
   const writer = new BatchWriter(chunk, next);
   writer.begin(chunk, 7, 1, NO_OPTIONS);
   return writer;
 }
 
-/** @returns whether it was like the one before. */
+/** @returns whether the fast path was taken */
 function write(writer: BatchWriter, planned: Planned): boolean {
   const { source, start, end, key, attributes, timestampMs } = planned;
   writer.lastingSource = source;
@@ -55,18 +56,18 @@ function expectRecords(writer: BatchWriter, planned: readonly Planned[]): void {
     expect([cursor.offset, cursor.timestampMs]).toEqual([7 + index, timestampMs]);
     expect(bytes.subarray(cursor.keyStart, cursor.keyEnd).equals(key)).toBe(true);
     expect(bytes.subarray(cursor.valueStart, cursor.valueEnd).equals(source.subarray(start, end))).toBe(true);
-    const held = bytes.subarray(cursor.attributesStart, cursor.attributesEnd);
-    expect(held.equals(attributes ?? Buffer.alloc(0))).toBe(true);
+    const stored = bytes.subarray(cursor.attributesStart, cursor.attributesEnd);
+    expect(stored.equals(attributes ?? Buffer.alloc(0))).toBe(true);
   }
   expect(cursor.nextRecord()).toBe(false);
 }
 
 const plan = fc
   .tuple(fc.nat(2), fc.nat(), fc.oneof(fc.nat(120), fc.nat(1500)), fc.nat(5), fc.nat(5), fc.nat(1000))
-  .map(([which, from, length, key, attributes, timestampMs]): Planned => {
-    const source = SOURCES[which]!; // of three, as the others
+  .map(([sourceIndex, from, length, key, attributes, timestampMs]): Planned => {
+    const source = SOURCES[sourceIndex]!;
     const start = from % (source.length + 1);
-    // The first key and attributes are the usual ones.
+    // Favour the first key and attributes, so that records repeat.
     return {
       source,
       start,
@@ -77,18 +78,18 @@ const plan = fc
     };
   });
 
-describe('a batch of records that are like one another', () => {
+describe('the batch writer fast paths', () => {
   test.prop([fc.array(plan, { minLength: 1, maxLength: 60 }), fc.constantFrom(600, 4096, 70_000)])(
-    'holds what was written, in chunks of any size',
+    'round-trip records with any chunk size',
     (planned, chunkBytes) => {
       const writer = newWriter(chunkBytes);
-      for (const each of planned) write(writer, each);
+      for (const item of planned) write(writer, item);
       writer.finish();
       expectRecords(writer, planned);
     },
   );
 
-  it('holds the packets of one piece, which are copied from a window of it', () => {
+  it('copy many slices of one source through a window', () => {
     const planned = Array.from({ length: 1500 }, (_, index): Planned => {
       const start = index * 128;
       return {
@@ -101,18 +102,18 @@ describe('a batch of records that are like one another', () => {
       };
     });
     const writer = newWriter(1024 * 1024);
-    const repeated = planned.map((each) => write(writer, each));
-    expect(repeated.filter((each) => !each).length).toBe(1);
+    const repeated = planned.map((item) => write(writer, item));
+    expect(repeated.filter((item) => !item).length).toBe(1);
     writer.finish();
     expectRecords(writer, planned);
   });
 
-  it('looks again at a source that nobody calls lasting', () => {
+  it('reread a source that is not declared stable', () => {
     const source = Buffer.alloc(64);
     const writer = newWriter(64 * 1024);
-    const planned = [1, 2, 3, 4].map((each): Planned => {
+    const planned = [1, 2, 3, 4].map((item): Planned => {
       const record = { start: 0, end: 64, key: KEYS[0]!, attributes: null, timestampMs: 5 };
-      source.fill(each);
+      source.fill(item);
       writer.startRecord(5, record.key, 0, record.key.length, 0);
       writer.endRecord(source, 0, 64, null);
       return { ...record, source: Buffer.from(source) };
@@ -121,8 +122,8 @@ describe('a batch of records that are like one another', () => {
     expectRecords(writer, planned);
   });
 
-  it('does not go on with a record that was taken back', () => {
-    const each: Planned = {
+  it('do not repeat a record that was rolled back', () => {
+    const item: Planned = {
       source: SOURCES[0]!,
       start: 0,
       end: 9,
@@ -131,12 +132,12 @@ describe('a batch of records that are like one another', () => {
       timestampMs: 5,
     };
     const writer = newWriter(4096);
-    write(writer, each);
+    write(writer, item);
     const { byteLength } = writer;
-    write(writer, { ...each, start: 9, end: 99 });
+    write(writer, { ...item, start: 9, end: 99 });
     writer.rewind(1, byteLength, 5);
-    expect(write(writer, each)).toBe(false);
+    expect(write(writer, item)).toBe(false);
     writer.finish();
-    expectRecords(writer, [each, each]);
+    expectRecords(writer, [item, item]);
   });
 });

@@ -1,4 +1,4 @@
-// Commits of one log: one begins when the one before is done, or beside it when enough waits.
+// Sequential and overlapping flushes of one log.
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
@@ -16,7 +16,7 @@ import {
   valuesOf,
 } from '../../helpers/store-fixture.ts';
 
-it('a log is not opened again while the flush of such a commit hangs', async () => {
+it('a log cannot be reopened while a queued flush hangs', async () => {
   const files = new FaultyFileSystem(['/']);
   const { store, clock } = await openStore({
     directory: '/data',
@@ -26,13 +26,13 @@ it('a log is not opened again while the flush of such a commit hangs', async () 
   const log = await store.openPartition(PARTITION);
   await append(log, [record('a')]).flushed;
   files.arm({ kind: 'datasync-hangs', after: 1 });
-  const one = append(log, [record('b')]);
+  const first = append(log, [record('b')]);
   await nextTurn();
-  const two = append(log, [record('c')]);
-  expect(await one.flushed).toBeUndefined();
+  const second = append(log, [record('c')]);
+  expect(await first.flushed).toBeUndefined();
   while (files.isArmed) await nextTurn();
   clock.advance(30_000);
-  expect((await two.flushed)?.code).toBe('io');
+  expect((await second.flushed)?.code).toBe('io');
   await store.closePartition(log);
   expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 2 }))).toBe('sticky');
   files.releaseHanging();
@@ -43,18 +43,18 @@ it('a log is not opened again while the flush of such a commit hangs', async () 
 
 const FIRST = '/data/topics/events/0/00000001-00000000000000000000.log';
 
-const openOn = (files: FaultyFileSystem, commitBesideBytes = 1): Promise<StoreFixture> =>
+const openOn = (files: FaultyFileSystem, concurrentFlushBytes = 1): Promise<StoreFixture> =>
   openStore({
     directory: '/data',
     fileSystem: files.process(),
     index: new MemoryIndex(),
-    commitBesideBytes,
+    commitBesideBytes: concurrentFlushBytes,
   });
 
-/** A log with `a` in it, whose commit of `b` hangs in its flush. */
+/** A log with `a` flushed and the flush of `b` hanging. */
 async function hanging(
   segmentBytes = 1 << 20,
-  commitBesideBytes = 1,
+  concurrentFlushBytes = 1,
 ): Promise<{
   readonly files: FaultyFileSystem;
   readonly fixture: StoreFixture;
@@ -62,7 +62,7 @@ async function hanging(
   readonly flushed: Promise<unknown>;
 }> {
   const files = new FaultyFileSystem(['/']);
-  const fixture = await openOn(files, commitBesideBytes);
+  const fixture = await openOn(files, concurrentFlushBytes);
   const log = await fixture.store.openPartition({ ...PARTITION, config: logConfig({ segmentBytes }) });
   await append(log, [record('a')]).flushed;
   files.arm({ kind: 'datasync-hangs' });
@@ -72,10 +72,10 @@ async function hanging(
 }
 
 async function turns(count: number): Promise<void> {
-  for (let each = 0; each < count; each++) await nextTurn();
+  for (let index = 0; index < count; index++) await nextTurn();
 }
 
-async function isWritten(files: FaultyFileSystem, text: string): Promise<void> {
+async function untilWritten(files: FaultyFileSystem, text: string): Promise<void> {
   while (!files.bytesOf(FIRST).includes(text)) await nextTurn();
   await turns(5);
 }
@@ -85,32 +85,32 @@ async function reopened({ store }: StoreFixture, log: PartitionLog): Promise<(st
   return valuesOf(await readAll(await store.openPartition({ ...PARTITION, leaderEpoch: 2 })));
 }
 
-describe('a commit beside another one', () => {
-  it('is written meanwhile, and nobody hears of it before the other one is done', async () => {
+describe('a second concurrent flush', () => {
+  it('is written immediately but acknowledged after the first', async () => {
     const { files, log, flushed } = await hanging();
-    const told: string[] = [];
-    log.onCommitted = (offset) => told.push(`committed ${offset}`);
+    const events: string[] = [];
+    log.onCommitted = (offset) => events.push(`committed ${offset}`);
     const second = append(log, [record('second')]);
-    await isWritten(files, 'second');
+    await untilWritten(files, 'second');
     const waiting = [
-      flushed.then(() => told.push('first')),
-      second.written.then(() => told.push('second written')),
-      second.flushed.then(() => told.push('second')),
-      log.flush().then(() => told.push('all')),
+      flushed.then(() => events.push('first')),
+      second.written.then(() => events.push('second written')),
+      second.flushed.then(() => events.push('second')),
+      log.flush().then(() => events.push('all')),
     ];
     await turns(5);
-    expect([told, log.flushedOffset]).toEqual([[], 1]);
+    expect([events, log.flushedOffset]).toEqual([[], 1]);
     files.releaseHanging();
     await Promise.all(waiting);
-    expect(told).toEqual(['committed 2', 'first', 'second written', 'committed 3', 'second', 'all']);
+    expect(events).toEqual(['committed 2', 'first', 'second written', 'committed 3', 'second', 'all']);
     expect(valuesOf(await readAll(log))).toEqual(['a', 'b', 'second']);
   });
 
-  it('has the file open by itself, so that each hears of what has failed of its own', async () => {
+  it('uses its own descriptor, so that both see write errors', async () => {
     const files = new FaultyFileSystem(['/']);
     const fileSystem = files.process();
     const writers: number[] = [];
-    let openings = 0;
+    let descriptors = 0;
     const { store } = await openStore({
       directory: '/data',
       index: new MemoryIndex(),
@@ -120,9 +120,9 @@ describe('a commit beside another one', () => {
         async open(path, mode, synchronous) {
           const file = await fileSystem.open(path, mode, synchronous);
           if (path !== FIRST) return file;
-          const opening = openings++;
+          const descriptor = descriptors++;
           const write: typeof file.write = (...range) => {
-            writers.push(opening);
+            writers.push(descriptor);
             return file.write(...range);
           };
           return { ...file, write };
@@ -135,7 +135,7 @@ describe('a commit beside another one', () => {
     const first = append(log, [record('b')]);
     while (!files.isHanging) await nextTurn();
     const second = append(log, [record('second')]);
-    await isWritten(files, 'second');
+    await untilWritten(files, 'second');
     files.releaseHanging();
     await Promise.all([first.flushed, second.flushed]);
     await append(log, [record('c')]).flushed;
@@ -143,19 +143,19 @@ describe('a commit beside another one', () => {
     await store.close();
   });
 
-  it('begins only when enough waits for it', async () => {
+  it('starts only when enough bytes are pending', async () => {
     const { files, log } = await hanging(1 << 20, 10_000);
     append(log, [record('small')]);
     await turns(20);
     expect(files.bytesOf(FIRST).includes('small')).toBe(false);
     const { flushed } = append(log, [record('large'.repeat(3000))]);
-    await isWritten(files, 'large');
+    await untilWritten(files, 'large');
     files.releaseHanging();
     expect(await flushed).toBeUndefined();
     expect(log.flushedOffset).toBe(4);
   });
 
-  it('does not begin where a write is not its flush', async () => {
+  it('does not start without O_DSYNC', async () => {
     const files = new FaultyFileSystem(['/']);
     files.hasSynchronousFiles = false;
     const { store } = await openOn(files);
@@ -171,7 +171,7 @@ describe('a commit beside another one', () => {
     expect(await flushed).toBeUndefined();
   });
 
-  it('waits for the other one before it begins another file', async () => {
+  it('waits for the first before rolling the segment', async () => {
     const { files, log, flushed } = await hanging(300);
     const second = append(log, [record('x'.repeat(200))]);
     await turns(20);
@@ -181,10 +181,10 @@ describe('a commit beside another one', () => {
     expect(files.paths().filter((path) => path.endsWith('.log')).length).toBe(2);
   });
 
-  it('fails with the other one, and is cut with it', async () => {
+  it('fails and is rolled back with the first', async () => {
     const { files, fixture, log, flushed } = await hanging();
     const second = append(log, [record('second')]);
-    await isWritten(files, 'second');
+    await untilWritten(files, 'second');
     files.arm({ kind: 'datasync-fails' });
     files.releaseHanging();
     expect([await flushed, await second.flushed]).toMatchObject([{ code: 'io' }, { code: 'io' }]);
@@ -193,7 +193,7 @@ describe('a commit beside another one', () => {
     expect(await reopened(fixture, log)).toEqual(['a']);
   });
 
-  it('that fails takes the other one with it, and is cut when that has come back', async () => {
+  it('that fails also fails the first, and is rolled back after it returns', async () => {
     const { files, fixture, log, flushed } = await hanging();
     files.arm({ kind: 'datasync-fails' });
     const second = append(log, [record('second')]);
@@ -207,10 +207,10 @@ describe('a commit beside another one', () => {
     expect(await reopened(fixture, log)).toEqual(['a']);
   });
 
-  it('that is on disk is cut when the machine stops before the other one is', async () => {
+  it('is truncated by recovery if the first did not reach the disk', async () => {
     const { files, log } = await hanging();
     append(log, [record('second')]);
-    await isWritten(files, 'second');
+    await untilWritten(files, 'second');
     files.crash('nothing', Math.random);
     expect(files.bytesOf(FIRST).includes('second')).toBe(true);
     const { store } = await openOn(files);
@@ -219,7 +219,7 @@ describe('a commit beside another one', () => {
     expect([again.failed, store.counters.cutBytes > 0]).toEqual([undefined, true]);
   });
 
-  it('is what a repeated batch waits for that it holds, and no later one', async () => {
+  it('acknowledges duplicates of its batches without waiting for later writes', async () => {
     const { files, log } = await hanging();
     const batch = (baseSequence: number) => ({
       producerId: 7,
@@ -228,7 +228,7 @@ describe('a commit beside another one', () => {
       recordCount: 1,
     });
     append(log, [record('second')], batch(0));
-    await isWritten(files, 'second');
+    await untilWritten(files, 'second');
     const later = append(log, [record('third')], batch(1));
     const repeated = append(log, [record('second')], batch(0));
     expect(repeated.repeats?.baseOffset).toBe(2);

@@ -1,5 +1,4 @@
-// The dial: when a log that need not flush every batch flushes, what is told and shown before, and what a failure or
-// a crash may take then.
+// flush.messages and flush.ms: when records are acknowledged and flushed, and what a failure can lose.
 import { describe, expect, it } from 'vitest';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
@@ -40,7 +39,7 @@ class Machine {
     return { ...fixture, partition };
   }
 
-  /** The power goes: nothing is left that was not flushed. */
+  /** Reopens after a power failure that loses all unflushed data. */
   async afterCrash(): Promise<Opened> {
     this.files.crash('nothing', seededRandom(1));
     return this.open({});
@@ -55,11 +54,11 @@ class Machine {
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 async function turns(count: number): Promise<void> {
-  for (let each = 0; each < count; each++) await turn();
+  for (let index = 0; index < count; index++) await turn();
 }
 
-/** So many records, each a batch of its own commit. */
-async function commit(log: PartitionLog, values: readonly string[]): Promise<void> {
+/** Appends each value in its own write. */
+async function appendEach(log: PartitionLog, values: readonly string[]): Promise<void> {
   for (const value of values) expect(await append(log, [record(value)]).committed).toBeUndefined();
   await turn();
 }
@@ -67,7 +66,7 @@ async function commit(log: PartitionLog, values: readonly string[]): Promise<voi
 const LAZY = { flushMessages: 1_000_000, flushMs: 1000 };
 
 describe('flush.messages = 1', () => {
-  it('commits with the flush: nobody is told, and nothing is seen, before', async () => {
+  it('acknowledges and exposes records only after the flush', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({});
     machine.files.arm({ kind: 'datasync-hangs' });
@@ -86,9 +85,9 @@ describe('flush.messages = 1', () => {
 });
 
 describe('flush.messages above 1', () => {
-  it('commits with the write, and flushes when as many records wait', async () => {
+  it('acknowledges after the write and flushes at the record count', async () => {
     const { partition, store } = await new Machine().open({ ...LAZY, flushMessages: 5 });
-    await commit(partition, ['a', 'b', 'c', 'd']);
+    await appendEach(partition, ['a', 'b', 'c', 'd']);
     expect([partition.highWatermark, partition.flushedOffset, store.counters.flushes]).toEqual([4, 0, 0]);
     expect(valuesOf(await readAll(partition, 0, 1 << 16, partition.highWatermark))).toEqual([
       'a',
@@ -111,7 +110,7 @@ describe('flush.messages above 1', () => {
     expect(store.counters.flushes).toBe(1);
   });
 
-  it('flushes so long after the first record that waits, and not again when nothing does', async () => {
+  it('flushes flush.ms after the first unflushed record, and not when idle', async () => {
     const { partition, store, clock } = await new Machine().open(LAZY);
     const first = append(partition, [record('a')]);
     await first.committed;
@@ -128,21 +127,21 @@ describe('flush.messages above 1', () => {
     clock.advance(10_000);
     await turns(5);
     expect(store.counters.flushes).toBe(1);
-    await commit(partition, ['c']);
+    await appendEach(partition, ['c']);
     clock.advance(1000);
     await turns(5);
     expect([store.counters.flushes, partition.flushedOffset]).toEqual([2, 3]);
   });
 
-  it('flushes by time alone when there is no number, and by number alone when there is no time', async () => {
+  it('applies either limit when the other is infinite', async () => {
     const never = Number.POSITIVE_INFINITY;
     const byTime = await new Machine().open({ flushMessages: never, flushMs: 50 });
-    await commit(byTime.partition, ['a', 'b']);
+    await appendEach(byTime.partition, ['a', 'b']);
     byTime.clock.advance(50);
     await turns(5);
     expect(byTime.partition.flushedOffset).toBe(2);
     const byNumber = await new Machine().open({ flushMessages: 2, flushMs: never });
-    await commit(byNumber.partition, ['a']);
+    await appendEach(byNumber.partition, ['a']);
     byNumber.clock.advance(1e9);
     await turns(5);
     expect(byNumber.partition.flushedOffset).toBe(0);
@@ -150,11 +149,11 @@ describe('flush.messages above 1', () => {
     expect(byNumber.partition.flushedOffset).toBe(2);
   });
 
-  it('flushes every write when flush.ms is 0, and commits before', async () => {
+  it('acknowledges first and then flushes every write when flush.ms is 0', async () => {
     const machine = new Machine();
     const { partition } = await machine.open({ ...LAZY, flushMs: 0 });
     machine.files.arm({ kind: 'datasync-hangs' });
-    await commit(partition, ['a']);
+    await appendEach(partition, ['a']);
     while (machine.files.isArmed) await turn();
     expect([partition.highWatermark, partition.flushedOffset]).toEqual([1, 0]);
     machine.files.releaseHanging();
@@ -162,68 +161,68 @@ describe('flush.messages above 1', () => {
     expect(partition.flushedOffset).toBe(1);
   });
 
-  it('flushes when memory is short: what waits for the disk cannot leave it', async () => {
+  it('flushes when the cache is over its limit', async () => {
     const { partition, store } = await new Machine().open(LAZY, { tailCacheBytes: 20_000 });
-    await commit(partition, ['small']);
+    await appendEach(partition, ['small']);
     expect(store.counters.flushes).toBe(0);
     await append(partition, [record('x'.repeat(30_000))]).flushed;
     expect([store.counters.flushes, store.counters.unflushedBytes]).toEqual([1, 0]);
   });
 
-  it('keeps what waits readable, whatever the cache would rather hold', async () => {
+  it('never evicts unflushed records', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open(LAZY, { tailCacheBytes: 100_000 });
     const other = await store.openPartition({ ...PARTITION, partition: 1, logId: 2 });
-    await commit(partition, ['unflushed']);
+    await appendEach(partition, ['unflushed']);
     const read = machine.files.bytesRead;
-    for (let each = 0; each < 20; each++) await append(other, [record('x'.repeat(20_000))]).flushed;
+    for (let index = 0; index < 20; index++) await append(other, [record('x'.repeat(20_000))]).flushed;
     expect(valuesOf(await readAll(partition, 0, 1 << 16, 1))).toEqual(['unflushed']);
     expect(machine.files.bytesRead).toBe(read);
   });
 
-  it('loses no more by a crash than what was not flushed', async () => {
+  it('loses only unflushed records in a power failure', async () => {
     const machine = new Machine();
     const { partition } = await machine.open({ ...LAZY, flushMessages: 3 });
-    await commit(partition, ['a', 'b']);
+    await appendEach(partition, ['a', 'b']);
     await append(partition, [record('c')]).flushed;
-    await commit(partition, ['d', 'e']);
+    await appendEach(partition, ['d', 'e']);
     expect(valuesOf(await readAll((await machine.afterCrash()).partition))).toEqual(['a', 'b', 'c']);
   });
 
-  it('loses nothing when the process alone dies', async () => {
+  it('loses nothing when the process is killed', async () => {
     const machine = new Machine();
     const { partition } = await machine.open(LAZY);
-    await commit(partition, ['a', 'b']);
+    await appendEach(partition, ['a', 'b']);
     machine.files.kill();
     expect(valuesOf(await readAll((await machine.open({})).partition))).toEqual(['a', 'b']);
   });
 
-  it('leaves a closed log on disk, and nothing to scan', async () => {
+  it('flushes and checkpoints on close', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open(LAZY);
-    await commit(partition, ['a', 'b']);
+    await appendEach(partition, ['a', 'b']);
     await store.close();
     const again = await machine.open({});
     expect(again.store.counters.recoveredBytes).toBe(0);
     expect(valuesOf(await readAll((await machine.afterCrash()).partition))).toEqual(['a', 'b']);
   });
 
-  it('has a segment on disk when the next one begins', async () => {
+  it('flushes a segment before rolling', async () => {
     const machine = new Machine();
     const { partition } = await machine.open({ ...LAZY, segmentBytes: 300 });
-    await commit(partition, ['a', 'b', 'c', 'd']);
+    await appendEach(partition, ['a', 'b', 'c', 'd']);
     expect(partition.segmentCount).toBeGreaterThan(1);
     const values = valuesOf(await readAll((await machine.afterCrash()).partition));
     expect(values.length).toBeGreaterThan(0);
     expect(values).toEqual(['a', 'b', 'c', 'd'].slice(0, values.length));
   });
 
-  it('writes checkpoints of what is flushed only', async () => {
+  it('checkpoints only flushed data', async () => {
     const machine = new Machine();
     const { partition } = await machine.open({ ...LAZY, flushMessages: 4 }, { checkpointBytes: 100 });
-    await commit(partition, ['a', 'b', 'c']);
+    await appendEach(partition, ['a', 'b', 'c']);
     await append(partition, [record('d')]).flushed;
-    await commit(partition, ['e', 'f']);
+    await appendEach(partition, ['e', 'f']);
     await turns(20);
     const checkpoint: unknown = JSON.parse(
       machine.files.bytesOf('/data/topics/events/0/recovery-checkpoint.json').toString(),
@@ -232,17 +231,17 @@ describe('flush.messages above 1', () => {
     expect(valuesOf(await readAll((await machine.afterCrash()).partition))).toEqual(['a', 'b', 'c', 'd']);
   });
 
-  it('leaves nothing waiting when the topic is deleted', async () => {
+  it('resets the unflushed byte count when the topic is deleted', async () => {
     const { partition, store } = await new Machine().open(LAZY);
-    await commit(partition, ['a']);
+    await appendEach(partition, ['a']);
     expect(store.counters.unflushedBytes).toBeGreaterThan(0);
     await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
     expect(store.counters.unflushedBytes).toBe(0);
   });
 });
 
-describe('turning the dial of an open log', () => {
-  it('to 1 flushes what was left, and commits with the flush from then on', async () => {
+describe('changing flush.messages on an open log', () => {
+  it('to 1 flushes pending data and makes later appends wait for the flush', async () => {
     const machine = new Machine();
     const { partition, store } = await machine.open(LAZY);
     const before = append(partition, [record('a')]);
@@ -260,7 +259,7 @@ describe('turning the dial of an open log', () => {
     expect([partition.highWatermark, store.counters.flushes]).toEqual([2, 2]);
   });
 
-  it('to 1 while a commit is under way flushes that too', async () => {
+  it('to 1 also flushes a write in flight', async () => {
     const { partition } = await new Machine().open(LAZY);
     const { flushed } = append(partition, [record('a')]);
     await turn();
@@ -268,17 +267,17 @@ describe('turning the dial of an open log', () => {
     expect(await flushed).toBeUndefined();
   });
 
-  it('from 1 up keeps the promise of what was appended before', async () => {
+  it('from 1 keeps earlier appends durable', async () => {
     const { partition, store } = await new Machine().open({});
     const { committed } = append(partition, [record('a')]);
     partition.setConfig(logConfig(LAZY));
     await committed;
     expect([partition.flushedOffset, store.counters.flushes]).toEqual([1, 1]);
-    await commit(partition, ['b']);
+    await appendEach(partition, ['b']);
     expect([partition.highWatermark, store.counters.flushes]).toEqual([2, 1]);
   });
 
-  it('changes nothing when nothing waits', async () => {
+  it('does not flush when nothing is pending', async () => {
     const { partition, store } = await new Machine().open(LAZY);
     partition.setConfig(logConfig({}));
     await turns(5);
@@ -287,14 +286,14 @@ describe('turning the dial of an open log', () => {
   });
 });
 
-describe('a failure of a log that leaves batches unflushed', () => {
+describe('failures with deferred flushing', () => {
   it.each<[string, Fault]>([
     ['fails', { kind: 'write-fails', code: 'EIO', afterBytes: 50 }],
     ['finds the disk full', { kind: 'write-fails', code: 'ENOSPC', afterBytes: 50 }],
-  ])('a write that %s takes nothing with it that was committed before', async (_what, fault) => {
+  ])('a write that %s loses no acknowledged records', async (_title, fault) => {
     const machine = new Machine();
     const { partition, store } = await machine.open(LAZY);
-    await commit(partition, ['a', 'b']);
+    await appendEach(partition, ['a', 'b']);
     const bytes = machine.fileBytes();
     machine.files.arm(fault);
     expect(await append(partition, [record('c')]).committed).toBeDefined();
@@ -306,7 +305,7 @@ describe('a failure of a log that leaves batches unflushed', () => {
     expect(valuesOf(await readAll((await machine.afterCrash()).partition))).toEqual(['a', 'b']);
   });
 
-  it('a flush that fails leaves it readable until it is reopened, and never calls it durable', async () => {
+  it('after a failed flush, records are readable until reopening but never reported durable', async () => {
     const machine = new Machine();
     const { partition, store, clock } = await machine.open(LAZY);
     const first = append(partition, [record('a')]);
@@ -328,7 +327,7 @@ describe('a failure of a log that leaves batches unflushed', () => {
     expect(valuesOf(await readAll(again))).toEqual(['a']);
   });
 
-  it('a flush by time that hangs fails the log in time, and what comes back late is kept', async () => {
+  it('a timed flush that hangs fails the log, and its data is kept if it completes', async () => {
     const machine = new Machine();
     const { partition, store, clock } = await machine.open(LAZY);
     const { committed, flushed } = append(partition, [record('a')]);
@@ -338,7 +337,7 @@ describe('a failure of a log that leaves batches unflushed', () => {
     clock.advance(1000);
     while (machine.files.isArmed) await turn();
     clock.advance(30_000);
-    expect((await flushed)?.message).toContain('was not done in 30000 ms');
+    expect((await flushed)?.message).toContain('timed out after 30000 ms');
     await store.closePartition(partition);
     expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 2 }))).toBe('sticky');
     machine.files.releaseHanging();

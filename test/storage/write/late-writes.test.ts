@@ -1,4 +1,4 @@
-// What a log that has failed and was closed still has on its way: nothing of it reaches the files of its successor.
+// Pending writes of a failed, closed log must not reach the files of the reopened log.
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
@@ -21,11 +21,11 @@ function openOn(fileSystem: FileSystem, options: Partial<LogStoreOptions> = {}):
 }
 
 async function turns(count: number): Promise<void> {
-  for (let each = 0; each < count; each++) await nextTurn();
+  for (let index = 0; index < count; index++) await nextTurn();
 }
 
 describe('a log that has failed and was closed', () => {
-  it('does not write the manifest that waited for its turn: by then it is its successor’s', async () => {
+  it('cancels its queued manifest write', async () => {
     const files = new FaultyFileSystem(['/']);
     const fileSystem = files.process();
     const { store } = await openOn(fileSystem);
@@ -48,19 +48,19 @@ describe('a log that has failed and was closed', () => {
     await store.close();
   });
 
-  it('does not write where its leader epochs begin when its file is made after that', async () => {
+  it('does not write leader epochs when segment creation completes late', async () => {
     const files = new FaultyFileSystem(['/']);
     const fileSystem = files.process();
     let release = (): void => {};
     const held = new Promise<void>((resolve) => {
       release = resolve;
     });
-    let isMaking = false;
+    let isCreating = false;
     const { store, clock } = await openOn({
       ...fileSystem,
       open: async (path, mode, synchronous) => {
         if (mode === 'create' && path.endsWith('.log')) {
-          isMaking = true;
+          isCreating = true;
           await held;
         }
         return fileSystem.open(path, mode, synchronous);
@@ -68,7 +68,7 @@ describe('a log that has failed and was closed', () => {
     });
     const log = await store.openPartition(PARTITION);
     const { flushed } = append(log, [record('stuck')]);
-    while (!isMaking) await nextTurn();
+    while (!isCreating) await nextTurn();
     clock.advance(30_000);
     expect((await flushed)?.code).toBe('io');
     await store.closePartition(log);
