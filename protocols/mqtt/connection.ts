@@ -13,7 +13,7 @@ import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
 import { FRAME, findFrame, flagsAreLegal, PACKET_TYPE } from './packets/framing.ts';
 import { InputBuffer } from './packets/input-buffer.ts';
-import type { PublishFlow } from './publish/publish-flow.ts';
+import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
 import { type PublishPace, publishPace } from './publish/rate-limit.ts';
 import type { OwnRoutes, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
@@ -297,7 +297,7 @@ export class Connection implements Client {
     });
   }
 
-  readonly #publishCallbacks = {
+  readonly #publishCallbacks: PublishCallbacks = {
     onProgress: () => {
       if (this.#state === 'draining') this.#disconnectWhenAcknowledged();
       else if (this.#state === 'connected') this.#read();

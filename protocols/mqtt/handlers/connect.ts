@@ -11,7 +11,7 @@ import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
 import { flagsAreLegal, PACKET_TYPE } from '../packets/framing.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
-import { PublishFlow } from '../publish/publish-flow.ts';
+import { type PublishCallbacks, PublishFlow } from '../publish/publish-flow.ts';
 import { CONNACK_3, REASON, REFUSAL_REASON } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';

@@ -114,7 +114,7 @@ export class Mappings {
   }
 
   wayBackOf(kafkaTopic: string): WayBack | undefined {
-    const candidates = this.#rules.flatMap((rule) => {
+    const candidates = this.#rules.flatMap((rule): WayBack['candidates'] => {
       const topicCaptures = rule.hasWayBack ? rule.readKafkaTopic(kafkaTopic) : undefined;
       return topicCaptures === undefined ? [] : [{ rule, ofTopic: topicCaptures }];
     });

@@ -30,7 +30,7 @@ export class Deadlines<Key> {
     }
     const existing = this.#entries.get(key);
     if (existing === undefined) {
-      const entry = { key, deadlineMs, place: this.#heap.length };
+      const entry: Entry<Key> = { key, deadlineMs, place: this.#heap.length };
       this.#entries.set(key, entry);
       this.#heap.push(entry);
       this.#siftUp(entry);

@@ -57,12 +57,15 @@ interface Run {
   bytes: number;
 }
 
-interface PublishFlowOptions {
+interface PublishFlowOptions extends PublishCallbacks {
   readonly session: Session;
   readonly counters: MqttCounters;
   readonly unstored: UnstoredBytes;
   readonly publishesMax: number;
   readonly bytesMax: number;
+}
+
+export interface PublishCallbacks {
   /** Called after one or more publishes have completed. */
   onProgress(): void;
   /** MQTT 3 has no negative acknowledgement, so a rejected publish must close the connection [MQTT-3.3.5-2]. */

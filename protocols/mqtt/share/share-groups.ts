@@ -11,6 +11,7 @@ import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
+import type { StoredCursors } from '../state-records/delivery-record.ts';
 import type { Place } from '../state-records/log-positions.ts';
 import { decodePlaces, encodePlaces } from '../state-records/log-positions.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
@@ -207,7 +208,8 @@ export class SharedGroups {
       starts: cursors,
     } as const;
     dispatchers.restore(group, [subscription], cursors);
-    const base = state.baseId === undefined ? undefined : { id: state.baseId, places: [] };
+    const base: StoredCursors | undefined =
+      state.baseId === undefined ? undefined : { id: state.baseId, places: [] };
     group.changes = new CursorChanges(dispatchers.cursorsFor(group), base, state.named);
     if (state.baseId === UNKNOWN_BASE) group.changes.forgetBase();
     state.places = NO_CURSORS;

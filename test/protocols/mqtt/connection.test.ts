@@ -353,7 +353,7 @@ describe('a stop', () => {
       await each.expect('pingresp');
     }
     const drained = frontEnd.drain();
-    (hub.topics.partition('t', 0) as unknown as { commit(): void }).commit();
+    (hub.topics.partition('t', 0) as unknown as { flush(): void }).flush();
     for (const each of [four, five]) expect(await each.expect('puback')).toMatchObject({ messageId: 5 });
     expect(await five.expect('disconnect')).toMatchObject({ reasonCode: 0x8b });
     expect(await four.end()).toEqual([]);

@@ -80,7 +80,7 @@ describe('a publish at QoS 2', () => {
     const next = serving.client(5, { clientId: 'p', ...KEPT });
     await eventually(() => serving.frontEnd.listeners()[0]?.connections === 1);
     serving.hub.flushMode = 'at-once';
-    (serving.hub.topics.partition('t', 0) as unknown as { commit(): void }).commit(); // the fake's own
+    (serving.hub.topics.partition('t', 0) as unknown as { flush(): void }).flush(); // the fake's own
     const again = await next;
     again.send(AGAIN);
     await again.expect('pubrec');

@@ -110,7 +110,7 @@ describe('a session that is kept', () => {
     const { hub } = serving;
     let refusals = 0;
     const refusal = { refused: 'disk-full', message: 'the disk is full' } as const;
-    Object.defineProperty(stateLogOf(serving), 'refusal', {
+    Object.defineProperty(stateLogOf(serving), 'rejection', {
       get: () => (refusals-- > 0 ? refusal : undefined),
     });
     refusals = 1;
