@@ -2,7 +2,7 @@
 // Run: npx tsx test/bench/storage-encode.ts
 
 import { BufferPool } from '../../storage/cache/buffer-pool.ts';
-import { Chunk } from '../../storage/cache/tail-cache.ts';
+import { Chunk, type ChunkOwner } from '../../storage/cache/tail-cache.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { NO_OPTIONS } from '../../storage/format/batch-frame.ts';
 import { CHUNK_BYTES_MAX } from '../../storage/limits.ts';
@@ -10,7 +10,7 @@ import { BatchWriter } from '../../storage/write/batch-writer.ts';
 
 const VALUE_BYTES = 100;
 const KEY_BYTES = 10;
-const owner = { forget: () => {} };
+const owner: ChunkOwner = { forget: () => {} };
 const pool = new BufferPool(8 * CHUNK_BYTES_MAX);
 
 interface Shape {

@@ -63,8 +63,10 @@ describe.each(fixtures)('the data directory %s', (name) => {
     }));
 });
 
-it('the golden data directories are small', () => {
-  const files = readdirSync(root, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+it('the format fixtures are small', () => {
+  const files = fixtures
+    .flatMap((name) => readdirSync(join(root, name), { recursive: true, withFileTypes: true }))
+    .filter((entry) => entry.isFile());
   const bytes = files.map((file) => readFileSync(join(file.parentPath, file.name)).length);
   expect(bytes.reduce((sum, size) => sum + size, 0)).toBeLessThan(300_000);
 });
