@@ -89,6 +89,6 @@ export function collectTransactions(statistics: TransactionStatistics, sink: Met
   sink.add('transactions_total', aborted - timedOut, { result: 'aborted' });
   sink.add('transactions_total', timedOut, { result: 'timed_out' });
   sink.add('transaction_markers_total', statistics.markersWritten, { result: 'written' });
-  sink.add('transaction_markers_total', statistics.markersRefused, { result: 'refused' });
-  sink.add('transaction_markers_total', statistics.markersGivenUp, { result: 'given_up' });
+  sink.add('transaction_markers_total', statistics.markersRetried, { result: 'refused' });
+  sink.add('transaction_markers_total', statistics.markersAbandoned, { result: 'given_up' });
 }

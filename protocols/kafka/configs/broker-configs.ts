@@ -10,7 +10,7 @@ export interface BrokerConfig {
   readonly value: string | null;
   readonly type: TopicConfigEntry['type'];
   readonly documentation: string;
-  readonly byDefault: string | null;
+  readonly defaultValue: string | null;
 }
 
 /** Maps a topic config to the broker config that supplies its default. */
@@ -92,7 +92,7 @@ function* topicDefaults(call: Call): Iterable<BrokerConfig> {
     const name = BROKER_NAMES.get(entry.name);
     if (name === undefined) continue;
     const { value, type, documentation, defaultValue } = entry;
-    yield { name, value, type, documentation, byDefault: defaultValue };
+    yield { name, value, type, documentation, defaultValue };
   }
 }
 
@@ -107,7 +107,13 @@ function nodeConfigs(call: Call): BrokerConfig[] {
     ]),
     boolean('auto.create.topics.enable', autoCreate, true, ['Create topics on first use.']),
     int('broker.id', nodeId, null, ['The id of this node.']),
-    { ...text, name: 'broker.rack', value: rack, documentation: 'The rack of this node.', byDefault: null },
+    {
+      ...text,
+      name: 'broker.rack',
+      value: rack,
+      documentation: 'The rack of this node.',
+      defaultValue: null,
+    },
     long('connections.max.idle.ms', settings.idleTimeoutMs, 600_000, [
       'Idle connections are closed after this time.',
     ]),
@@ -150,7 +156,7 @@ function groupCoordinatorConfigs(call: Call): BrokerConfig[] {
       name: 'group.consumer.migration.policy',
       value: 'bidirectional',
       documentation: 'Whether groups can migrate online between the classic and consumer protocols.',
-      byDefault: 'bidirectional',
+      defaultValue: 'bidirectional',
     },
     list('group.coordinator.rebalance.protocols', 'classic,consumer', null, ['The enabled group protocols.']),
     int('group.initial.rebalance.delay.ms', groups.initialRebalanceDelayMs, 3_000, [
@@ -235,7 +241,7 @@ function int(
     value: String(value),
     type: 'int',
     documentation: documentation.join(' '),
-    byDefault: defaultText,
+    defaultValue: defaultText,
   };
 }
 
@@ -244,7 +250,7 @@ function long(name: string, value: number, defaultValue: number, documentation: 
 }
 
 function boolean(name: string, value: boolean, defaultValue: boolean, documentation: string[]): BrokerConfig {
-  const values = { value: String(value), byDefault: String(defaultValue) };
+  const values = { value: String(value), defaultValue: String(defaultValue) };
   return { name, type: 'boolean', documentation: documentation.join(' '), ...values };
 }
 
@@ -254,5 +260,5 @@ function list(
   defaultValue: string | null,
   documentation: string[],
 ): BrokerConfig {
-  return { name, value, type: 'list', documentation: documentation.join(' '), byDefault: defaultValue };
+  return { name, value, type: 'list', documentation: documentation.join(' '), defaultValue };
 }

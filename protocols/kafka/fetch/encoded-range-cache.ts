@@ -152,7 +152,12 @@ export class EncodedStretches {
   }
 
   /** Records the end of a full response. Returns whether the consumer is reading sequentially. */
-  noteFull(partition: Partition, upTo: Visibility, firstOffset: number, nextOffset: number): boolean {
+  recordFullResponse(
+    partition: Partition,
+    upTo: Visibility,
+    firstOffset: number,
+    nextOffset: number,
+  ): boolean {
     const cache = this.#cacheOf(partition, upTo);
     const { ends, runs } = cache;
     const existing = ends.indexOf(nextOffset);

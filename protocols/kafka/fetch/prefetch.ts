@@ -8,7 +8,7 @@ import { unexpected } from '../internal-errors.ts';
 import type { EncodedStretch } from './encoded-range-cache.ts';
 import { encodeRanges, type FetchContext } from './encoding.ts';
 import { mayHaveMore } from './readable-end.ts';
-import { type FetchItem, letGo, readItem } from './reading.ts';
+import { type FetchItem, type FetchReading, letGo, readItem } from './reading.ts';
 
 /** Smaller responses are cheap enough to encode on demand. */
 const BYTES_MIN = 64 * 1024;
@@ -41,7 +41,7 @@ export function nextStretch(
   // A single oversized record may exceed the limit in a response, but not in the cache.
   if (byteLength < BYTES_MIN || byteLength > bytesMax) return undefined;
   if (partition === undefined || !mayHaveMore(partition, offset, upTo)) return undefined;
-  if (!rangeCache.noteFull(partition, upTo, request.fetchOffset, offset)) return undefined;
+  if (!rangeCache.recordFullResponse(partition, upTo, request.fetchOffset, offset)) return undefined;
   return { partition, upTo, offset, bytesMax: Math.min(bytesMax, BYTES_MAX), item };
 }
 
@@ -54,7 +54,14 @@ export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promi
   const item = itemOf(next);
   let encoded: EncodedStretch | undefined;
   try {
-    const reading = { items: [item], upTo, bytesMax, isById: false, cursor, stretches: rangeCache };
+    const reading: FetchReading = {
+      items: [item],
+      upTo,
+      bytesMax,
+      isById: false,
+      cursor,
+      stretches: rangeCache,
+    };
     await readItem(reading, item, bytesMax, false);
     if (item.ranges.length > 0) {
       encoder.reset();

@@ -86,7 +86,7 @@ class ByteWatch {
     const known = this.#watched.get(source);
     if (known !== undefined) return known;
     const { fetchOffset } = source.request;
-    const watched = { partition, asked: source, fetchOffset, countedUpTo: fetchOffset };
+    const watched: Watched = { partition, asked: source, fetchOffset, countedUpTo: fetchOffset };
     this.#watched.set(source, watched);
     return watched;
   }

@@ -25,7 +25,7 @@ export interface PendingOffsetLimits {
 
 export interface PendingOffsetCounters {
   /** Offsets rejected by the per-transaction or per-group limit. */
-  offsetsRefused: number;
+  offsetsRejected: number;
 }
 
 interface VerifiedProducer extends ProducerClaim {
@@ -43,7 +43,7 @@ const NO_WRITES: readonly Promise<unknown>[] = [];
 
 export class TransactionalOffsets implements OffsetsOfTransactions {
   readonly topic = OFFSETS_TOPIC;
-  readonly counters: PendingOffsetCounters = { offsetsRefused: 0 };
+  readonly counters: PendingOffsetCounters = { offsetsRejected: 0 };
   readonly #coordinator: GroupCoordinator;
   readonly #offsets: GroupOffsets;
   readonly #limits: PendingOffsetLimits;
@@ -168,7 +168,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
       store.pendingCountOf(producerId) + added <= perTransactionMax &&
       entry.pendingCount + added <= perGroupMax;
     if (isWithin) return () => false;
-    this.counters.offsetsRefused += added;
+    this.counters.offsetsRejected += added;
     return isNew;
   }
 

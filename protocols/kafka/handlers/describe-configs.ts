@@ -150,7 +150,7 @@ function topicConfigResult(entry: TopicConfigEntry): ConfigResult {
 }
 
 function brokerConfigResult(config: BrokerConfig, readOnly: boolean): ConfigResult {
-  const { name, value, byDefault: defaultValue } = config;
+  const { name, value, defaultValue } = config;
   const isConfigured = value !== defaultValue;
   const synonyms: Synonym[] = [];
   if (isConfigured && value !== null) synonyms.push({ name, value, source: CONFIG_SOURCES.hub });

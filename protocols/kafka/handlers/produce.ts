@@ -362,7 +362,7 @@ function failItem(work: Produce, item: Item, error: unknown): void {
     error instanceof RecordsError
       ? {
           ...failure(item, code, error.message),
-          recordErrors: error.faults.map(({ recordIndex, message }) => ({
+          recordErrors: error.recordErrors.map(({ recordIndex, message }) => ({
             batchIndex: recordIndex,
             batchIndexErrorMessage: message,
           })),

@@ -20,17 +20,17 @@ export interface RecordFault {
 
 export class RecordsError extends Error {
   readonly code: RecordsErrorCode;
-  readonly faults: readonly RecordFault[];
+  readonly recordErrors: readonly RecordFault[];
 
   constructor(
     code: RecordsErrorCode,
     message: string,
-    options: { readonly cause?: unknown; readonly faults?: readonly RecordFault[] } = {},
+    options: { readonly cause?: unknown; readonly recordErrors?: readonly RecordFault[] } = {},
   ) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'RecordsError';
     this.code = code;
-    this.faults = options.faults ?? [];
+    this.recordErrors = options.recordErrors ?? [];
   }
 }
 

@@ -163,11 +163,11 @@ export function writeRecords(
   }
   if (timestampErrors.length > 0)
     throw new RecordsError('invalid-timestamp', 'One or more records have an invalid timestamp', {
-      faults: timestampErrors,
+      recordErrors: timestampErrors,
     });
   if (keyErrors.length > 0)
     throw new RecordsError('invalid-record', 'Compacted topic cannot accept message without key', {
-      faults: keyErrors,
+      recordErrors: keyErrors,
     });
 }
 

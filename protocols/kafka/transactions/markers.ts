@@ -15,11 +15,11 @@ export interface OffsetsOfTransactions {
 export interface MarkerCounters {
   markersWritten: number;
   /** Failed attempts that are retried. */
-  markersRefused: number;
+  markersRetried: number;
   /** Markers skipped because the topic was deleted. */
-  markersOfGoneTopics: number;
+  markersSkipped: number;
   /** Markers abandoned after a permanent error. */
-  markersGivenUp: number;
+  markersAbandoned: number;
 }
 
 type Action = 'retry' | 'skip' | 'abandon';
@@ -59,9 +59,9 @@ type Attempt = () => Promise<ErrorCode | Refused['refused'] | undefined>;
 export class MarkerWriter {
   readonly counters: MarkerCounters = {
     markersWritten: 0,
-    markersRefused: 0,
-    markersOfGoneTopics: 0,
-    markersGivenUp: 0,
+    markersRetried: 0,
+    markersSkipped: 0,
+    markersAbandoned: 0,
   };
   readonly #hub: Hub;
   readonly #offsets: OffsetsOfTransactions;
@@ -138,7 +138,7 @@ export class MarkerWriter {
         return true;
       }
       if (this.#isClosed) return false;
-      this.counters.markersRefused++;
+      this.counters.markersRetried++;
       // Log only once: a full disk or a corrupt log can last a long time.
       if (backoffMs === BACKOFF_MAX_MS && !isReported) {
         isReported = true;
@@ -151,11 +151,11 @@ export class MarkerWriter {
 
   #drop(logFields: object, rejection: ErrorCode | Refused['refused'], action: 'skip' | 'abandon'): void {
     if (action === 'skip') {
-      this.counters.markersOfGoneTopics++;
+      this.counters.markersSkipped++;
       this.#hub.log.info('transaction-marker-without-topic', logFields);
       return;
     }
-    this.counters.markersGivenUp++;
+    this.counters.markersAbandoned++;
     this.#hub.log.warn('transaction-marker-given-up', { ...logFields, refused: rejection });
   }
 

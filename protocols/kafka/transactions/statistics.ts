@@ -21,17 +21,17 @@ export interface TransactionStatistics {
   readonly idsExpired: number;
   readonly markersWritten: number;
   /** Failed marker writes that are retried. */
-  readonly markersRefused: number;
-  readonly markersOfGoneTopics: number;
+  readonly markersRetried: number;
+  readonly markersSkipped: number;
   /** Markers abandoned after a permanent error. */
-  readonly markersGivenUp: number;
+  readonly markersAbandoned: number;
   /** Offsets rejected by the per-transaction or per-group limit. */
-  readonly offsetsRefused: number;
+  readonly offsetsRejected: number;
 }
 
 export function transactionStatistics(
   { store, markers, counters }: TransactionCoordinator,
-  offsets: { readonly pendingCount: number; readonly counters: { readonly offsetsRefused: number } },
+  offsets: { readonly pendingCount: number; readonly counters: { readonly offsetsRejected: number } },
   nowMs: number,
 ): TransactionStatistics {
   let [open, oldestMs, ending] = [0, nowMs, 0];

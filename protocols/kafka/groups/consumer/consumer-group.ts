@@ -40,7 +40,7 @@ export interface CurrentAssignment {
   readonly assigned: Assignment;
   readonly pendingRevocation: Assignment;
   /** The epoch in which each partition was assigned (KIP-1251). Defaults to `epoch`. */
-  readonly sinceEpochs?: SinceEpochs;
+  readonly assignmentEpochs?: SinceEpochs;
 }
 
 /** topicId → partition → epoch. */
@@ -300,7 +300,7 @@ export function sinceEpochOf(
   partition: number,
 ): number | undefined {
   const has = heldBy(current).some((assignment) => assignment.get(topicId)?.includes(partition) === true);
-  return has ? (current.sinceEpochs?.get(topicId)?.get(partition) ?? current.epoch) : undefined;
+  return has ? (current.assignmentEpochs?.get(topicId)?.get(partition) ?? current.epoch) : undefined;
 }
 
 function isReconciled(group: ConsumerGroup, memberId: string): boolean {

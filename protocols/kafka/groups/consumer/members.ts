@@ -62,7 +62,7 @@ function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerT
     previousEpoch: epoch,
     state: 'stable' as const,
     assigned,
-    sinceEpochs: new Map(since),
+    assignmentEpochs: new Map(since),
   };
   write(group, ctx, { kind: 'current', memberId, value: { ...value, pendingRevocation: NO_PARTITIONS } });
   clearTimer(ctx, 'rebalance', memberId);

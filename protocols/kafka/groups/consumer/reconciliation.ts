@@ -92,7 +92,7 @@ function stepTowardsTarget(
 
 function changed(
   current: CurrentAssignment,
-  next: Omit<CurrentAssignment, 'previousEpoch' | 'sinceEpochs'>,
+  next: Omit<CurrentAssignment, 'previousEpoch' | 'assignmentEpochs'>,
 ): CurrentAssignment {
   const isSame =
     current.epoch === next.epoch &&
@@ -102,7 +102,7 @@ function changed(
   if (isSame) return current;
   return {
     ...next,
-    sinceEpochs: retainedEpochs(current, next),
+    assignmentEpochs: retainedEpochs(current, next),
     previousEpoch: current.epoch === next.epoch ? current.previousEpoch : current.epoch,
   };
 }
@@ -127,7 +127,7 @@ function retainedEpochs(
 }
 
 function epochsOf(current: CurrentAssignment, topicId: string): ReadonlyMap<number, number> {
-  const known = current.sinceEpochs?.get(topicId);
+  const known = current.assignmentEpochs?.get(topicId);
   const held = [...(current.assigned.get(topicId) ?? []), ...(current.pendingRevocation.get(topicId) ?? [])];
   return new Map(held.map((partition) => [partition, known?.get(partition) ?? current.epoch]));
 }

@@ -228,7 +228,7 @@ function currentValue(decoded: StructValue<FieldsOf<typeof CurrentValue>> | null
       state: STATES[decoded.state] ?? 'stable',
       assigned: assignmentOf(decoded.assignedPartitions),
       pendingRevocation: assignmentOf(decoded.partitionsPendingRevocation),
-      sinceEpochs: assignmentEpochsOf(decoded.memberEpoch, [
+      assignmentEpochs: assignmentEpochsOf(decoded.memberEpoch, [
         ...decoded.assignedPartitions,
         ...decoded.partitionsPendingRevocation,
       ]),

@@ -202,7 +202,7 @@ describe('prefetching', () => {
 
   test('detects a sequential consumer on its third response, even among others', () => {
     const noted = (first: number, next: number): boolean =>
-      rangeCache.noteFull(partition, 'highWatermark', first, next);
+      rangeCache.recordFullResponse(partition, 'highWatermark', first, next);
     expect([noted(0, 10), noted(500, 510), noted(10, 20), noted(300, 310)]).toEqual([
       false,
       false,
@@ -218,8 +218,8 @@ describe('prefetching', () => {
       const request = { fetchOffset: offset };
       const item = { partition: { ...partition, ...ends }, request } as unknown as FetchItem;
       const kafka = {
-        stretches: Object.assign(rangeCache, { noteFull: () => true }),
-      } as unknown as KafkaContext;
+        stretches: Object.assign(rangeCache, { recordFullResponse: () => true }),
+      } as Pick<KafkaContext, 'stretches'> as KafkaContext;
       const end = { offset: offset + 10, byteLength: RANGE_BYTES, bytesMax };
       return nextStretch(kafka, item, 'highWatermark', end);
     };

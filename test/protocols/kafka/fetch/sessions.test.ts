@@ -62,12 +62,12 @@ async function fetch(client: KafkaSocket, id: number, epoch: number, spec: Fetch
     version,
     requestOf(id, epoch, spec),
   );
-  const answered = responses.flatMap(({ partitions }) => partitions);
+  const results = responses.flatMap(({ partitions }) => partitions);
   return {
     errorCode,
     sessionId,
-    partitions: answered.map(({ partitionIndex }) => partitionIndex),
-    withRecords: answered.filter(({ records }) => records?.length).map((item) => item.partitionIndex),
+    partitions: results.map(({ partitionIndex }) => partitionIndex),
+    withRecords: results.filter(({ records }) => records?.length).map((item) => item.partitionIndex),
   };
 }
 
@@ -222,9 +222,9 @@ describe('idle partitions of a session', () => {
     const { name, next } = await openSession();
     const polled = next({}, { maxWaitMs: FOREVER_MS });
     await kafka.hub.topics.delete(name);
-    const answered = (await polled).responses.flatMap(({ partitions }) => partitions);
-    expect(answered.length).toBeGreaterThan(0);
-    for (const { errorCode } of answered) expect(errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+    const results = (await polled).responses.flatMap(({ partitions }) => partitions);
+    expect(results.length).toBeGreaterThan(0);
+    for (const { errorCode } of results) expect(errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   });
 
   test('end the wait when another request uses the session', async () => {

@@ -43,10 +43,10 @@ async function deleteOffsets(groupId: string, targets: Readonly<Record<string, n
     name,
     partitions: partitions.map((partitionIndex) => ({ partitionIndex })),
   }));
-  const { errorCode, topics: answered } = await client.ask(api.offsetDelete, 0, { groupId, topics });
+  const { errorCode, topics: results } = await client.ask(api.offsetDelete, 0, { groupId, topics });
   return errorCode !== 0
     ? errorCode
-    : answered.flatMap(({ partitions }) => partitions.map((p) => p.errorCode));
+    : results.flatMap(({ partitions }) => partitions.map((p) => p.errorCode));
 }
 
 describe('DescribeGroups', () => {

@@ -251,7 +251,10 @@ describe('a produced batch', () => {
     const bytes = rawBatch([simpleRecord(0, null, V), simpleRecord(1, K, V), simpleRecord(2, null, V)]);
     const error: unknown = await produce(bytes, { requireKeys: true }).catch((error: unknown) => error);
     expect(error).toBeInstanceOf(RecordsError);
-    expect(error).toMatchObject({ code: 'invalid-record', faults: [{ recordIndex: 0 }, { recordIndex: 2 }] });
+    expect(error).toMatchObject({
+      code: 'invalid-record',
+      recordErrors: [{ recordIndex: 0 }, { recordIndex: 2 }],
+    });
   });
 
   it('with a flipped bit and a valid checksum is written or rejected', async () => {

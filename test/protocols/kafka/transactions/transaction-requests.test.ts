@@ -421,7 +421,7 @@ test.each([
     expect(own.log.entries.filter(({ event }) => event === 'transaction-marker-given-up')).toMatchObject([
       { fields: { transactionalId: ending.id, topic: 't', partition: 0, refused: rejected } },
     ]);
-    expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersGivenUp: 1, markersPending: 0 });
+    expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersAbandoned: 1, markersPending: 0 });
   },
 );
 
@@ -446,7 +446,7 @@ test('a marker with a transient error is retried and logged once', async () => {
   }
   expect(await ending.completed()).toBe('CompleteCommit');
   expect(own.log.entries.filter(({ event }) => event === 'transaction-not-ended')).toHaveLength(1);
-  expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersRefused: 20, markersPending: 0 });
+  expect(own.frontEnd.transactionStatistics()).toMatchObject({ markersRetried: 20, markersPending: 0 });
 });
 
 test('requests wait or get CONCURRENT_TRANSACTIONS while a marker is retried', async () => {

@@ -253,7 +253,7 @@ describe('large offset commits', () => {
     expect(await first!.commitOffsets('h', 't', [3], 2)).toEqual(['INVALID_COMMIT_OFFSET_SIZE']);
     expect(await second!.commitOffsets('g', 't', [0, 1, 2], 3)).toEqual(['NONE']);
     expect(await third!.commitOffsets('g', 't', [0], 4)).toEqual(['INVALID_COMMIT_OFFSET_SIZE']);
-    expect(own.frontEnd.transactionStatistics()).toMatchObject({ offsetsRefused: 3, offsetsPending: 6 });
+    expect(own.frontEnd.transactionStatistics()).toMatchObject({ offsetsRejected: 3, offsetsPending: 6 });
     await first!.end('abort');
     await first!.completed();
     expect(await third!.commitOffsets('g', 't', [0], 4)).toEqual(['NONE']);
