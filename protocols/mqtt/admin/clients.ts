@@ -43,15 +43,15 @@ export function dismiss(client: Client): void {
 }
 
 function viewOf({ listener, remoteAddress, output }: Client, session: Session): ClientView {
-  const { clientId, version, opening, durable, lag } = session;
+  const { clientId, version, opening: connectInfo, durable, lag } = session;
   return {
     clientId,
     listener,
     remoteAddress,
     protocolVersion: VERSION_NAMES[version],
-    connectedAtMs: opening?.atMs ?? 0,
-    keepaliveSeconds: opening?.keepAliveSeconds ?? 0,
-    cleanStart: opening?.clean ?? true,
+    connectedAtMs: connectInfo?.atMs ?? 0,
+    keepaliveSeconds: connectInfo?.keepAliveSeconds ?? 0,
+    cleanStart: connectInfo?.clean ?? true,
     expirySeconds: expiryShown(durable?.expirySeconds ?? 0),
     subscriptions: session.subscriptions.size,
     inflight: session.inflightCount,

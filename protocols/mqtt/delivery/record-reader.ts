@@ -136,10 +136,10 @@ export class RecordReader implements Origin {
     return this.message;
   }
 
-  #read({ encodedTopic, foreignQos, ignoresRetain }: Match<Session>): void {
+  #read({ encodedTopic, foreignQos: defaultQos, ignoresRetain }: Match<Session>): void {
     if (this.#sameAttributes && this.#isLastRead && this.message.readLike(this.#cursor)) return;
     this.#isLastRead = true;
-    this.message.read(this.#cursor, encodedTopic, this.#nowMs, foreignQos);
+    this.message.read(this.#cursor, encodedTopic, this.#nowMs, defaultQos);
     if (ignoresRetain) this.message.retain = false;
   }
 }

@@ -68,11 +68,6 @@ async function runConnectHooks(client: Client, packet: ConnectPacket): Promise<s
   throw new MqttError('policy', identity.refusal, "Connection denied by the server's access policy");
 }
 
-type PublishCallbacks = Pick<
-  ConstructorParameters<typeof PublishFlow>[0],
-  'onProgress' | 'onUnanswerable' | 'onRefused'
->;
-
 /** Encodes the CONNACK for an error. Returns undefined if there is none: MQTT 3 has no return code for most errors. */
 function encodeRejection(error: MqttError, { version, packetBytesMax }: ConnectProgress): Buffer | undefined {
   // Use the 3.1.1 format, which clients of every version can read [MQTT-3.1.2-2].

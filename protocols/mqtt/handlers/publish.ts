@@ -115,9 +115,9 @@ function hookPublishOf(route: Route): HookPublish {
   return { topic: route.key.toString('utf8'), qos: bounds.qos, retain: bounds.retain };
 }
 
-function routeOf({ context, session, ownRoutes }: ConnectedClient, bytes: Buffer): Route {
+function routeOf({ context, session, ownRoutes: clientRoutes }: ConnectedClient, bytes: Buffer): Route {
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
-  return route.namesClient ? route.ofClient(ownRoutes, session.clientId) : route;
+  return route.namesClient ? route.ofClient(clientRoutes, session.clientId) : route;
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */

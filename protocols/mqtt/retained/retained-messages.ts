@@ -274,8 +274,8 @@ export class RetainedMessages {
   }
 
   /** During recovery, the table may already have this record or a later one from another partition. */
-  #isOlder(topic: string, cursor: RecordCursor, { source, repairEnd }: RetainFollower): boolean {
-    if (cursor.offset >= repairEnd) return false;
+  #isOlder(topic: string, cursor: RecordCursor, { source, repairEnd: recoveryEnd }: RetainFollower): boolean {
+    if (cursor.offset >= recoveryEnd) return false;
     const entry = this.#table.index.find(topic)?.entry;
     if (entry === undefined) return false;
     return entry.source === source
