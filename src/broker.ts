@@ -2,7 +2,7 @@
 // they are imported while the stores wait for the disk.
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import type { Log } from '../protocols/port/index.ts';
+import type { Logger } from '../protocols/port/index.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
 import type { FrontEndFactory } from './lifecycle/front-ends.ts';
 import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
@@ -34,7 +34,7 @@ const importKafka = () => import('../protocols/kafka/front-end.ts');
 const importMqtt = () => import('../protocols/mqtt/front-end.ts');
 
 /** @throws StorageError, HubError or BrokerError with a user-facing message, after closing everything it opened */
-export function startBroker(config: BrokerConfig, log: Log, options: StartOptions = {}): Promise<Broker> {
+export function startBroker(config: BrokerConfig, log: Logger, options: StartOptions = {}): Promise<Broker> {
   const starting = runBroker(config, log, frontEnds(options), options);
   const hasListener = (...protocols: string[]) =>
     config.listeners.some(({ protocol }) => protocols.includes(protocol));

@@ -52,12 +52,12 @@ process.once('beforeExit', failUnfinished);
 // No top-level await, because the bundle is a script (esbuild.config.mjs). A rejection still ends the process.
 void runCommandLine(argv, {
   out: (text) => output.put(text),
-  outMuch: (text) => output.write(text),
-  taken: () => output.taken(),
+  write: (text) => output.write(text),
+  flush: () => output.flush(),
   err: writeError,
   ...(process.stdout.isTTY ? { columns: process.stdout.columns } : {}),
   ...(process.stderr.isTTY ? { progress: showProgress } : {}),
-  isTyped: isatty(0),
+  stdinIsTty: isatty(0),
   get input() {
     isStdinUsed = true;
     return process.stdin;

@@ -2,7 +2,7 @@
 import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import type { Hub, ListenerView, Log, MessagingDirectory } from '../protocols/port/index.ts';
+import type { Hub, ListenerView, Logger, MessagingDirectory } from '../protocols/port/index.ts';
 import { packageVersion } from './cli/package-files.ts';
 import type { configSchema } from './config/schema.ts';
 import { type ConfigIssue, formatIssue } from './config/sources.ts';
@@ -16,7 +16,13 @@ export type {
   Hooks as MqttHooks,
   Identity as HookIdentity,
 } from '../protocols/mqtt/hooks.ts';
-export type { Hub, ListenerView, Log, MessagingDirectory, ReceivedMessage } from '../protocols/port/index.ts';
+export type {
+  Hub,
+  ListenerView,
+  Logger,
+  MessagingDirectory,
+  ReceivedMessage,
+} from '../protocols/port/index.ts';
 export type { ConfigIssue } from './config/sources.ts';
 export { PolylogError, type PolylogErrorCode, type RecordPosition } from './embedded/errors.ts';
 export type {
@@ -38,7 +44,7 @@ export interface PolylogOptions {
   /** Base for relative paths. Defaults to `process.cwd()`. */
   readonly workingDirectory?: string;
   /** Receives log events. By default they are discarded. */
-  readonly log?: Log;
+  readonly log?: Logger;
   /** Authenticate and authorize clients of the MQTT listeners. They do not apply to Kafka, HTTP or in-process calls. */
   readonly mqttHooks?: Hooks;
 }
@@ -97,7 +103,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   });
   const { startBroker } = await import('./broker.ts');
   const broker = await startBroker(read.config.broker, log, {
-    unheard: ['mqtt'],
+    alwaysOpen: ['mqtt'],
     mqttHooks,
     startAdmin: async (target, listeners) => {
       const { startAdmin } = await import('./admin/start-admin.ts');
@@ -173,4 +179,4 @@ function withoutUndefined(config: PolylogConfig): PolylogConfig {
   return JSON.parse(JSON.stringify(config)) as PolylogConfig;
 }
 
-const SILENT: Log = { debug() {}, info() {}, warn() {}, error() {} };
+const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };

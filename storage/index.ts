@@ -1,6 +1,6 @@
 // The storage API. Other layers import only from this file and from base/.
 
-export type { Clock, Log, Random, Timer } from './base/environment.ts';
+export type { Clock, Logger, Random, Timer } from './base/environment.ts';
 export { Histogram } from './base/histogram.ts';
 export type {
   BatchOptions,
@@ -41,4 +41,4 @@ export { type StateLog, type StateRecord, StateTable, type StateTableOptions } f
 export type { StoreCounters } from './store-counters.ts';
 export type { LogStoreOptions } from './store-options.ts';
 export type { BatchWriter } from './write/batch-writer.ts';
-export type { Append, Commit } from './write/write-group.ts';
+export type { Append, WriteProgress } from './write/write-group.ts';

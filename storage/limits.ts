@@ -29,32 +29,32 @@ export const DISK_CHECK_INTERVAL_MS = 1000;
 export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Preallocated bytes per log and per store. */
-export const LOG_ROOM_BYTES_MAX = 512 * 1024;
-export const ROOM_BYTES_MAX = 256 * 1024 * 1024;
+export const PREALLOCATED_LOG_BYTES_MAX = 512 * 1024;
+export const PREALLOCATED_BYTES_MAX = 256 * 1024 * 1024;
 
 /** Zeros per write. A flush that competes with one takes about 0.5 ms longer. */
-export const ROOM_SLICE_BYTES_MAX = 64 * 1024;
+export const PREALLOCATION_SLICE_BYTES_MAX = 64 * 1024;
 
 /** Concurrent preallocation writes: half of libuv's four threads, leaving the rest for appends. */
-export const ROOM_FILLS_MAX = 2;
+export const PREALLOCATIONS_MAX = 2;
 
 /** Maintenance releases a log's preallocated space after this long without appends. */
-export const ROOM_IDLE_MS = 60_000;
+export const PREALLOCATION_IDLE_MS = 60_000;
 
 /** Larger writes trigger no preallocation, because writing every byte twice would cost more than it saves. */
-export const ROOM_COMMIT_BYTES_MAX = 16 * 1024;
+export const PREALLOCATION_WRITE_BYTES_MAX = 16 * 1024;
 
 /** Preallocation requires this much free space above the reserve. */
-export const ROOM_SPARE_BYTES_MIN = 1024 * 1024 * 1024;
+export const PREALLOCATION_FREE_BYTES_MIN = 1024 * 1024 * 1024;
 
 /** Cached segment descriptors. */
 export const OPEN_FILES_MAX = 800;
 
 /** Descriptors for metadata files, directories and recovery. */
-export const SMALL_FILES_OPEN_MAX = 100;
+export const METADATA_FILES_OPEN_MAX = 100;
 
 /** Cached read positions per partition. This many sequential readers avoid index lookups. */
-export const READ_ENDS_MAX = 16;
+export const READ_POSITIONS_MAX = 16;
 
 /** Minimum file read, so that one read usually covers the first batch. */
 export const READ_BYTES_MIN = 16 * 1024;
@@ -93,7 +93,7 @@ export const SCAN_BYTES = 1024 * 1024;
 export const HEADER_SCAN_BYTES = 64 * 1024;
 
 /** How far recovery searches for a valid batch after a corrupt one. */
-export const DAMAGE_SEARCH_BYTES_MAX = 64 * 1024 * 1024;
+export const CORRUPTION_SEARCH_BYTES_MAX = 64 * 1024 * 1024;
 
 /** Concurrent recovery and index scans. Each holds SCAN_BYTES of memory. */
 export const SCANS_MAX = 4;
@@ -102,7 +102,7 @@ export const SCANS_MAX = 4;
 export const UNINDEXED_BYTES_MAX = 1024 * 1024;
 
 /** Capacity reserved for a batch of unknown size. */
-export const BATCH_ROOM_BYTES = 1024;
+export const BATCH_INITIAL_BYTES = 1024;
 
 /** `.cut` files (copies of truncated tails) kept per partition. */
 export const CUT_FILES_MAX = 3;
@@ -114,13 +114,13 @@ export const CUT_ZEROS_MAX = 4096;
 export const MAINTENANCE_SLICE_MS = 2;
 
 /** Deleted topics released per event-loop iteration. */
-export const TOPICS_LEAVING_MAX = 8;
+export const TOPIC_DELETIONS_MAX = 8;
 
 /** Concurrent directory renames for topic deletion. */
 export const RENAMES_MAX = 2;
 
 /** Concurrent background metadata writes, which must not saturate libuv's four threads. */
-export const SMALL_WRITES_MAX = 2;
+export const METADATA_WRITES_MAX = 2;
 
 /** Range of buffer sizes that the pool reuses. */
 export const POOLED_BUFFER_BYTES_MIN = CHUNK_BYTES_MIN;
@@ -130,13 +130,13 @@ export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 export const POOL_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Throttled work yields to the event loop after this long. */
-export const PACE_SLICE_MS = 1;
+export const THROTTLE_SLICE_MS = 1;
 
 /** Burst size of the throttle, in seconds' worth of its rate. */
-export const PACE_BURST_SECONDS = 0.02;
+export const THROTTLE_BURST_SECONDS = 0.02;
 
 /** Longest throttle pause, so that compaction notices a stop request promptly. */
-export const PACE_REST_MAX_MS = 100;
+export const THROTTLE_PAUSE_MAX_MS = 100;
 
 /** Size of compaction's write buffer. */
 export const COMPACTION_BUFFER_BYTES = 1024 * 1024;

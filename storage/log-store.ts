@@ -2,14 +2,19 @@
 import { dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
-import { Gate } from './base/semaphore.ts';
+import { Semaphore } from './base/semaphore.ts';
 import { BufferPool } from './cache/buffer-pool.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
 import { Compaction, type CompactionOptions } from './compaction/compaction.ts';
 import { StorageError, storageErrorOf } from './errors.ts';
-import { identify, type NodeIdentity, prepareDirectory, writeIdentity } from './files/data-directory.ts';
-import { withinDescriptors } from './files/descriptor-budget.ts';
+import {
+  loadNodeIdentity,
+  type NodeIdentity,
+  prepareDirectory,
+  writeIdentity,
+} from './files/data-directory.ts';
+import { withDescriptorLimit } from './files/descriptor-budget.ts';
 import { DiskSpace } from './files/disk-space.ts';
 import { INDEX_DIRECTORY, MANIFEST_FILE } from './files/file-names.ts';
 import { nodeFileSystem } from './files/file-system.ts';
@@ -21,25 +26,25 @@ import { IndexCache } from './indexes/row-cache.ts';
 import { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 import {
   INDEX_CACHE_BYTES_MAX,
+  METADATA_FILES_OPEN_MAX,
+  METADATA_WRITES_MAX,
   OPEN_FILES_MAX,
   POOL_BYTES_MAX,
   READ_AHEAD_BYTES_MAX,
   SCANS_MAX,
-  SMALL_FILES_OPEN_MAX,
-  SMALL_WRITES_MAX,
-  TOPICS_LEAVING_MAX,
+  TOPIC_DELETIONS_MAX,
 } from './limits.ts';
 import type { LogConfig } from './log-config.ts';
 import { Maintenance } from './maintenance.ts';
 import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
 import { PartitionLog } from './partition/partition-log.ts';
 import { ProducerBudget } from './producers/budget.ts';
-import { LogSurveys } from './recovery/directory-scans.ts';
+import { DirectoryScans } from './recovery/directory-scans.ts';
 import { highestEpochOf, type LogFailure, recoverLog } from './recovery/recovery.ts';
-import type { StoreParts } from './store-context.ts';
+import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
-import { CommitScheduler } from './write/flush-scheduler.ts';
+import { FlushScheduler } from './write/flush-scheduler.ts';
 
 /** Buffer memory and its limit, for one purpose. */
 export interface BufferUse {
@@ -65,7 +70,7 @@ export interface PartitionOptions {
 export async function openLogStore(options: LogStoreOptions): Promise<LogStore> {
   const { directory, log } = options;
   const rawFileSystem = options.fileSystem ?? nodeFileSystem;
-  const fileSystem = withinDescriptors(rawFileSystem, SMALL_FILES_OPEN_MAX);
+  const fileSystem = withDescriptorLimit(rawFileSystem, METADATA_FILES_OPEN_MAX);
   await prepareDirectory(fileSystem, directory);
   const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;
   let { index } = options;
@@ -74,7 +79,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const cache = new TailCache(options.tailCacheBytes ?? STORE_DEFAULTS.tailCacheBytes, pool);
     const counters = newCounters();
-    const identity = await identify(fileSystem, directory, options.nodeId, options.random);
+    const identity = await loadNodeIdentity(fileSystem, directory, options.nodeId, options.random);
     await options.onOwned?.();
     // Opening the index rewrites its files, so it follows every check that can refuse the directory.
     index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
@@ -113,27 +118,27 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         pool,
         clock: options.clock,
         counters,
-        onKept: (bytes) => cache.keepElsewhere(bytes),
+        onSizeChange: (bytes) => cache.keepElsewhere(bytes),
       }),
-      scheduler: new CommitScheduler(),
+      scheduler: new FlushScheduler(),
       producers: new ProducerBudget({
         producersMax: options.producersMax ?? STORE_DEFAULTS.producersMax,
         expirationMs: options.producerExpirationMs ?? STORE_DEFAULTS.producerExpirationMs,
         counters,
       }),
-      scans: new Gate(SCANS_MAX),
-      smallWrites: new Gate(SMALL_WRITES_MAX),
+      scans: new Semaphore(SCANS_MAX),
+      metadataWrites: new Semaphore(METADATA_WRITES_MAX),
       clock: options.clock,
       log,
       counters,
       indexIntervalBytes: options.indexIntervalBytes ?? STORE_DEFAULTS.indexIntervalBytes,
       checkpointBytes: options.checkpointBytes ?? STORE_DEFAULTS.checkpointBytes,
       flushTimeoutMs: options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs,
-      commitBesideBytes: options.commitBesideBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
-      fills: { inFlight: 0 },
+      concurrentFlushBytes: options.concurrentFlushBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
+      zeroFills: { inFlight: 0 },
       // Preallocation speeds up flushes only on file systems that overwrite in place.
-      roomAfterBytes: overwritesInPlace
-        ? (options.roomAfterBytes ?? STORE_DEFAULTS.preallocateAfterBytes)
+      preallocateAfterBytes: overwritesInPlace
+        ? (options.preallocateAfterBytes ?? STORE_DEFAULTS.preallocateAfterBytes)
         : Number.POSITIVE_INFINITY,
     });
   } catch (error) {
@@ -148,15 +153,15 @@ export class LogStore {
   readonly #directory: string;
   readonly #lock: DirectoryLock | undefined;
   readonly #topics: TopicDirectories;
-  readonly #store: StoreParts;
+  readonly #store: StoreContext;
   readonly #partitions = new OpenPartitions();
   readonly #indexRemoval: IndexRemoval;
   /** Keeps the deletion of thousands of topics from blocking the event loop. */
-  readonly #deletions = new Gate(TOPICS_LEAVING_MAX);
+  readonly #deletions = new Semaphore(TOPIC_DELETIONS_MAX);
   readonly #maintenance: Maintenance<PartitionLog>;
   /** Failures of closed logs by directory, kept until the log is reopened or deleted. */
   readonly #failures = new Map<string, LogFailure & { readonly topicId: string }>();
-  readonly #scans: LogSurveys;
+  readonly #scans: DirectoryScans;
   #closing: Promise<void> | undefined;
 
   constructor(
@@ -165,14 +170,14 @@ export class LogStore {
     identity: NodeIdentity,
     topics: TopicDirectories,
     maintenance: CompactionOptions & { readonly checkIntervalMs: number },
-    store: StoreParts,
+    store: StoreContext,
   ) {
     this.#directory = directory;
     this.#lock = lock;
     this.identity = identity;
     this.#topics = topics;
     this.#store = store;
-    this.#scans = new LogSurveys(store);
+    this.#scans = new DirectoryScans(store);
     this.#indexRemoval = new IndexRemoval(store.index);
     const compaction = new Compaction(store, maintenance);
     this.#maintenance = new Maintenance({
@@ -190,8 +195,8 @@ export class LogStore {
    * Defers background metadata writes during startup, until the returned function is called. Call this before opening
    * the first log, and resume before closing the store.
    */
-  holdSmallWrites(): () => void {
-    return this.#store.smallWrites.hold();
+  pauseMetadataWrites(): () => void {
+    return this.#store.metadataWrites.acquireAll();
   }
 
   get directory(): string {
@@ -218,7 +223,7 @@ export class LogStore {
 
   /** Whether appends are rejected because free space is below the reserve. */
   get isDiskShort(): boolean {
-    return this.#store.disk.isShort;
+    return this.#store.disk.isLow;
   }
 
   /** Undefined if the query fails. Never rejects. */
@@ -290,8 +295,8 @@ export class LogStore {
       // A failed log may still have a file creation in flight.
       const isCacheable = !this.#partitions.has(directory) && !this.#failures.has(directory);
       const scan = await (isCacheable
-        ? this.#scans.makeAhead(directory, topicId)
-        : this.#scans.make(directory));
+        ? this.#scans.scanAndCache(directory, topicId)
+        : this.#scans.scan(directory));
       return scan === undefined ? 0 : highestEpochOf(scan);
     } catch (error) {
       throw storageErrorOf(error, `reading ${directory}`);
@@ -322,7 +327,7 @@ export class LogStore {
       this.#failures.delete(directory);
     }
     try {
-      await this.#deletions.pass(() => this.#abandon(partitions));
+      await this.#deletions.run(() => this.#abandon(partitions));
       await this.#topics.delete(topic, topicId);
       await this.#indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {
@@ -347,7 +352,7 @@ export class LogStore {
     const cachedScan = this.#scans.take(directory, topicId);
     // No await since `directory` was chosen: this call reserves it.
     await this.#topics.ensure(topic, topicId);
-    const scan = cachedScan ?? (await this.#scans.make(directory));
+    const scan = cachedScan ?? (await this.#scans.scan(directory));
     if (scan === undefined) await fileSystem.mkdir(directory);
     // Without a manifest the log was never fully opened, so its directory entry may not be durable yet.
     if (!scan?.names.includes(MANIFEST_FILE)) await fileSystem.syncDirectory(dirname(directory));

@@ -1,6 +1,6 @@
 // Periodic maintenance of open logs. Each cycle rolls segments and applies retention one log at a time, to limit its
 // impact on appends and reads. Compaction follows, and the next cycle does not wait for it.
-import type { Clock, Log, Timer } from './base/environment.ts';
+import type { Clock, Logger, Timer } from './base/environment.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { MAINTENANCE_SLICE_MS } from './limits.ts';
 
@@ -14,7 +14,7 @@ export interface Maintained {
 
 interface MaintenanceOptions<T extends Maintained> {
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   /** 0 disables the timer. */
   readonly checkIntervalMs: number;
   logs(): readonly T[];
@@ -62,7 +62,7 @@ export class Maintenance<T extends Maintained> {
   }
 
   /** Compaction may still be running. */
-  get isBetweenRounds(): boolean {
+  get isBetweenCycles(): boolean {
     return this.#cycle === undefined;
   }
 

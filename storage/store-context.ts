@@ -1,7 +1,7 @@
 // Resources and settings shared by all partitions of a store.
 
-import type { Clock, Log } from './base/environment.ts';
-import type { Gate } from './base/semaphore.ts';
+import type { Clock, Logger } from './base/environment.ts';
+import type { Semaphore } from './base/semaphore.ts';
 import type { BufferPool } from './cache/buffer-pool.ts';
 import type { ReadAheadBudget } from './cache/read-ahead.ts';
 import type { TailCache } from './cache/tail-cache.ts';
@@ -12,31 +12,31 @@ import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
 import type { ProducerBudget } from './producers/budget.ts';
 import type { StoreCounters } from './store-counters.ts';
-import type { CommitScheduler } from './write/flush-scheduler.ts';
+import type { FlushScheduler } from './write/flush-scheduler.ts';
 
-export interface StoreParts {
+export interface StoreContext {
   readonly fileSystem: FileSystem;
   readonly disk: DiskSpace;
   readonly files: OpenFiles;
   readonly cache: TailCache;
   readonly pool: BufferPool;
-  readonly scheduler: CommitScheduler;
+  readonly scheduler: FlushScheduler;
   readonly index: IndexDatabase;
   readonly indexCache: IndexCache;
   readonly readAhead: ReadAheadBudget;
   readonly producers: ProducerBudget;
   /** Limits concurrent recovery and index scans, each of which holds a large buffer. */
-  readonly scans: Gate;
+  readonly scans: Semaphore;
   /** Limits concurrent background metadata writes. */
-  readonly smallWrites: Gate;
+  readonly metadataWrites: Semaphore;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   readonly counters: StoreCounters;
   readonly indexIntervalBytes: number;
   readonly checkpointBytes: number;
   readonly flushTimeoutMs: number;
-  readonly commitBesideBytes: number;
-  readonly roomAfterBytes: number;
+  readonly concurrentFlushBytes: number;
+  readonly preallocateAfterBytes: number;
   /** Store-wide count of preallocation writes. */
-  readonly fills: { inFlight: number };
+  readonly zeroFills: { inFlight: number };
 }

@@ -1,5 +1,5 @@
 // Store options and their defaults.
-import type { Clock, Log, Random } from './base/environment.ts';
+import type { Clock, Logger, Random } from './base/environment.ts';
 import type { FileSystem } from './files/file-system.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 
@@ -9,7 +9,7 @@ export interface LogStoreOptions {
   readonly nodeId: number;
   readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
+  readonly log: Logger;
   /** Called once the directory is locked and known to be this node's, before any write. A rejection aborts the open. */
   readonly onOwned?: () => Promise<void>;
   /** Replaces node:fs, for tests. */
@@ -25,9 +25,9 @@ export interface LogStoreOptions {
   /** A flush that takes longer fails the partition. */
   readonly flushTimeoutMs?: number;
   /** Minimum pending bytes to start a second concurrent flush. */
-  readonly commitBesideBytes?: number;
+  readonly concurrentFlushBytes?: number;
   /** Segment size at which preallocation starts, on file systems that overwrite in place. `Infinity` disables it. */
-  readonly roomAfterBytes?: number;
+  readonly preallocateAfterBytes?: number;
   /** Appends are rejected when free space is below this. 0 disables the reserve. */
   readonly diskReserveBytes?: number;
   /** Store-wide limit on tracked producers, enforced by LRU eviction. */

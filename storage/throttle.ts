@@ -1,8 +1,8 @@
 // Throttles background work with a byte rate limit and time slices.
 import type { Clock } from './base/environment.ts';
-import { PACE_BURST_SECONDS, PACE_REST_MAX_MS, PACE_SLICE_MS } from './limits.ts';
+import { THROTTLE_BURST_SECONDS, THROTTLE_PAUSE_MAX_MS, THROTTLE_SLICE_MS } from './limits.ts';
 
-export class Pace {
+export class Throttle {
   readonly #clock: Clock;
   readonly #bytesPerSecond: number;
   #sliceStartMs: number;
@@ -16,26 +16,26 @@ export class Pace {
     this.#bytesPerSecond = bytesPerSecond;
     this.#sliceStartMs = clock.monotonic();
     this.#creditedAtMs = this.#sliceStartMs;
-    this.#credit = bytesPerSecond * PACE_BURST_SECONDS;
+    this.#credit = bytesPerSecond * THROTTLE_BURST_SECONDS;
   }
 
   spend(bytes: number): void {
     this.#credit -= bytes;
   }
 
-  isSpent(): boolean {
-    return this.#credit < 0 || this.#clock.monotonic() - this.#sliceStartMs >= PACE_SLICE_MS;
+  shouldPause(): boolean {
+    return this.#credit < 0 || this.#clock.monotonic() - this.#sliceStartMs >= THROTTLE_SLICE_MS;
   }
 
   /** Yields to the event loop, or waits for credit for at most THROTTLE_PAUSE_MAX_MS. */
-  async rest(): Promise<void> {
+  async pause(): Promise<void> {
     this.#refill();
     if (this.#credit >= 0) {
       await new Promise<void>((resolve) => setImmediate(resolve));
     } else {
       const missingMs = Math.ceil((-this.#credit / this.#bytesPerSecond) * 1000);
       await new Promise<void>((resolve) => {
-        this.#clock.setTimer(Math.min(missingMs, PACE_REST_MAX_MS), resolve);
+        this.#clock.setTimer(Math.min(missingMs, THROTTLE_PAUSE_MAX_MS), resolve);
       });
       this.#refill();
     }
@@ -47,6 +47,6 @@ export class Pace {
     const earned = ((nowMs - this.#creditedAtMs) / 1000) * this.#bytesPerSecond;
     this.#creditedAtMs = nowMs;
     if (this.#bytesPerSecond === Number.POSITIVE_INFINITY) this.#credit = Number.POSITIVE_INFINITY;
-    else this.#credit = Math.min(this.#credit + earned, this.#bytesPerSecond * PACE_BURST_SECONDS);
+    else this.#credit = Math.min(this.#credit + earned, this.#bytesPerSecond * THROTTLE_BURST_SECONDS);
   }
 }

@@ -1,12 +1,12 @@
 // Limits how many groups or transactional ids one client address may create, so that a single client cannot exhaust the
 // broker-wide limit. Entries loaded at startup are not charged to any address.
 
-export interface Made {
+export interface QuotaEntry {
   /** Address of the client that created the entry, if it counts towards a quota. */
-  madeBy: string | undefined;
+  createdBy: string | undefined;
 }
 
-export class ClientShares {
+export class AddressQuota {
   readonly #entriesMax: () => number;
   readonly #entries = new Map<string, number>();
 
@@ -15,20 +15,20 @@ export class ClientShares {
     this.#entriesMax = entriesMax;
   }
 
-  hasRoom(address: string): boolean {
+  hasCapacity(address: string): boolean {
     return (this.#entries.get(address) ?? 0) < this.#entriesMax();
   }
 
-  add(entry: Made, address: string): void {
-    entry.madeBy = address;
+  add(entry: QuotaEntry, address: string): void {
+    entry.createdBy = address;
     this.#entries.set(address, (this.#entries.get(address) ?? 0) + 1);
   }
 
-  remove(entry: Made): void {
-    if (entry.madeBy === undefined) return;
-    const remaining = (this.#entries.get(entry.madeBy) ?? 0) - 1;
-    if (remaining > 0) this.#entries.set(entry.madeBy, remaining);
-    else this.#entries.delete(entry.madeBy);
-    entry.madeBy = undefined;
+  remove(entry: QuotaEntry): void {
+    if (entry.createdBy === undefined) return;
+    const remaining = (this.#entries.get(entry.createdBy) ?? 0) - 1;
+    if (remaining > 0) this.#entries.set(entry.createdBy, remaining);
+    else this.#entries.delete(entry.createdBy);
+    entry.createdBy = undefined;
   }
 }

@@ -38,73 +38,77 @@ export interface Call {
   readonly clientId: string | null;
   readonly principal: Principal;
   /** Local address of the connection. Advertised when the listener has no advertised address. */
-  readonly reached: { readonly host: string; readonly port: number };
+  readonly localEndpoint: { readonly host: string; readonly port: number };
   /**
    * Registers a callback that ends a wait early, because the client disconnected or the broker is stopping. It is
    * called at most once. Returns a function that unregisters it.
    */
-  onHurry(listener: (reason: 'gone' | 'stopping') => void): () => void;
+  onCancel(listener: (reason: 'gone' | 'stopping') => void): () => void;
 }
 
 /** Send no response. Used only by Produce with acks=0. */
-export const NO_ANSWER = Symbol('no response');
+export const NO_RESPONSE = Symbol('no response');
 /** Close the connection instead of responding. This is how an acks=0 producer detects an error. */
-export const HANG_UP = Symbol('close connection');
-export type Silence = typeof NO_ANSWER | typeof HANG_UP;
+export const CLOSE_CONNECTION = Symbol('close connection');
+export type NoResponse = typeof NO_RESPONSE | typeof CLOSE_CONNECTION;
 
-export type Answer<Response> = Response | Silence;
+export type Reply<Response> = Response | NoResponse;
 
-export interface LaterOptions {
+export interface DeferredResponseOptions {
   /** Settles when non-overlapping requests may start, if that is later than `ready`. */
   readonly settled?: Promise<unknown> | undefined;
   /** Memory held until `settled` that is not accounted for elsewhere. */
   readonly heldBytes?: number;
   /** Called after the response has been sent. */
-  readonly afterwards?: () => void;
+  readonly onSent?: () => void;
 }
 
 /** The pending response to a request that has taken effect. The connection can process further requests meanwhile. */
-export class Later<Response> {
+export class DeferredResponse<Response> {
   /** Resolves when the response can be written. Responses that share a promise are written together. */
   readonly ready: Promise<unknown>;
   /** Builds the response from the result of `ready`. */
-  readonly answer: (result: unknown) => Answer<Response>;
+  readonly build: (result: unknown) => Reply<Response>;
   readonly settled: Promise<unknown>;
   readonly heldBytes: number;
-  readonly afterwards: (() => void) | undefined;
+  readonly onSent: (() => void) | undefined;
 
   private constructor(
     ready: Promise<unknown>,
-    build: (result: unknown) => Answer<Response>,
-    options: LaterOptions,
+    build: (result: unknown) => Reply<Response>,
+    options: DeferredResponseOptions,
   ) {
     this.ready = ready;
-    this.answer = build;
+    this.build = build;
     this.settled = options.settled ?? ready;
     this.heldBytes = options.heldBytes ?? 0;
-    this.afterwards = options.afterwards;
+    this.onSent = options.onSent;
   }
 
   /** @param build called once, just before the write, so that large responses are never queued as bytes */
   static of<Response, Result>(
     ready: Promise<Result>,
-    build: (result: Result) => Answer<Response>,
-    options: LaterOptions = {},
-  ): Later<Response> {
+    build: (result: Result) => Reply<Response>,
+    options: DeferredResponseOptions = {},
+  ): DeferredResponse<Response> {
     // The cast is safe because `build` only ever receives the result of `ready`.
-    return new Later(ready, build as (result: unknown) => Answer<Response>, options);
+    return new DeferredResponse(ready, build as (result: unknown) => Reply<Response>, options);
   }
 }
 
-export type Outcome<Response> = Answer<Response> | Later<Response>;
+export type Outcome<Response> = Reply<Response> | DeferredResponse<Response>;
 
 /** Writes one response frame, or returns a `NoResponse`. `result` is the value of {@link DeferredResponse.ready}. */
-export type WriteAnswer = (writer: WireWriter, correlationId: number, result: unknown) => Silence | undefined;
+export type WriteResponse = (
+  writer: WireWriter,
+  correlationId: number,
+  result: unknown,
+) => NoResponse | undefined;
 
-export interface WrittenOutcome {
-  readonly write: WriteAnswer;
+export interface WritableOutcome {
+  readonly write: WriteResponse;
   /** Undefined if the response can be written immediately. */
-  readonly later: Later<unknown> | undefined;
+  readonly deferred: DeferredResponse<unknown> | undefined;
 }
 
 export interface Api {
@@ -113,7 +117,7 @@ export interface Api {
   readonly min: number;
   readonly max: number;
   /** Advertised only for client compatibility. Requests fail with UNSUPPORTED_VERSION. */
-  readonly isRefused: boolean;
+  readonly isAdvertisedOnly: boolean;
   /**
    * The requests that may start on a connection while a response of this API is deferred:
    * - 'itself': only requests of the same API. Pipelined Produce requests share a flush, and later requests see their
@@ -122,9 +126,9 @@ export interface Api {
    */
   readonly overlaps: 'itself' | 'others';
   /** Decodes and handles the request body. A returned promise blocks the connection until it settles. */
-  handle(reader: WireReader, call: Call): WrittenOutcome | Promise<WrittenOutcome>;
+  handle(reader: WireReader, call: Call): WritableOutcome | Promise<WritableOutcome>;
   /** Handles an unsupported version instead of closing the connection. Only ApiVersions has this (KIP-35). */
-  readonly answerUnserved: ((call: Call) => WrittenOutcome) | undefined;
+  readonly handleUnsupportedVersion: ((call: Call) => WritableOutcome) | undefined;
 }
 
 export interface ApiDefinition<Req extends Fields, Res extends Fields> {
@@ -132,7 +136,7 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
   readonly name: string;
   readonly min: number;
   readonly max: number;
-  readonly isRefused?: boolean;
+  readonly isAdvertisedOnly?: boolean;
   readonly overlaps?: 'itself' | 'others';
   readonly request: Message<Req>;
   readonly response: Message<Res>;
@@ -140,19 +144,19 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
     request: StructValue<Req>,
     call: Call,
   ): Outcome<StructInput<Res>> | Promise<Outcome<StructInput<Res>>>;
-  readonly answerUnserved?: (call: Call) => WrittenOutcome;
+  readonly handleUnsupportedVersion?: (call: Call) => WritableOutcome;
 }
 
 /** Binds a handler to its request and response schemas and erases their types. */
 export function defineApi<Req extends Fields, Res extends Fields>(definition: ApiDefinition<Req, Res>): Api {
   const { key, name, min, max, request, response } = definition;
 
-  function toWritable(outcome: Outcome<StructInput<Res>>, version: number): WrittenOutcome {
-    const deferred = outcome instanceof Later ? outcome : undefined;
+  function toWritable(outcome: Outcome<StructInput<Res>>, version: number): WritableOutcome {
+    const deferred = outcome instanceof DeferredResponse ? outcome : undefined;
     return {
-      later: deferred,
+      deferred,
       write(writer, correlationId, result) {
-        const reply = outcome instanceof Later ? outcome.answer(result) : outcome;
+        const reply = outcome instanceof DeferredResponse ? outcome.build(result) : outcome;
         if (isNoResponse(reply)) return reply;
         writeResponseFrame(writer, correlationId, response, version, reply);
         return undefined;
@@ -165,9 +169,9 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
     name,
     min,
     max,
-    isRefused: definition.isRefused ?? false,
+    isAdvertisedOnly: definition.isAdvertisedOnly ?? false,
     overlaps: definition.overlaps ?? 'others',
-    answerUnserved: definition.answerUnserved,
+    handleUnsupportedVersion: definition.handleUnsupportedVersion,
     handle(reader, call) {
       finishRequestHeader(reader, request, call.version);
       const outcome = definition.handle(request.read(reader, call.version), call);
@@ -178,8 +182,8 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
   };
 }
 
-function isNoResponse(reply: unknown): reply is Silence {
-  return reply === NO_ANSWER || reply === HANG_UP;
+function isNoResponse(reply: unknown): reply is NoResponse {
+  return reply === NO_RESPONSE || reply === CLOSE_CONNECTION;
 }
 
 export function allows(call: Call, operation: Operation, kind: ResourceKind, name: string): boolean {

@@ -1,6 +1,6 @@
 // Kafka 4.4's error codes, and the tables that map the hub's errors to them.
 
-import type { ReadRefusal, Refusal, TopicErrorCode } from '../port/index.ts';
+import type { AppendRejection, ReadRejection, TopicErrorCode } from '../port/index.ts';
 import type { RecordsErrorCode } from './records/errors.ts';
 
 export const ERROR_CODES = {
@@ -176,14 +176,14 @@ export const APPEND_ERROR_CODES = {
   'invalid-transaction': ERROR_CODES.INVALID_TXN_STATE,
   'too-large': ERROR_CODES.MESSAGE_TOO_LARGE,
   'unknown-topic': ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,
-} as const satisfies Record<Refusal, ErrorCode>;
+} as const satisfies Record<AppendRejection, ErrorCode>;
 
 export const READ_ERROR_CODES = {
   'offset-out-of-range': ERROR_CODES.OFFSET_OUT_OF_RANGE,
   storage: ERROR_CODES.KAFKA_STORAGE_ERROR,
   'unknown-topic': ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,
   'not-leader': ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
-} as const satisfies Record<ReadRefusal, ErrorCode>;
+} as const satisfies Record<ReadRejection, ErrorCode>;
 
 /** `conflict` (concurrent metadata changes) maps to a code that makes clients refresh metadata and retry. */
 export const TOPIC_ERROR_CODES = {

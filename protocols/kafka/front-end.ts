@@ -5,21 +5,21 @@ import { AddressCounts } from '../net/address-counts.ts';
 import { Listener } from '../net/listener.ts';
 import type {
   FrontEnd,
-  GroupDirectory,
+  GroupAdmin,
   Hub,
   ListenerOptions,
   ListenerView,
   MetricSink,
   Timer,
-  TransactionDirectory,
+  TransactionAdmin,
 } from '../port/index.ts';
 import type { KafkaContext } from './api.ts';
 import { APIS } from './apis.ts';
-import { EncodedStretches } from './fetch/encoded-range-cache.ts';
+import { EncodedRangeCache } from './fetch/encoded-range-cache.ts';
 import { FetchSessions } from './fetch/sessions.ts';
 import { GroupAdministration } from './groups/administration.ts';
 import { GroupCoordinator } from './groups/coordinator.ts';
-import { groupDirectory } from './groups/group-admin.ts';
+import { createGroupAdmin } from './groups/group-admin.ts';
 import { GroupOffsets } from './groups/offsets.ts';
 import { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import {
@@ -37,7 +37,7 @@ import { BatchEncoder } from './records/batch-encoder.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
 import { TransactionCoordinator } from './transactions/coordinator.ts';
 import { type TransactionStatistics, transactionStatistics } from './transactions/statistics.ts';
-import { transactionDirectory } from './transactions/transaction-admin.ts';
+import { createTransactionAdmin } from './transactions/transaction-admin.ts';
 import { WireWriter } from './wire/writer.ts';
 
 /** Number of idle checks per idle timeout. */
@@ -69,7 +69,7 @@ export async function openKafkaContext(
     fetchSessions: new FetchSessions(settings.fetchSessions, hub.clock, hub.random),
     apis: APIS,
     encoder: new BatchEncoder(),
-    stretches: new EncodedStretches(hub.clock, undefined, (bytes) => hub.keepElsewhere(bytes)),
+    rangeCache: new EncodedRangeCache(hub.clock, undefined, (bytes) => hub.keepElsewhere(bytes)),
     cursor: hub.cursor(),
     counters: newCounters(),
     timings: new RequestTimings(hub),
@@ -82,8 +82,8 @@ const LISTENER_DRAIN_MS = 2_000;
 export class KafkaFrontEnd implements FrontEnd {
   readonly protocol = 'kafka';
   readonly counters: KafkaCounters;
-  readonly groups: GroupDirectory;
-  readonly transactions: TransactionDirectory;
+  readonly groups: GroupAdmin;
+  readonly transactions: TransactionAdmin;
   readonly #kafka: KafkaContext;
   readonly #apis: ApiIndex;
   readonly #writer = new WireWriter();
@@ -100,13 +100,13 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#apis = new ApiIndex(kafka.apis);
     this.#memory = new ConnectionMemory(() => kafka.settings.connectionBytesTotalMax);
     this.#addresses = new AddressCounts(() => kafka.settings.connectionsPerAddressMax);
-    this.groups = groupDirectory({
+    this.groups = createGroupAdmin({
       store: kafka.groups.store,
       offsets: kafka.offsets,
       administration: kafka.groupAdministration,
       topics: kafka.hub.topics,
     });
-    this.transactions = transactionDirectory(kafka.transactions);
+    this.transactions = createTransactionAdmin(kafka.transactions);
     this.#scheduleIdleCheck();
   }
 
@@ -164,7 +164,7 @@ export class KafkaFrontEnd implements FrontEnd {
   collect(sink: MetricSink): void {
     collectCounters(this.counters, sink);
     this.#kafka.timings.collect(sink);
-    collectBuffers(this.#kafka.stretches, this.#memory, sink);
+    collectBuffers(this.#kafka.rangeCache, this.#memory, sink);
     collectTransactions(this.transactionStatistics(), sink);
   }
 
@@ -188,7 +188,7 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#kafka.transactions.close();
     for (const connection of this.#connections()) connection.abort('broker shutting down');
     this.#kafka.fetchSessions.close();
-    this.#kafka.stretches.close();
+    this.#kafka.rangeCache.close();
     await this.#stopListeners();
   }
 

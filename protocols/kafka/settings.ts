@@ -140,8 +140,8 @@ export function kafkaSettings(options: KafkaOptions): KafkaSettings {
       retentionCheckMs: 10 * MINUTE_MS,
     },
     pendingOffsets: {
-      ofTransactionMax: options.transactionOffsetsMax ?? 100_000,
-      ofGroupMax: 2 * (options.transactionOffsetsMax ?? 100_000),
+      perTransactionMax: options.transactionOffsetsMax ?? 100_000,
+      perGroupMax: 2 * (options.transactionOffsetsMax ?? 100_000),
     },
     transactions: {
       timeoutMaxMs: options.transactionTimeoutMaxMs ?? 15 * MINUTE_MS,

@@ -11,14 +11,14 @@ import type { WillPacket } from './packets/connect.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
 import type { Sessions } from './persistence/sessions.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
-import type { OwnRoutes, Route, Routes } from './publish/routes.ts';
+import type { ClientRoutes, Route, Routes } from './publish/routes.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { SharedGroups } from './share/share-groups.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import type { SysTopics } from './system/sys-topics.ts';
 import type { Wills } from './system/will.ts';
-import type { Unwelcome } from './transports/rejection.ts';
+import type { ConnectRejection } from './transports/rejection.ts';
 
 export interface Context {
   readonly hub: Hub;
@@ -48,7 +48,7 @@ export interface Client {
   readonly listener: string;
   readonly remoteAddress: string;
   /** Set if the listener has already decided to reject CONNECT. */
-  readonly unwelcome: Unwelcome | undefined;
+  readonly rejection: ConnectRejection | undefined;
   readonly output: Output;
   /** Undefined until CONNECT has been accepted. */
   readonly session: Session | undefined;
@@ -61,9 +61,9 @@ export interface Client {
   /** Marks the client as connected. CONNACK has already been queued. */
   accept(accepted: Accepted): void;
   /** Rejects CONNECT: sends `connack`, if given, and closes. */
-  refuse(connack: Buffer | undefined, reason: string): void;
+  reject(connack: Buffer | undefined, reason: string): void;
   /** Handles the client's DISCONNECT. The will is discarded unless `withWill` is set. */
-  leave(withWill: boolean): void;
+  handleDisconnect(withWill: boolean): void;
   /** Disconnects the client because another connection uses its client ID. */
   takeOver(): void;
   /** Closes the connection with an error. */
@@ -77,16 +77,16 @@ export interface Accepted {
   /** 0 disables the timeout. */
   readonly keepAliveMs: number;
   /** CONNECT had a non-zero Session Expiry Interval. */
-  readonly sessionExpiryAsked: boolean;
+  readonly sessionExpiryRequested: boolean;
 }
 
 export interface ConnectedClient extends Client {
   readonly session: Session;
   readonly publishes: PublishFlow;
-  readonly sessionExpiryAsked: boolean;
+  readonly sessionExpiryRequested: boolean;
   /** Cache of encoded source attributes by route, then by QoS and retain flag; see handlers/publish.ts. */
   readonly attributes: Map<Route, (Uint8Array | undefined)[]>;
-  readonly ownRoutes: OwnRoutes;
+  readonly clientRoutes: ClientRoutes;
   /** Topic aliases set by the client. */
   readonly aliases: Map<number, Route>;
 }
@@ -114,7 +114,7 @@ export function hookClientOf({ session, listener, remoteAddress }: ConnectedClie
   return { clientId: session.clientId, listener, remoteAddress };
 }
 
-export function retainedSurroundings({ retained, routes, hub, counters }: Context) {
+export function retainedContextOf({ retained, routes, hub, counters }: Context) {
   const { topics, clock, log } = hub;
   return { retained, routes, topics, clock, log, counters };
 }

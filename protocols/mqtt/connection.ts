@@ -11,14 +11,14 @@ import { KeepAlive } from './keep-alive.ts';
 import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
-import { FRAME, findFrame, flagsAreLegal, PACKET_TYPE } from './packets/framing.ts';
+import { FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
 import { InputBuffer } from './packets/input-buffer.ts';
 import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
-import { type PublishPace, publishPace } from './publish/rate-limit.ts';
-import type { OwnRoutes, Route } from './publish/routes.ts';
+import { createPublishRateLimiter, type PublishRateLimiter } from './publish/rate-limit.ts';
+import type { ClientRoutes, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
 import type { Session } from './session/session.ts';
-import type { Unwelcome } from './transports/rejection.ts';
+import type { ConnectRejection } from './transports/rejection.ts';
 
 interface ConnectionOptions {
   /** A TCP socket or a WebSocket stream. */
@@ -26,7 +26,7 @@ interface ConnectionOptions {
   readonly isWebSocket: boolean;
   readonly listener: string;
   readonly remoteAddress: string;
-  readonly unwelcome: Unwelcome | undefined;
+  readonly rejection: ConnectRejection | undefined;
   readonly context: Context;
   readonly buffers: OutputBuffers;
   readonly flushQueue: FlushQueue;
@@ -43,10 +43,10 @@ export class Connection implements Client {
   readonly context: Context;
   readonly listener: string;
   readonly remoteAddress: string;
-  readonly unwelcome: Unwelcome | undefined;
+  readonly rejection: ConnectRejection | undefined;
   readonly output: Output;
   readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
-  readonly ownRoutes: OwnRoutes = new Map();
+  readonly clientRoutes: ClientRoutes = new Map();
   readonly aliases = new Map<number, Route>();
   /** Resolves when the socket has closed and the session has been detached. */
   readonly closed: Promise<void>;
@@ -68,7 +68,7 @@ export class Connection implements Client {
   /** Reading is paused until the client reads its pending output. */
   #awaitingDrain = false;
   #reading = false;
-  readonly #rateLimiter: PublishPace | undefined;
+  readonly #rateLimiter: PublishRateLimiter | undefined;
   /** Undefined before CONNECT is accepted, or if Keep Alive is 0. */
   #keepAlive: KeepAlive | undefined;
   /** The CONNECT timeout or the close timeout. */
@@ -79,8 +79,8 @@ export class Connection implements Client {
     this.context = context;
     this.listener = options.listener;
     this.remoteAddress = options.remoteAddress;
-    this.unwelcome = options.unwelcome;
-    this.#rateLimiter = publishPace(context, this.#proceed);
+    this.rejection = options.rejection;
+    this.#rateLimiter = createPublishRateLimiter(context, this.#proceed);
     this.output = new Output(socket, options.buffers, options.flushQueue);
     this.#socket = socket;
     this.#isWebSocket = options.isWebSocket;
@@ -113,8 +113,8 @@ export class Connection implements Client {
     return this.#accepted?.publishes;
   }
 
-  get sessionExpiryAsked(): boolean {
-    return this.#accepted?.sessionExpiryAsked ?? false;
+  get sessionExpiryRequested(): boolean {
+    return this.#accepted?.sessionExpiryRequested ?? false;
   }
 
   accept(accepted: Accepted): void {
@@ -133,17 +133,18 @@ export class Connection implements Client {
       clock: this.context.hub.clock,
       keepAliveMs,
       isReading: () => this.#isReading(),
-      onSilent: () => this.fail(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
+      onTimeout: () =>
+        this.fail(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
     });
   }
 
-  refuse(connack: Buffer | undefined, reason: string): void {
+  reject(connack: Buffer | undefined, reason: string): void {
     countConnection(this.context.counters, 'refused', this.#isWebSocket);
     this.context.hub.log.warn('mqtt-connect-refused', { ...this.#logFields(), reason });
     this.#end(connack);
   }
 
-  leave(withWill: boolean): void {
+  handleDisconnect(withWill: boolean): void {
     if (!withWill) this.#will = undefined;
     this.#end(undefined);
   }
@@ -175,7 +176,7 @@ export class Connection implements Client {
 
   #receive(chunk: Buffer): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
-    this.#keepAlive?.heard();
+    this.#keepAlive?.recordActivity();
     this.receivedAtMs = this.context.hub.clock.now();
     this.context.counters.bytesReceived += chunk.length;
     this.#input.push(chunk);
@@ -194,7 +195,7 @@ export class Connection implements Client {
     } catch (error) {
       this.fail(error);
     }
-    this.session?.pieceEnded(this.context.hub.clock);
+    this.session?.afterInput(this.context.hub.clock);
     this.#reading = false;
     this.#input.release();
     if (this.#socket.readableEnded && this.#isReading()) this.#end(undefined);
@@ -205,7 +206,7 @@ export class Connection implements Client {
   #resume(): void {
     if (!this.#socket.isPaused()) return;
     // Time spent paused does not count against Keep Alive.
-    this.#keepAlive?.heard();
+    this.#keepAlive?.recordActivity();
     this.#socket.resume();
   }
 
@@ -218,7 +219,7 @@ export class Connection implements Client {
   #pause(): void {
     this.#socket.pause();
     const { unstored } = this.context;
-    if (this.#throttled && unstored.isFull) unstored.whenRoom(this.#proceed);
+    if (this.#throttled && unstored.isFull) unstored.waitForCapacity(this.#proceed);
   }
 
   #proceed = (): void => this.#read();
@@ -252,7 +253,7 @@ export class Connection implements Client {
     }
     // Only PUBLISH is throttled. Delivery to a subscriber depends on reading its acknowledgements.
     if (firstByte >> 4 === PACKET_TYPE.PUBLISH) {
-      this.#throttled = this.publishes?.isFull === true || this.#rateLimiter?.isTooFast === true;
+      this.#throttled = this.publishes?.isFull === true || this.#rateLimiter?.isThrottled === true;
     }
     if (this.#throttled) return false;
     this.context.counters.received[firstByte >> 4]!++;
@@ -274,7 +275,7 @@ export class Connection implements Client {
   }
 
   #handle(firstByte: number, bytes: Buffer, start: number, end: number): Handled {
-    if (!flagsAreLegal(firstByte, this.session?.version ?? 5))
+    if (!hasValidFlags(firstByte, this.session?.version ?? 5))
       throw malformed('Invalid fixed header flags [MQTT-2.1.3-1]');
     const type = firstByte >> 4;
     const handler = HANDLER_BY_TYPE[type];
@@ -302,9 +303,9 @@ export class Connection implements Client {
       if (this.#state === 'draining') this.#disconnectWhenAcknowledged();
       else if (this.#state === 'connected') this.#read();
     },
-    onUnanswerable: (reasonCode: number, message: string) =>
+    onFatalRejection: (reasonCode: number, message: string) =>
       this.fail(new MqttError('refused', reasonCode, message)),
-    onRefused: (reasonCode: number, message: string) =>
+    onRejected: (reasonCode: number, message: string) =>
       this.context.hub.log.warn('mqtt-publish-refused', { ...this.#logFields(), reasonCode, message }),
   };
 
@@ -374,7 +375,7 @@ export class Connection implements Client {
     sessions.detach(session, this.publishes, published);
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
-    dispatchers.forget(session);
+    dispatchers.removeSession(session);
     this.publishes?.close();
   }
 
@@ -384,7 +385,7 @@ export class Connection implements Client {
     this.#keepAlive?.close();
     this.#timer?.cancel();
     this.output.close();
-    this.context.unstored.forget(this.#proceed);
+    this.context.unstored.cancelWait(this.#proceed);
     this.#rateLimiter?.close();
     this.#resolveClosed();
   }

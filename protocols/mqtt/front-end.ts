@@ -9,7 +9,7 @@ import type {
   MessagingDirectory,
   MetricSink,
 } from '../port/index.ts';
-import { messagingDirectory } from './admin/mqtt-admin.ts';
+import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import type { Client, Context } from './client.ts';
 import { Connection } from './connection.ts';
 import type { MqttCounters } from './counters.ts';
@@ -35,7 +35,7 @@ import { RecordTopics } from './subscriptions/record-topic.ts';
 import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import { subscribeLocally } from './system/local-subscription.ts';
 import { SysTopics } from './system/sys-topics.ts';
-import { absentAuthor, Wills, willPacketOf } from './system/will.ts';
+import { storedWillAuthor, Wills, willPacketOf } from './system/will.ts';
 import type { Incoming } from './transports/listener.ts';
 import { MqttListener } from './transports/listener.ts';
 
@@ -102,7 +102,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#opening ??= this.#openContext(this.#hub, this.#options);
     const context = await this.#opening;
     this.#context = context;
-    this.#messaging ??= messagingDirectory(context, this.#localSubscriber(context));
+    this.#messaging ??= createMqttAdmin(context, this.#localSubscriber(context));
     return context;
   }
 
@@ -153,7 +153,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         listener,
         remoteAddress,
         isWebSocket: false,
-        unwelcome: undefined,
+        rejection: undefined,
       };
       return subscribeLocally((stream) => this.#serve(local, { ...origin, stream }), filter, from);
     };
@@ -252,10 +252,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
     let shared: SharedGroups | undefined;
     const sessions = await Sessions.open({
       onEnded: (clientId) => {
-        shared?.forgetClient(clientId);
-        retained.left.take(clientId);
+        shared?.removeClient(clientId);
+        retained.pending.take(clientId);
       },
-      publishWill: (clientId, will) => wills.publish(absentAuthor(clientId, will), willPacketOf(will)),
+      publishWill: (clientId, will) => wills.publish(storedWillAuthor(clientId, will), willPacketOf(will)),
       hub,
       clients,
       dispatchers,

@@ -1,6 +1,6 @@
 // Makes an application's hooks fail closed. A hook that throws or returns an invalid result is logged and denies
 // that one operation; it cannot crash the process or interrupt delivery to other clients.
-import type { Log } from '../port/index.ts';
+import type { Logger } from '../port/index.ts';
 import type { Hooks, Identity } from './hooks.ts';
 import { REASON } from './reason-codes.ts';
 
@@ -35,7 +35,7 @@ const IDENTITY: ResultRule = {
 const BOOLEAN: ResultRule = { expected: 'true or false', isValid: (result) => typeof result === 'boolean' };
 const IGNORED: ResultRule = { expected: 'any value', isValid: () => true };
 
-export function guardHooks(hooks: Hooks, log: Log): Hooks {
+export function guardHooks(hooks: Hooks, log: Logger): Hooks {
   /** Returns the guarded hook as a one-entry object. An absent hook stays absent, so it costs nothing. */
   function guard(hook: keyof Hooks, timing: 'sync' | 'async', rule: ResultRule, denial: unknown): Hooks {
     const callback = hooks[hook];

@@ -7,7 +7,7 @@ interface KeepAliveOptions {
   readonly keepAliveMs: number;
   /** The timeout does not fire while the broker has paused reading. */
   isReading(): boolean;
-  onSilent(): void;
+  onTimeout(): void;
 }
 
 export class KeepAlive {
@@ -21,7 +21,7 @@ export class KeepAlive {
     this.#timer = this.#scheduleCheck(options.keepAliveMs);
   }
 
-  heard(): void {
+  recordActivity(): void {
     this.#lastActivityMs = this.#options.clock.monotonic();
   }
 
@@ -38,6 +38,6 @@ export class KeepAlive {
     const idleMs = clock.monotonic() - this.#lastActivityMs;
     if (idleMs < keepAliveMs) this.#timer = this.#scheduleCheck(keepAliveMs - idleMs);
     else if (!this.#options.isReading()) this.#timer = this.#scheduleCheck(keepAliveMs);
-    else this.#options.onSilent();
+    else this.#options.onTimeout();
   }
 }

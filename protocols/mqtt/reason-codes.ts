@@ -1,5 +1,5 @@
 // MQTT 5 reason codes (section 2.4), MQTT 3 return codes, and the mapping from hub errors to reason codes.
-import type { Refusal, TopicErrorCode } from '../port/index.ts';
+import type { AppendRejection, TopicErrorCode } from '../port/index.ts';
 
 export const REASON = {
   SUCCESS: 0x00,
@@ -49,7 +49,7 @@ export const SUBACK_FAILURE_3 = 0x80;
 export const isFailure = (reasonCode: number): boolean => reasonCode >= 0x80;
 
 /** PUBACK and PUBREC reason codes (tables 3-4 and 3-5) by hub error. MQTT 3 disconnects instead [MQTT-3.3.5-2]. */
-export const REFUSAL_REASON: Readonly<Record<Refusal | TopicErrorCode, number>> = {
+export const REASON_BY_ERROR: Readonly<Record<AppendRejection | TopicErrorCode, number>> = {
   'not-leader': REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   'fenced-epoch': REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   'unknown-epoch': REASON.IMPLEMENTATION_SPECIFIC_ERROR,

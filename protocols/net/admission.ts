@@ -24,7 +24,7 @@ export class Admission {
   }
 
   /** @param rateMax connections per second; 0 removes the limit and admits the whole queue */
-  change(rateMax: number): void {
+  setRate(rateMax: number): void {
     this.#bucket = rateMax > 0 ? new TokenBucket(rateMax, this.#clock.monotonic()) : undefined;
     this.#queueMax = Math.ceil(rateMax * WAIT_SECONDS_MAX);
     this.#timer?.cancel();

@@ -89,7 +89,7 @@ export class Listener {
   setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: Limits): void {
     this.#connectionsMax = connectionsMax;
     this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
-    this.#admission.change(connectRateMax);
+    this.#admission.setRate(connectRateMax);
   }
 
   /** Stops accepting and closes the sockets not yet handed over. Resolves when all sockets are closed. Idempotent. */

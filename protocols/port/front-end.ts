@@ -1,6 +1,6 @@
 // The interface that a protocol front end implements.
 
-import type { GroupDirectory, TransactionDirectory } from './kafka-admin.ts';
+import type { GroupAdmin, TransactionAdmin } from './kafka-admin.ts';
 import type { MetricSink } from './metrics.ts';
 import type { MessagingDirectory } from './mqtt-admin.ts';
 
@@ -41,8 +41,8 @@ export interface FrontEnd {
   /** Drains one listener and resolves when its connections are closed. */
   closeListener?(name: string): Promise<void>;
   collect?(sink: MetricSink): void;
-  readonly groups?: GroupDirectory;
-  readonly transactions?: TransactionDirectory;
+  readonly groups?: GroupAdmin;
+  readonly transactions?: TransactionAdmin;
   /** Undefined until `listen` or `open` has completed. */
   readonly messaging?: MessagingDirectory | undefined;
   /** Stops accepting, finishes in-flight requests and disconnects clients gracefully. */

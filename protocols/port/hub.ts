@@ -1,10 +1,10 @@
 // The services that the hub provides to a front end.
 
-import type { Random as BaseRandom, Clock, Log } from '../../storage/base/environment.ts';
+import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
 import type { RecordRange } from '../../storage/base/log-types.ts';
 import type { Cluster } from './cluster.ts';
 import type { Histogram } from './metrics.ts';
-import type { Followed, Partition, Published, ReadRefusal, Refused } from './partition.ts';
+import type { AppendRejected, Partition, Published, ReadRejection, TailerHandle } from './partition.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
 import type { Access } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
@@ -35,7 +35,7 @@ export interface Hub {
   readonly access: Access;
   readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
+  readonly log: Logger;
 
   cursor(): RecordCursor;
 
@@ -60,7 +60,7 @@ export interface Hub {
    * share a batch. Callers that share a flush get the same promise object, so a connection can acknowledge them
    * together. Never rejects.
    */
-  publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | Refused>;
+  publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected>;
 
   /**
    * Tails a partition from `fromOffset` (default: the current end), delivering committed records in order. The next
@@ -76,9 +76,9 @@ export interface Hub {
       readonly visibility?: 'lastStable' | 'highWatermark';
       onRange(range: RecordRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
-      onError?(rejection: ReadRefusal, message: string): void;
+      onError?(rejection: ReadRejection, message: string): void;
     },
-  ): Followed;
+  ): TailerHandle;
 
   /** Opens an internal topic as a state table and replays it. Creates the topic if needed. */
   stateTable(options: StateTableOptions): Promise<StateTable>;

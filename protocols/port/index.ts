@@ -4,7 +4,7 @@
 // `append` and `read` require this node to lead the partition (Kafka). `publish` and `follow` leave leader lookup to
 // the hub (MQTT, HTTP).
 
-export type { Clock, Log, Timer } from '../../storage/base/environment.ts';
+export type { Clock, Logger, Timer } from '../../storage/base/environment.ts';
 export type {
   AbortedTransaction,
   EpochEnd,

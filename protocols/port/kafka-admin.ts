@@ -1,21 +1,21 @@
 // Consumer group and transaction administration, implemented by the Kafka front end.
 
-export interface GroupDirectory {
+export interface GroupAdmin {
   list(): readonly GroupView[];
   get(groupId: string): GroupView | undefined;
   offsets(groupId: string): readonly GroupOffset[] | undefined;
   /** Deletes the group and its offsets. */
   delete(groupId: string): Promise<undefined | GroupError>;
   /** Deletes committed offsets. No member may be subscribed to their topics. */
-  deleteOffsets(groupId: string, partitions: readonly GroupPlace[]): Promise<undefined | GroupError>;
+  deleteOffsets(groupId: string, partitions: readonly GroupTopicPartition[]): Promise<undefined | GroupError>;
   /** Commits offsets for an empty group, creating the group if needed. */
   commitOffsets(
     groupId: string,
-    offsets: readonly (GroupPlace & { readonly offset: number })[],
+    offsets: readonly (GroupTopicPartition & { readonly offset: number })[],
   ): Promise<undefined | GroupError>;
 }
 
-export interface GroupPlace {
+export interface GroupTopicPartition {
   readonly topic: string;
   readonly partition: number;
 }
@@ -59,7 +59,7 @@ export interface GroupOffset {
   readonly committedAtMs: number;
 }
 
-export interface TransactionDirectory {
+export interface TransactionAdmin {
   list(): readonly TransactionView[];
   get(transactionalId: string): TransactionView | undefined;
   /** Aborts the open transaction and fences its producer. */

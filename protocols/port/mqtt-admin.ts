@@ -1,15 +1,15 @@
 // Client, session and retained message administration, implemented by the MQTT front end.
-import type { Refused } from './partition.ts';
+import type { AppendRejected } from './partition.ts';
 import type { Principal } from './security.ts';
 
 /** MQTT operations for the admin API and embedding applications. A message's `topic` is its MQTT topic. */
 export interface MessagingDirectory {
-  readonly clients: ClientDirectory;
-  readonly sessions: SessionDirectory;
-  readonly subscriptions: SubscriptionDirectory;
-  readonly retained: RetainedDirectory;
+  readonly clients: MqttClientAdmin;
+  readonly sessions: MqttSessionAdmin;
+  readonly subscriptions: MqttSubscriptionAdmin;
+  readonly retained: MqttRetainedAdmin;
   readonly publisher: MessagePublisher;
-  readonly mappings: MappingDirectory;
+  readonly mappings: MqttMappingAdmin;
   /**
    * Subscribes from inside the process; hooks do not apply. Resolves once the subscription is active.
    * @param from where a replay of stored messages starts; undefined for retained and live messages
@@ -18,7 +18,7 @@ export interface MessagingDirectory {
     origin: Pick<Principal, 'listener' | 'remoteAddress'>,
     filter: string,
     from: 'earliest' | Date | undefined,
-  ): Promise<LocalSubscription | SubscriptionRefused>;
+  ): Promise<LocalSubscription | SubscriptionRejected>;
 }
 
 export interface LocalSubscription {
@@ -28,7 +28,7 @@ export interface LocalSubscription {
   close(): void;
 }
 
-export interface SubscriptionRefused {
+export interface SubscriptionRejected {
   readonly refused: 'invalid' | 'forbidden' | 'limit';
   readonly message: string;
 }
@@ -62,7 +62,7 @@ export interface NamePage {
 }
 
 /** Connected clients. */
-export interface ClientDirectory {
+export interface MqttClientAdmin {
   readonly count: number;
   /** Returns IDs only, so that views are built just for the requested page. */
   ids(query: NameQuery): NamePage;
@@ -93,14 +93,14 @@ export interface ClientView {
 }
 
 /** Persistent sessions. */
-export interface SessionDirectory {
+export interface MqttSessionAdmin {
   readonly count: number;
   ids(query: NameQuery): NamePage;
   get(clientId: string): SessionView | undefined;
   /** Reads an offline session's details from the log. Rejects if the read fails. */
   read(clientId: string): Promise<SessionDetail | undefined>;
   /** Disconnects the client and deletes its session. False if the session does not exist. */
-  end(clientId: string): Promise<boolean | Refused>;
+  end(clientId: string): Promise<boolean | AppendRejected>;
 }
 
 export interface SessionView {
@@ -124,7 +124,7 @@ export interface SessionDetail extends SessionView {
   }[];
 }
 
-export interface SubscriptionDirectory {
+export interface MqttSubscriptionAdmin {
   /** Sorted by client ID, then filter. Rejects if the log cannot be read. */
   find(query: SubscriptionQuery): Promise<SubscriptionPage>;
 }
@@ -159,14 +159,14 @@ export interface SubscriptionView extends SubscriptionKey {
   readonly share: string | undefined;
 }
 
-export interface RetainedDirectory {
+export interface MqttRetainedAdmin {
   readonly count: number;
   /** Total size of the retained messages in the log. */
   readonly byteLength: number;
   /** Sorted by topic in UTF-16 code unit order. Rejects if the log cannot be read. */
   find(query: RetainedQuery): Promise<RetainedPage>;
   /** Durably deletes the retained messages that match, and returns their count. */
-  clear(filter: string): Promise<number | Refused>;
+  clear(filter: string): Promise<number | AppendRejected>;
   /** Returns why a topic filter is invalid, or undefined if it is valid. */
   illegalFilter(filter: string): string | undefined;
 }
@@ -238,7 +238,7 @@ export interface MessageNotPublished {
 }
 
 /** Explains the mapping between MQTT topics and Kafka topics. */
-export interface MappingDirectory {
+export interface MqttMappingAdmin {
   /** Mapping rules in order of precedence. */
   list(): readonly MappingView[];
   /** Returns an error message if the topic is invalid. */

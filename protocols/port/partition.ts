@@ -22,7 +22,7 @@ export interface BatchOptions extends BaseBatchOptions {
  * - `duplicate`: a retry so old that its offset is unknown. For recent retries see {@link Appended.duplicate}.
  * - `invalid-transaction`: the batch is not part of the producer's open transaction.
  */
-export type Refusal =
+export type AppendRejection =
   | 'not-leader'
   | 'fenced-epoch'
   | 'unknown-epoch'
@@ -39,8 +39,8 @@ export type Refusal =
   | 'too-large'
   | 'unknown-topic';
 
-export interface Refused {
-  readonly refused: Refusal;
+export interface AppendRejected {
+  readonly refused: AppendRejection;
   readonly message: string;
 }
 
@@ -56,7 +56,7 @@ export interface Appended {
    * Resolves when the batch satisfies `acks` or has failed. Appends that share a flush get the same promise object, so
    * a connection can respond to them together. Never rejects.
    */
-  readonly acknowledged: Promise<Published | Refused>;
+  readonly acknowledged: Promise<Published | AppendRejected>;
   /** Only with `acks: 'written'`: resolves when the batch is visible to readers or has failed. Never rejects. */
   readonly settled?: Promise<unknown>;
 }
@@ -84,17 +84,17 @@ export interface ReadOptions {
   readonly upTo: Visibility;
 }
 
-export type ReadRefusal = 'offset-out-of-range' | 'storage' | 'unknown-topic' | 'not-leader';
+export type ReadRejection = 'offset-out-of-range' | 'storage' | 'unknown-topic' | 'not-leader';
 
-export type ReadResult = (RecordRange & { readonly refused?: undefined }) | ReadRefused;
+export type ReadResult = (RecordRange & { readonly refused?: undefined }) | ReadRejected;
 
 export interface RecordsDeleted {
   readonly refused?: undefined;
   readonly logStartOffset: number;
 }
 
-export interface ReadRefused {
-  readonly refused: ReadRefusal;
+export interface ReadRejected {
+  readonly refused: ReadRejection;
   readonly message: string;
 }
 
@@ -130,13 +130,13 @@ export interface Partition {
    * `acks` selects when the batch is acknowledged: 'none' at once, 'written' after the write, and 'flushed' after the
    * flush (after the write if `flush.messages` is above 1).
    */
-  append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | Refused;
+  append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | AppendRejected;
 
   /**
    * Writes and flushes a transaction marker. The marker is written, and raises the epoch, even if no transaction is
    * open. Fails for an internal topic or a stale producer or coordinator epoch. Never rejects.
    */
-  endTransaction(end: TransactionEnd): Promise<Published | Refused>;
+  endTransaction(end: TransactionEnd): Promise<Published | AppendRejected>;
   /** First offset of the producer's open transaction (in that epoch, if given), or -1. */
   transactionStart(producerId: number, producerEpoch?: number): number;
 
@@ -149,7 +149,7 @@ export interface Partition {
    * Durably advances the log start offset to `beforeOffset`. Fails with `offset-out-of-range` below 0 or above the high
    * watermark, and with `unknown-topic` for an internal topic.
    */
-  deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRefused>;
+  deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected>;
 
   /** First record with timestamp ≥ `timestampMs`, below the bound. Rejects when the log cannot be read. */
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined>;
@@ -169,7 +169,7 @@ export interface Partition {
   /** Segments, oldest first. Reads only the index, and rejects if that fails. */
   segments(): Promise<readonly SegmentView[]>;
   /** Locates the batch that contains the offset or, in a compaction gap, the next batch below the high watermark. */
-  positionOf(offset: number): Promise<BatchPosition | ReadRefused>;
+  positionOf(offset: number): Promise<BatchPosition | ReadRejected>;
 
   /** Size on disk. */
   readonly byteSize: number;
@@ -188,6 +188,6 @@ export interface ProducerView {
   readonly coordinatorEpoch: number;
 }
 
-export interface Followed {
+export interface TailerHandle {
   close(): void;
 }

@@ -1,6 +1,6 @@
 // Keyed state stored in compacted internal topics.
 import type { StatePartitionState } from '../../storage/base/log-types.ts';
-import type { Refused } from './partition.ts';
+import type { AppendRejected } from './partition.ts';
 
 export interface StateRecord {
   readonly key: Buffer;
@@ -16,7 +16,7 @@ export interface StateTable {
   partitionOf(id: string): number;
   stateOf(partition: number): StatePartitionState;
   /** Resolves after the records are flushed and applied. They form one batch, so all or none survive a crash. */
-  write(partition: number, records: readonly StateRecord[]): Promise<undefined | Refused>;
+  write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected>;
   /**
    * Reads the record at an offset passed to `apply`, so that large or rarely used values need not stay in memory.
    * Undefined if it was compacted away, in which case `apply` has seen a later offset for the key. Rejects if the log

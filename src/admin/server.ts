@@ -2,17 +2,17 @@
 
 import fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 import type { ZodTypeProvider } from 'fastify-type-provider-zod';
-import type { Log } from '../../protocols/port/index.ts';
+import type { Logger } from '../../protocols/port/index.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
-import { type Authorize, anonymous, letEveryoneIn } from './http/access.ts';
+import { type Authorize, allowAll, anonymous } from './http/access.ts';
 import { decodeBody } from './http/body-text.ts';
-import { type HttpCounters, watchRequests } from './http/counters.ts';
-import { AdminError, errorBody, knownError, parserError } from './http/errors.ts';
+import { type HttpCounters, measureRequests } from './http/counters.ts';
+import { AdminError, errorBody, parserError, toAdminError } from './http/errors.ts';
 import { compileWithZod, type HttpServer } from './http/http-server.ts';
-import type { Operations } from './http/operations.ts';
+import type { ProcessControls } from './http/process-controls.ts';
+import type { RequestLimits } from './http/request-limits.ts';
 import { RouteMethods } from './http/route-methods.ts';
-import type { HubSlots } from './http/slots.ts';
 import type { AdminTarget } from './http/target.ts';
 import { mqttClientRoutes } from './mqtt/clients.ts';
 import { mappingRoutes } from './mqtt/mappings.ts';
@@ -41,13 +41,13 @@ export interface HttpServerOptions {
   readonly version: string;
   readonly listener: string;
   /** Checks a request's Host header. */
-  readonly isOwnHost: (header: string | undefined) => boolean;
-  readonly log: Log;
+  readonly isHostAllowed: (header: string | undefined) => boolean;
+  readonly log: Logger;
   readonly metrics: LazyMetrics;
   readonly counters: HttpCounters;
-  readonly slots: HubSlots;
+  readonly limits: RequestLimits;
   readonly authorize?: Authorize;
-  readonly operations?: Operations;
+  readonly operations?: ProcessControls;
 }
 
 /** The default body limit, which also applies to GET. */
@@ -81,7 +81,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   const routeMethods = new RouteMethods();
   guardEveryRequest(server, options, routeMethods);
   addBodyParsers(server);
-  watchRequests(server, options.counters);
+  measureRequests(server, options.counters);
   trackRoutes(server, routeMethods);
   addRoutes(server, options);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
@@ -93,7 +93,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
 }
 
 function addRoutes(server: HttpServer, options: HttpServerOptions): void {
-  const { target, version, slots: limits, operations = {} } = options;
+  const { target, version, limits, operations = {} } = options;
   healthRoutes(server, target);
   infoRoutes(server, target, version);
   metricsRoutes(server, target, options.metrics);
@@ -119,7 +119,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions): void {
 }
 
 function guardEveryRequest(server: HttpServer, options: HttpServerOptions, routeMethods: RouteMethods): void {
-  const { listener, isOwnHost: isHostAllowed, authorize = letEveryoneIn } = options;
+  const { listener, isHostAllowed, authorize = allowAll } = options;
   // Declaring the property gives all requests the same hidden class.
   server.decorateRequest('principal');
   server.addHook('onRequest', async (request, reply) => {
@@ -218,8 +218,8 @@ function checkMethod(request: FastifyRequest, reply: FastifyReply, routeMethods:
   });
 }
 
-function sendError(log: Log, error: unknown, request: FastifyRequest, reply: FastifyReply): FastifyReply {
-  const known = knownError(error);
+function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: FastifyReply): FastifyReply {
+  const known = toAdminError(error);
   if (!known || known.code === 'storage') {
     log.error('admin-request-failed', { method: request.method, route: request.routeOptions?.url, error });
   }

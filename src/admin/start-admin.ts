@@ -2,15 +2,15 @@
 // never loads it.
 import { lookup } from 'node:dns/promises';
 import { Listener } from '../../protocols/net/listener.ts';
-import type { Log } from '../../protocols/port/index.ts';
+import type { Logger } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type AdminServer, listenError } from '../lifecycle/front-ends.ts';
 import type { Authorize } from './http/access.ts';
 import { HttpCounters } from './http/counters.ts';
-import { isOwnHost } from './http/host-allowlist.ts';
-import type { Operations } from './http/operations.ts';
-import { hubSlots } from './http/slots.ts';
+import { isHostAllowed } from './http/host-allowlist.ts';
+import type { ProcessControls } from './http/process-controls.ts';
+import { createRequestLimits } from './http/request-limits.ts';
 import type { AdminTarget } from './http/target.ts';
 import { LazyMetrics } from './node/lazy-metrics.ts';
 import type { HttpServerOptions } from './server.ts';
@@ -19,11 +19,11 @@ export interface AdminOptions {
   readonly target: AdminTarget;
   readonly listeners: readonly ListenerConfig[];
   readonly version: string;
-  readonly log: Log;
+  readonly log: Logger;
   /** Allows every request by default. */
   readonly authorize?: Authorize;
   /** Configuration reload and log levels, if the process supports them. */
-  readonly operations?: Operations;
+  readonly operations?: ProcessControls;
 }
 
 interface OpenListener {
@@ -41,7 +41,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
   const metrics = new LazyMetrics({ target, version, operations, counters });
-  const shared = { ...options, counters, metrics, slots: hubSlots() };
+  const shared = { ...options, counters, metrics, limits: createRequestLimits() };
   const admin: AdminServer = {
     listeners: () => open.map(({ tcp }) => tcp.view),
     listen: async (listener) => void open.push(await openListener(shared, listener)),
@@ -65,7 +65,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
 }
 
 async function openListener(
-  options: Omit<HttpServerOptions, 'listener' | 'isOwnHost'>,
+  options: Omit<HttpServerOptions, 'listener' | 'isHostAllowed'>,
   listener: ListenerConfig,
 ): Promise<OpenListener> {
   const { name, host, port, connectionsMax } = listener;
@@ -74,7 +74,7 @@ async function openListener(
   const server = await buildHttpServer({
     ...options,
     listener: name,
-    isOwnHost: (header) => isOwnHost(header, configured),
+    isHostAllowed: (header) => isHostAllowed(header, configured),
   });
   const { counters, log } = options;
   const tcpOptions = { name, host, port, connectionsMax };

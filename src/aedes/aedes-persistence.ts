@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import type { Hub, StateRecord } from '../../protocols/port/index.ts';
-import { AedesState, AedesStoreError, type QueuedSubscription, type Stored } from './aedes-state.ts';
+import { AedesState, AedesStoreError, type PacketPosition, type QueuedSubscription } from './aedes-state.ts';
 import { type Connection, connectionOf } from './connections.ts';
 import { Deliveries, type Origin } from './deliveries.ts';
 import { FilterTree } from './filter-tree.ts';
@@ -14,8 +14,8 @@ import {
   KIND,
   messageKey,
   retainedKey,
+  serializeSubscription,
   subscriptionKey,
-  subscriptionText,
   willKey,
 } from './state-records.ts';
 
@@ -150,7 +150,7 @@ export class LogPersistence {
     const { topic } = subscription;
     if (this.#pendingChanges.get(id)?.has(topic) === true) return false;
     const stored = this.#state.subscriptions.get(id)?.get(topic);
-    return stored !== undefined && subscriptionText(stored) === subscriptionText(subscription);
+    return stored !== undefined && serializeSubscription(stored) === serializeSubscription(subscription);
   }
 
   /** Writes the changes atomically. Writes for one client keep their order. */
@@ -161,7 +161,7 @@ export class LogPersistence {
     for (const [topic, change] of changes) pending.set(topic, change);
     const records = [...changes].map(([topic, change]) => ({
       key: subscriptionKey(id, topic),
-      value: change && Buffer.from(subscriptionText(change)),
+      value: change && Buffer.from(serializeSubscription(change)),
     }));
     try {
       await this.#state.write(id, records);
@@ -192,7 +192,7 @@ export class LogPersistence {
     await Promise.all(
       clientIds.map(async (clientId) => {
         const queue = this.#state.queueOf(clientId);
-        const key = messageKey(KIND.OUTGOING, clientId, queue.takeNumber());
+        const key = messageKey(KIND.OUTGOING, clientId, queue.reserveNumber());
         try {
           await this.#state.write(clientId, [{ key, value }]);
         } finally {
@@ -384,7 +384,7 @@ export class LogPersistence {
     return Readable.from([...this.#state.wills.values()].filter((will) => !isAlive(will)));
   }
 
-  async *#readPackets(positions: Iterable<Stored & { readonly messageId?: number | undefined }>) {
+  async *#readPackets(positions: Iterable<PacketPosition & { readonly messageId?: number | undefined }>) {
     for (const position of positions) {
       const packet = await this.#state.read(position);
       if (packet === undefined) continue;
@@ -394,8 +394,8 @@ export class LogPersistence {
 }
 
 function* retainedMatching(
-  retained: ReadonlyMap<string, Stored>,
+  retained: ReadonlyMap<string, PacketPosition>,
   tree: FilterTree<string>,
-): Generator<Stored> {
+): Generator<PacketPosition> {
   for (const [topic, position] of retained) if (tree.match(topic).length > 0) yield position;
 }

@@ -1,8 +1,8 @@
 // An aedes broker's state table and its in-memory index. Subscriptions and wills are held in full, messages only by
 // position. Memory is updated when a write is durable.
 import type { Hub, StateRecord, StateTable } from '../../protocols/port/index.ts';
-import { EarlierSubscriptions } from './earlier-subscriptions.ts';
 import { FilterTree } from './filter-tree.ts';
+import { LegacySubscriptions } from './legacy-subscriptions.ts';
 import { OutgoingQueue } from './outgoing-queue.ts';
 import { type AedesPacket, decodePacket } from './packets.ts';
 import {
@@ -15,7 +15,7 @@ import {
 } from './state-records.ts';
 
 /** The position of a message in the state table. */
-export interface Stored {
+export interface PacketPosition {
   readonly partition: number;
   readonly offset: number;
 }
@@ -37,16 +37,16 @@ export class AedesStoreError extends Error {
 }
 
 export class AedesState {
-  readonly retained = new Map<string, Stored>();
+  readonly retained = new Map<string, PacketPosition>();
   /** By client, then by filter. */
   readonly subscriptions = new Map<string, Map<string, AedesSubscription>>();
   readonly queued = new FilterTree<QueuedSubscription>();
   queuedCount = 0;
   readonly outgoing = new Map<string, OutgoingQueue>();
   /** By client, then by message identifier. */
-  readonly incoming = new Map<string, Map<number, Stored>>();
+  readonly incoming = new Map<string, Map<number, PacketPosition>>();
   readonly wills = new Map<string, AedesPacket>();
-  readonly #legacy = new EarlierSubscriptions();
+  readonly #legacy = new LegacySubscriptions();
   #table: StateTable | undefined;
 
   /** Loads the state from an internal topic. */
@@ -67,7 +67,7 @@ export class AedesState {
   }
 
   /** Returns undefined if the record no longer exists. */
-  async read({ partition, offset }: Stored): Promise<AedesPacket | undefined> {
+  async read({ partition, offset }: PacketPosition): Promise<AedesPacket | undefined> {
     const record = await this.#openTable.read(partition, offset);
     return record === undefined || record.value === null ? undefined : decodePacket(record.value);
   }
@@ -119,8 +119,8 @@ export class AedesState {
     }
   }
 
-  #applySubscription({ clientId, rest }: ClientKey, value: Buffer | null): void {
-    const filter = rest.toString('utf8');
+  #applySubscription({ clientId, suffix }: ClientKey, value: Buffer | null): void {
+    const filter = suffix.toString('utf8');
     const entries = this.subscriptions.get(clientId) ?? new Map<string, AedesSubscription>();
     if ((entries.get(filter)?.qos ?? 0) > 0) {
       this.queued.remove(filter, (entry) => entry.clientId === clientId);
@@ -140,17 +140,17 @@ export class AedesState {
     this.queuedCount++;
   }
 
-  #applyIncoming(key: ClientKey, stored: Stored | undefined): void {
+  #applyIncoming(key: ClientKey, stored: PacketPosition | undefined): void {
     const { clientId } = key;
     const number = numberOf(key);
-    const entries = this.incoming.get(clientId) ?? new Map<number, Stored>();
+    const entries = this.incoming.get(clientId) ?? new Map<number, PacketPosition>();
     if (stored === undefined) entries.delete(number);
     else entries.set(number, stored);
     if (entries.size === 0) this.incoming.delete(clientId);
     else this.incoming.set(clientId, entries);
   }
 
-  #applyOutgoing(key: ClientKey, value: Buffer | null, stored: Stored): void {
+  #applyOutgoing(key: ClientKey, value: Buffer | null, stored: PacketPosition): void {
     const { clientId } = key;
     const number = numberOf(key);
     const queue = this.queueOf(clientId);

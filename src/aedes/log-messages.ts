@@ -1,11 +1,11 @@
 // Tails all partitions from their current end and converts other producers' records to aedes packets.
 import type {
-  Followed,
   Hub,
   MessagingDirectory,
   Partition,
   RecordCursor,
   RecordRange,
+  TailerHandle,
   TopicView,
 } from '../../protocols/port/index.ts';
 import { OwnOffsets } from './own-offsets.ts';
@@ -26,7 +26,7 @@ export class LogMessages {
   readonly ownOffsets = new OwnOffsets();
   readonly #options: LogMessagesOptions;
   readonly #cursor: RecordCursor;
-  readonly #tailers = new Map<Partition, Followed>();
+  readonly #tailers = new Map<Partition, TailerHandle>();
   readonly #stopListening: () => void;
   #counter = 0;
   #closed = false;
@@ -70,7 +70,7 @@ export class LogMessages {
   }
 
   #removeTopic(topic: TopicView): void {
-    this.ownOffsets.forget(topic.name);
+    this.ownOffsets.removeTopic(topic.name);
     for (const partition of topic.partitions) {
       this.#tailers.get(partition)?.close();
       this.#tailers.delete(partition);

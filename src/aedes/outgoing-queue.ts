@@ -23,7 +23,7 @@ export class OutgoingQueue {
   }
 
   /** Reserves the next sequence number. The caller must then call {@link settled}. */
-  takeNumber(): number {
+  reserveNumber(): number {
     this.#pending++;
     return ++this.#lastNumber;
   }

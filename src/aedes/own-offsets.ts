@@ -28,7 +28,7 @@ export class OwnOffsets {
     return ranges.length > 0 && ranges[0]!.from <= offset;
   }
 
-  forget(topic: string): void {
+  removeTopic(topic: string): void {
     for (const key of this.#ranges.keys()) if (key.startsWith(`${topic}/`)) this.#ranges.delete(key);
   }
 }

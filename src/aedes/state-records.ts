@@ -56,15 +56,15 @@ function clientKey(kind: Kind, clientId: string, suffix: Buffer): Buffer {
 export interface ClientKey {
   readonly clientId: string;
   /** A filter, a number or empty. */
-  readonly rest: Buffer;
+  readonly suffix: Buffer;
 }
 
 export function readClientKey(key: Buffer): ClientKey {
   const idEnd = 3 + key.readUInt16BE(1);
-  return { clientId: key.toString('utf8', 3, idEnd), rest: key.subarray(idEnd) };
+  return { clientId: key.toString('utf8', 3, idEnd), suffix: key.subarray(idEnd) };
 }
 
-export function numberOf({ rest: suffix }: ClientKey): number {
+export function numberOf({ suffix }: ClientKey): number {
   return suffix.readUIntBE(0, suffix.length);
 }
 
@@ -81,7 +81,7 @@ export interface AedesSubscription {
   readonly subscriptionIdentifier?: number | undefined;
 }
 
-export function subscriptionText(subscription: AedesSubscription): string {
+export function serializeSubscription(subscription: AedesSubscription): string {
   const { topic, qos, rh, rap, nl, subscriptionIdentifier } = subscription;
   return JSON.stringify({ topic, qos, rh, rap, nl, subscriptionIdentifier });
 }

@@ -1,7 +1,7 @@
 // The CLI's client for the admin API.
 import type { Command } from 'commander';
 import { outputOption } from './arguments.ts';
-import { EXIT, type Surroundings } from './terminal/cli-io.ts';
+import { type CliIo, EXIT } from './terminal/cli-io.ts';
 
 export interface AdminOptions {
   readonly admin?: string;
@@ -51,7 +51,7 @@ export class CommandError extends Error {
 /** Runs a command and returns its exit code. */
 export async function withAdmin(
   options: AdminOptions,
-  io: Surroundings,
+  io: CliIo,
   run: (admin: AdminClient) => Promise<void>,
 ): Promise<number> {
   try {
@@ -78,7 +78,7 @@ export class AdminClient {
   readonly #base: URL;
   readonly #token: string | undefined;
 
-  constructor({ admin }: AdminOptions, { environment }: Pick<Surroundings, 'environment'>) {
+  constructor({ admin }: AdminOptions, { environment }: Pick<CliIo, 'environment'>) {
     const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_URL;
     const url = parseAddress(address, 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))

@@ -21,7 +21,7 @@ import { packageVersion } from './package-files.ts';
 import type { CheckOptions } from './server/check.ts';
 import type { ConfigOptions } from './server/config-option.ts';
 import type { CommandLine } from './subcommands.ts';
-import { EXIT, type Surroundings } from './terminal/cli-io.ts';
+import { type CliIo, EXIT } from './terminal/cli-io.ts';
 import { withTerminalEscaping } from './terminal/escape.ts';
 import { addTopicOptions } from './topic-argument.ts';
 
@@ -63,7 +63,7 @@ a full disk or an unresolvable host name, is a warning.
 `;
 
 /** Runs one command and returns its exit code. */
-export async function runCommandLine(argv: readonly string[], io: Surroundings): Promise<number> {
+export async function runCommandLine(argv: readonly string[], io: CliIo): Promise<number> {
   // Node decodes arguments as UTF-8, so the original bytes are no longer available.
   if (argv.some((argument) => argument.includes('\ufffd')))
     io.err(
@@ -93,7 +93,7 @@ function usesHelpAsHost(argv: readonly string[]): boolean {
   return argv.some((argument, index) => argument === '-h' && /^[^-]/.test(argv[index + 1] ?? ''));
 }
 
-function buildProgram(io: Surroundings, finish: (exitCode: number) => void): Command {
+function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   const program = new Command('polylog')
     .description('A message hub that serves Kafka and MQTT clients from one log.')
     .version(packageVersion(), '-V, --version', 'print the version')

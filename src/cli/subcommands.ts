@@ -8,13 +8,13 @@ import {
   CommandError,
   withAdmin,
 } from './admin-client.ts';
-import type { Surroundings } from './terminal/cli-io.ts';
+import type { CliIo } from './terminal/cli-io.ts';
 import { type Cell, table } from './terminal/table.ts';
 import { mqttTopicHint } from './topic-argument.ts';
 
 export interface CommandLine {
   readonly program: Command;
-  readonly io: Surroundings;
+  readonly io: CliIo;
   finish(exitCode: number): void;
 }
 
@@ -137,7 +137,7 @@ export function addRemoval(
 
 /** Prints a table, or streams one JSON object per line. */
 export async function printItems<Item>(
-  io: Surroundings,
+  io: CliIo,
   { output }: AdminOptions,
   items: AsyncIterable<Item> | Iterable<Item>,
   headings: readonly string[],
@@ -146,14 +146,14 @@ export async function printItems<Item>(
   const rows: (readonly Cell[])[] = [];
   for await (const item of items) {
     if (output === 'table') rows.push(cellsOf(item));
-    else if (!(await io.outMuch(`${JSON.stringify(item)}\n`))) return;
+    else if (!(await io.write(`${JSON.stringify(item)}\n`))) return;
   }
   if (output === 'table') io.out(table(headings, rows, io.columns));
 }
 
 /** Prints a response as JSON or with `format`. */
 export function print<Body>(
-  io: Surroundings,
+  io: CliIo,
   { output }: AdminOptions,
   response: Body,
   format: (response: Body, columns: number | undefined) => string,

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Address } from './address.ts';
 import { portsCollide } from './rules.ts';
-import { type CheckedConfig, type CheckedListener, configSchema } from './schema.ts';
+import { configSchema, type ValidatedConfig, type ValidatedListener } from './schema.ts';
 import { schemaTree, type TableNode } from './schema-tree.ts';
 
 export interface ConfigChanges {
@@ -11,7 +11,7 @@ export interface ConfigChanges {
   readonly needsRestart: readonly string[];
   readonly unchanged: readonly string[];
   /** The running configuration with the `applied` changes. */
-  readonly merged: CheckedConfig;
+  readonly merged: ValidatedConfig;
 }
 
 interface KeyLists {
@@ -22,7 +22,7 @@ interface KeyLists {
 
 type Section = { readonly [key: string]: unknown };
 
-export function changesBetween(running: CheckedConfig, next: CheckedConfig): ConfigChanges {
+export function diffConfigs(running: ValidatedConfig, next: ValidatedConfig): ConfigChanges {
   const lists: KeyLists = { applied: [], needsRestart: [], unchanged: [] };
   const root = schemaTree(configSchema);
   if (root.kind !== 'table') throw new TypeError('the configuration schema must be a table');
@@ -38,7 +38,7 @@ export function changesBetween(running: CheckedConfig, next: CheckedConfig): Con
     else merged[name] = compare(name, before, after, lists);
   }
   // Every value comes from one of the two validated configurations.
-  return { ...lists, merged: merged as unknown as CheckedConfig };
+  return { ...lists, merged: merged as unknown as ValidatedConfig };
 }
 
 function compare(key: string, before: unknown, after: unknown, lists: KeyLists): unknown {
@@ -59,7 +59,7 @@ function compareByName<T extends { readonly name: string }>(
   return after;
 }
 
-type Rule = CheckedConfig['mapping'][number];
+type Rule = ValidatedConfig['mapping'][number];
 
 /** Identifies mapping rules by their `match`. A change of order is reported as the key `mapping`. */
 function compareRules(before: readonly Rule[], after: readonly Rule[], lists: KeyLists): readonly Rule[] {
@@ -120,11 +120,11 @@ function mergeTable(
  * restart if a running listener holds its port.
  */
 function mergeListeners(
-  before: readonly CheckedListener[],
-  after: readonly CheckedListener[],
+  before: readonly ValidatedListener[],
+  after: readonly ValidatedListener[],
   lists: KeyLists,
-): readonly CheckedListener[] {
-  const merged: CheckedListener[] = [];
+): readonly ValidatedListener[] {
+  const merged: ValidatedListener[] = [];
   const deferred = new Set<string>();
   for (const listener of after) {
     const running = before.find(({ name }) => name === listener.name);
@@ -146,7 +146,11 @@ function mergeListeners(
   return merged;
 }
 
-function mergeListener(before: CheckedListener, after: CheckedListener, lists: KeyLists): CheckedListener {
+function mergeListener(
+  before: ValidatedListener,
+  after: ValidatedListener,
+  lists: KeyLists,
+): ValidatedListener {
   const listenerLists: KeyLists = { applied: [], needsRestart: [], unchanged: [] };
   const root = schemaTree(configSchema);
   const node = root.kind === 'table' ? root.keys.get('listener') : undefined;

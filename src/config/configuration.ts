@@ -1,7 +1,7 @@
 // Holds the configuration of a running hub and reloads it. An invalid file changes nothing.
-import type { Log } from '../../protocols/port/index.ts';
+import type { Logger } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from './broker-config.ts';
-import { changesBetween } from './changes.ts';
+import { diffConfigs } from './changes.ts';
 import { type EffectiveValue, effectiveValues } from './effective.ts';
 import type { Environment } from './interpolation.ts';
 import { type ConfigResult, type LoadedConfig, type LoadOptions, loadConfig, readConfig } from './load.ts';
@@ -34,7 +34,7 @@ export interface ConfigurationOptions {
    * error message is shown to the operator.
    */
   apply(broker: BrokerConfig, log: LogConfig): Promise<void>;
-  readonly log: Log;
+  readonly log: Logger;
 }
 
 export class Configuration {
@@ -44,7 +44,7 @@ export class Configuration {
   /** Reload counts by result. */
   readonly reloads = { applied: 0, refused: 0 };
   readonly #options: LoadOptions;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #apply: ConfigurationOptions['apply'];
   #loaded: LoadedConfig;
   #inEffect: ReadonlyMap<string, ValueInEffect>;
@@ -58,7 +58,7 @@ export class Configuration {
     this.#apply = apply;
     this.#log = log;
     this.#loaded = loaded;
-    this.#inEffect = new Map(effectiveValues(loaded.written).map((value) => [value.key, value]));
+    this.#inEffect = new Map(effectiveValues(loaded.raw).map((value) => [value.key, value]));
   }
 
   /** Returns the values in schema order, with secrets redacted. */
@@ -84,12 +84,12 @@ export class Configuration {
     const environment = this.#environmentInUse();
     const result = readConfig(text, { ...this.#reloadOptions(), environment });
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
-    return listsOf(changesBetween(this.#loaded.checked, result.config.checked));
+    return listsOf(diffConfigs(this.#loaded.validated, result.config.validated));
   }
 
   /** A file that lost all its listeners was probably truncated. Applying it would disconnect clients and reset retention. */
   #reloadOptions(): LoadOptions {
-    const requiresListener = sourceOf(this.#loaded.written, ['listener']).kind !== 'default';
+    const requiresListener = sourceOf(this.#loaded.raw, ['listener']).kind !== 'default';
     return { ...this.#options, requiresListener };
   }
 
@@ -97,8 +97,8 @@ export class Configuration {
     const result: ConfigResult = await loadConfig(this.#reloadOptions());
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     const next = result.config;
-    const changes = changesBetween(this.#loaded.checked, next.checked);
-    const locate = (path: readonly (string | number)[]) => formatSource(sourceOf(next.written, path));
+    const changes = diffConfigs(this.#loaded.validated, next.validated);
+    const locate = (path: readonly (string | number)[]) => formatSource(sourceOf(next.raw, path));
     const broker = resolveBroker(changes.merged, this.#options.workingDirectory, locate);
     try {
       await this.#apply(broker, changes.merged.log);
@@ -109,7 +109,7 @@ export class Configuration {
       return { issues: [{ source, key: '', message }], applied };
     }
     this.#inEffect = this.#valuesAfter(next, new Set(changes.needsRestart));
-    this.#loaded = { ...next, checked: changes.merged, broker };
+    this.#loaded = { ...next, validated: changes.merged, broker };
     return listsOf(changes);
   }
 
@@ -137,7 +137,7 @@ export class Configuration {
   /** Returns the new file's values, keeping the old value of each key that needs a restart. */
   #valuesAfter(next: LoadedConfig, deferred: ReadonlySet<string>): ReadonlyMap<string, ValueInEffect> {
     const isDeferred = (key: string) => deferred.has(key) || deferred.has(key.split('.', 2).join('.')); // a listener is deferred as a whole
-    const after = effectiveValues(next.written).flatMap((value): ValueInEffect[] => {
+    const after = effectiveValues(next.raw).flatMap((value): ValueInEffect[] => {
       if (!isDeferred(value.key)) return [value];
       const { pending: _, ...before } = this.#inEffect.get(value.key) ?? {};
       return 'key' in before ? [{ ...(before as EffectiveValue), pending: value.value }] : [];
@@ -149,7 +149,7 @@ export class Configuration {
   }
 
   #environmentInUse(): Environment {
-    const referenced = this.#loaded.written.variables;
+    const referenced = this.#loaded.raw.variables;
     const variables = Object.entries(this.#options.environment);
     return Object.fromEntries(
       variables.filter(([name]) => name.startsWith('POLYLOG__') || referenced.has(name)),

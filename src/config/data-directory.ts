@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 import { type Environment, substitute } from './interpolation.ts';
-import { type ConfigIssue, isTable, sourceOf, type WrittenTree } from './sources.ts';
+import { type ConfigIssue, isTable, type RawConfig, sourceOf } from './sources.ts';
 
 export const DATA_DIR_PATH = ['server', 'data_dir'];
 
@@ -18,7 +18,7 @@ export function expandHome(file: string): string {
  * @param template the value in the file, before interpolation
  */
 export function expandDataDirectory(
-  tree: WrittenTree,
+  tree: RawConfig,
   template: unknown,
   { environment, workingDirectory }: { readonly environment: Environment; readonly workingDirectory: string },
 ): ConfigIssue[] {

@@ -1,7 +1,7 @@
 // Lists every effective configuration value with its key and source.
 import { configSchema } from './schema.ts';
 import { type Path, type SchemaNode, schemaTree } from './schema-tree.ts';
-import { dottedKey, type Source, sourceOf, valueAt, type WrittenTree } from './sources.ts';
+import { dottedKey, type RawConfig, type Source, sourceOf, valueAt } from './sources.ts';
 
 export interface EffectiveValue {
   /** Identifies array elements by index. */
@@ -16,11 +16,11 @@ export interface EffectiveValue {
 }
 
 /** Returns the values in schema order, omitting unset keys that have no default. */
-export function effectiveValues(tree: WrittenTree): EffectiveValue[] {
+export function effectiveValues(tree: RawConfig): EffectiveValue[] {
   return [...valuesUnder(tree, schemaTree(configSchema), [])];
 }
 
-function* valuesUnder(tree: WrittenTree, node: SchemaNode, path: Path): Generator<EffectiveValue> {
+function* valuesUnder(tree: RawConfig, node: SchemaNode, path: Path): Generator<EffectiveValue> {
   switch (node.kind) {
     case 'table':
       for (const [key, child] of node.keys) yield* valuesUnder(tree, child, [...path, key]);

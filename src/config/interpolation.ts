@@ -1,19 +1,12 @@
 // Substitutes `${NAME}`, `${NAME:default}` and `${NAME:-default}` from the environment. Substitution runs after
 // parsing, so a variable cannot inject a key or a table.
 import { nodeAt, type Path, type SchemaNode } from './schema-tree.ts';
-import {
-  type ConfigIssue,
-  dottedKey,
-  isTable,
-  sourceOf,
-  type WrittenTable,
-  type WrittenTree,
-} from './sources.ts';
+import { type ConfigIssue, dottedKey, isTable, type RawConfig, type RawTable, sourceOf } from './sources.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Substitutes in place and converts each changed value to the type of its key. */
-export function interpolate(tree: WrittenTree, schema: SchemaNode, environment: Environment): ConfigIssue[] {
+export function interpolate(tree: RawConfig, schema: SchemaNode, environment: Environment): ConfigIssue[] {
   const issues: ConfigIssue[] = [];
   const visit = (value: unknown, path: Path): unknown => {
     if (typeof value === 'string') return replace(value, path);
@@ -28,9 +21,9 @@ export function interpolate(tree: WrittenTree, schema: SchemaNode, environment: 
     for (const problem of result.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
     }
-    return result.text === text ? text : readText(nodeAt(schema, path), result.text);
+    return result.text === text ? text : coerceString(nodeAt(schema, path), result.text);
   };
-  visit(tree.values satisfies WrittenTable, []);
+  visit(tree.values satisfies RawTable, []);
   return issues;
 }
 
@@ -73,7 +66,7 @@ export function substitute(
 }
 
 /** Converts a string to the type of its key. An unconvertible string is returned unchanged. */
-export function readText(node: SchemaNode | undefined, text: string): unknown {
+export function coerceString(node: SchemaNode | undefined, text: string): unknown {
   if (node?.kind !== 'value') return text;
   if (node.type === 'boolean' && /^(?:true|false)$/i.test(text)) return text.toLowerCase() === 'true';
   if (node.type === 'number' && /^-?\d{1,15}(?:\.\d+)?$/.test(text)) return Number(text);

@@ -8,31 +8,31 @@ import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory
 import { type Environment, interpolate } from './interpolation.ts';
 import { overrideFromEnvironment, overrideFromFlags } from './overrides.ts';
 import { type LogConfig, resolveBroker } from './resolve.ts';
-import { brokenRules } from './rules.ts';
-import { type CheckedConfig, configSchema } from './schema.ts';
+import { findRuleViolations } from './rules.ts';
+import { configSchema, type ValidatedConfig } from './schema.ts';
 import { schemaIssues } from './schema-issues.ts';
 import { type Path, schemaTree } from './schema-tree.ts';
 import {
   type ConfigIssue,
   dottedKey,
   formatSource,
+  type RawConfig,
   sortIssues,
   sourceOf,
   valueAt,
-  type WrittenTree,
 } from './sources.ts';
 import { normalizeKeys, normalizeValues } from './spellings.ts';
 import { locateKeys, pathKey } from './toml-positions.ts';
-import { ONCE } from './value-kinds.ts';
+import { NO_JIT } from './value-kinds.ts';
 
 export interface LoadedConfig {
   readonly file: string;
   readonly broker: BrokerConfig;
   readonly log: LogConfig;
   /** The validated values from which `broker` and `log` were resolved. */
-  readonly checked: CheckedConfig;
+  readonly validated: ValidatedConfig;
   /** The values before validation, with their sources. */
-  readonly written: WrittenTree;
+  readonly raw: RawConfig;
   /** Problems that do not prevent a start. */
   readonly warnings: readonly ConfigIssue[];
 }
@@ -85,9 +85,9 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   issues.push(...overrideFromFlags(tree, schema, options.settings));
   normalizeValues(tree.values, schema);
   const warnings = expandDataDirectory(tree, dataDirTemplate, options);
-  const parsed = configSchema.safeParse(tree.values, ONCE);
+  const parsed = configSchema.safeParse(tree.values, NO_JIT);
   if (!parsed.success) issues.push(...schemaIssues(tree, schema, parsed.error.issues));
-  for (const { path: keyPath, ...violation } of brokenRules(tree.values, options)) {
+  for (const { path: keyPath, ...violation } of findRuleViolations(tree.values, options)) {
     issues.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...violation });
   }
   if (!parsed.success || issues.length > 0)
@@ -95,15 +95,15 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   return { config: resolve(parsed.data, tree, warnings, options) };
 }
 
-function addDefaultListeners(tree: WrittenTree): void {
+function addDefaultListeners(tree: RawConfig): void {
   if (tree.values['listener'] !== undefined) return;
   tree.values['listener'] = structuredClone(DEFAULT_LISTENERS);
   tree.overridden.set(pathKey(['listener']), { kind: 'default' });
 }
 
 function resolve(
-  validated: CheckedConfig,
-  raw: WrittenTree,
+  validated: ValidatedConfig,
+  raw: RawConfig,
   warnings: readonly ConfigIssue[],
   options: LoadOptions,
 ): LoadedConfig {
@@ -113,8 +113,8 @@ function resolve(
     file: options.file,
     broker,
     log: validated.log,
-    checked: validated,
-    written: raw,
+    validated,
+    raw,
     warnings,
   };
 }
@@ -165,7 +165,7 @@ function describeReadError(error: unknown): string {
   }
 }
 
-function parseDocument(text: string, { file, isEmbedded }: LoadOptions): WrittenTree | ConfigIssue {
+function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConfig | ConfigIssue {
   // An empty file is usually a failed copy, and the default retention could delete data that the real file keeps.
   if (isEmbedded !== true && text.replace(/#.*/g, '').trim() === '') {
     const source = { kind: 'file', file, line: undefined } as const;

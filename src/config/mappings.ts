@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { mappingConflicts } from '../../protocols/mqtt/mapping/conflicts.ts';
 import type { MappingRule } from '../../protocols/mqtt/mapping/rule.ts';
-import type { BrokenRule, Numbered } from './broken-rule.ts';
+import type { Indexed, RuleViolation } from './rule-violation.ts';
 
 export const mappingSchema = z.strictObject({
   match: z.string().min(1).max(1024).optional().meta({
@@ -44,10 +44,10 @@ export const mappingSchema = z.strictObject({
 
 export type MappingConfig = MappingRule;
 
-export type CheckedMapping = z.output<typeof mappingSchema>;
+export type ValidatedMapping = z.output<typeof mappingSchema>;
 
 /** A preset without `match` applies to all topics. */
-export function resolveMapping({ match, preset, topic, ...rest }: CheckedMapping): MappingRule {
+export function resolveMapping({ match, preset, topic, ...rest }: ValidatedMapping): MappingRule {
   return {
     match: match ?? '#',
     ...(preset === undefined ? {} : { preset }),
@@ -56,7 +56,7 @@ export function resolveMapping({ match, preset, topic, ...rest }: CheckedMapping
   };
 }
 
-export function* mappingRules(mappings: readonly Numbered<CheckedMapping>[]): Generator<BrokenRule> {
+export function* mappingRules(mappings: readonly Indexed<ValidatedMapping>[]): Generator<RuleViolation> {
   const usable = mappings.filter(({ value }) => value.match !== undefined || value.preset !== undefined);
   for (const { index, value } of mappings) {
     if (value.match !== undefined || value.preset !== undefined) continue;

@@ -2,17 +2,10 @@
 // section.key=value`. Array elements are addressed by name, as in `POLYLOG__LISTENER__kafka__BIND`.
 import { readFileSync, statSync } from 'node:fs';
 import { expandHome } from './data-directory.ts';
-import { type Environment, readText } from './interpolation.ts';
+import { coerceString, type Environment } from './interpolation.ts';
 import { nearest } from './nearest.ts';
 import type { Path, SchemaNode, ValueNode } from './schema-tree.ts';
-import {
-  type ConfigIssue,
-  isTable,
-  type Source,
-  valueAt,
-  type WrittenTable,
-  type WrittenTree,
-} from './sources.ts';
+import { type ConfigIssue, isTable, type RawConfig, type RawTable, type Source, valueAt } from './sources.ts';
 import { pathKey } from './toml-positions.ts';
 
 const ENVIRONMENT_PREFIX = 'POLYLOG__';
@@ -33,7 +26,7 @@ const ENVIRONMENT_SYNTAX: KeySyntax = {
 const FLAG_SYNTAX: KeySyntax = { separator: '.', normalize: (key) => key };
 
 export function overrideFromEnvironment(
-  tree: WrittenTree,
+  tree: RawConfig,
   schema: SchemaNode,
   environment: Environment,
 ): ConfigIssue[] {
@@ -48,7 +41,7 @@ export function overrideFromEnvironment(
 }
 
 function overrideByVariable(
-  tree: WrittenTree,
+  tree: RawConfig,
   schema: SchemaNode,
   name: string,
   text: string,
@@ -92,7 +85,7 @@ function readSecret(file: string): { readonly text: string } | { readonly proble
 
 /** @param settings as given to `--set`: `section.key=value`. */
 export function overrideFromFlags(
-  tree: WrittenTree,
+  tree: RawConfig,
   schema: SchemaNode,
   settings: readonly string[],
 ): ConfigIssue[] {
@@ -116,7 +109,7 @@ function unquote(text: string): string {
 }
 
 function override(
-  tree: WrittenTree,
+  tree: RawConfig,
   schema: SchemaNode,
   source: Source,
   key: string,
@@ -127,7 +120,7 @@ function override(
   if ('message' in found) return { source, key: '', ...found };
   // Quotes and spaces can be part of free text, but not of a number, duration, size, address or choice.
   const isFreeText = found.node.type === 'list' || ['string', 'path'].includes(found.node.form);
-  setValue(tree.values, found.path, readText(found.node, isFreeText ? text : unquote(text.trim())));
+  setValue(tree.values, found.path, coerceString(found.node, isFreeText ? text : unquote(text.trim())));
   tree.overridden.set(pathKey(found.path), source);
   return undefined;
 }
@@ -136,7 +129,7 @@ type KeyLookup =
   | { readonly path: Path; readonly node: ValueNode }
   | { readonly message: string; readonly hint?: string };
 
-function findKey(values: WrittenTable, schema: SchemaNode, key: string, syntax: KeySyntax): KeyLookup {
+function findKey(values: RawTable, schema: SchemaNode, key: string, syntax: KeySyntax): KeyLookup {
   let node = schema;
   let path: Path = [];
   let rest = key;
@@ -175,7 +168,7 @@ function findKey(values: WrittenTable, schema: SchemaNode, key: string, syntax: 
 type Step = readonly [name: string, at: string | number, child: SchemaNode];
 
 /** Lists the children of `path`: a table's keys or the names of an array's elements. */
-function stepsFrom(values: WrittenTable, node: SchemaNode, path: Path): Step[] {
+function stepsFrom(values: RawTable, node: SchemaNode, path: Path): Step[] {
   if (node.kind === 'table') return [...node.keys].map(([key, child]) => [key, key, child] as const);
   if (node.kind === 'value') return [];
   const elements = valueAt(values, path);
@@ -209,14 +202,14 @@ function unknownElement(path: Path, word: string, steps: readonly Step[]): KeyLo
 }
 
 /** Creates missing parent tables. A parent of the wrong type is left for schema validation to report. */
-function setValue(values: WrittenTable, path: Path, value: unknown): void {
+function setValue(values: RawTable, path: Path, value: unknown): void {
   let target = values;
   for (const step of path.slice(0, -1)) {
     if (!Object.hasOwn(target, step)) target[step] = {};
     const next = target[step];
     if (typeof next !== 'object' || next === null) return;
     // Arrays are indexed the same way as tables.
-    target = next as WrittenTable;
+    target = next as RawTable;
   }
   target[path[path.length - 1]!] = value;
 }

@@ -9,8 +9,8 @@ export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
   const problem = await directoryProblem(directory);
   if (problem === undefined) return [];
   const key = ['server', 'data_dir'];
-  const isSet = config.written.values['server'] !== undefined;
-  const source: Source = isSet ? sourceOf(config.written, key) : { kind: 'default' };
+  const isSet = config.raw.values['server'] !== undefined;
+  const source: Source = isSet ? sourceOf(config.raw, key) : { kind: 'default' };
   return [{ source, key: key.join('.'), message: `${directory} ${problem}` }];
 }
 

@@ -1,9 +1,9 @@
 // Formats the effective configuration for `polylog check --print`: TOML annotated with each value's source.
 import { type EffectiveValue, effectiveValues } from './effective.ts';
-import { formatSource, type WrittenTree } from './sources.ts';
+import { formatSource, type RawConfig } from './sources.ts';
 
 /** Tables inside a section are shown with dotted keys. */
-export function printConfig(tree: WrittenTree): string {
+export function printConfig(tree: RawConfig): string {
   const blocks = new Map<string, EffectiveValue[]>();
   for (const value of effectiveValues(tree)) {
     const section = sectionOf(value).join('.');

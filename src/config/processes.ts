@@ -17,7 +17,7 @@ export async function lockHolder(file: string): Promise<number | undefined> {
 }
 
 /** TCP ports on which a process listens. */
-export async function portsOf(pid: number): Promise<ReadonlySet<number>> {
+export async function listeningPorts(pid: number): Promise<ReadonlySet<number>> {
   const folder = `/proc/${pid}/fd`;
   const names = await readdir(folder).catch(() => []);
   const links = await Promise.all(names.map((name) => readlink(`${folder}/${name}`).catch(() => '')));

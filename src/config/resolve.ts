@@ -2,7 +2,7 @@
 import path from 'node:path';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveMapping } from './mappings.ts';
-import type { CheckedConfig, CheckedListener, CheckedTopic } from './schema.ts';
+import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
 
 export interface LogConfig {
@@ -15,7 +15,7 @@ const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
 
 /** @param locate returns the source of a key: `file:line`, a variable name or a flag */
 export function resolveBroker(
-  config: CheckedConfig,
+  config: ValidatedConfig,
   workingDirectory: string,
   locate?: (path: Path) => string,
 ): BrokerConfig {
@@ -110,7 +110,7 @@ export function resolveBroker(
 /** New connections per second. */
 const DEFAULT_CONNECT_RATE = 1000;
 
-function resolveListener(listener: CheckedListener): ListenerConfig {
+function resolveListener(listener: ValidatedListener): ListenerConfig {
   return {
     name: listener.name,
     protocol: listener.protocol,
@@ -126,11 +126,11 @@ function resolveListener(listener: CheckedListener): ListenerConfig {
   };
 }
 
-function resolveTopic(topic: CheckedTopic): DeclaredTopic {
+function resolveTopic(topic: ValidatedTopic): DeclaredTopic {
   return { name: topic.name, partitions: topic.partitions ?? -1, config: kafkaConfig(topic.config) };
 }
 
-function originOf(topic: CheckedTopic, index: number, locate: (path: Path) => string): DeclaredOrigin {
+function originOf(topic: ValidatedTopic, index: number, locate: (path: Path) => string): DeclaredOrigin {
   const locateKey = (...rest: Path) => locate(['topic', index, ...rest]);
   return {
     topic: locateKey('name'),
@@ -140,7 +140,7 @@ function originOf(topic: CheckedTopic, index: number, locate: (path: Path) => st
 }
 
 /** Kafka topic configs are strings without units. */
-function kafkaConfig(config: CheckedTopic['config']): Record<string, string> {
+function kafkaConfig(config: ValidatedTopic['config']): Record<string, string> {
   return Object.fromEntries(
     Object.entries(config).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])),
   );

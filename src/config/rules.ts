@@ -3,32 +3,32 @@
 import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
 import { type Address, formatAddress, isLoopback, isNetwork, isWildcard } from './address.ts';
-import type { BrokenRule, Numbered } from './broken-rule.ts';
-import { type CheckedMapping, mappingRules, mappingSchema } from './mappings.ts';
+import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
+import type { Indexed, RuleViolation } from './rule-violation.ts';
 import {
-  type CheckedConfig,
-  type CheckedListener,
-  type CheckedTopic,
   configSchema,
   listenerSchema,
   topicSchema,
+  type ValidatedConfig,
+  type ValidatedListener,
+  type ValidatedTopic,
 } from './schema.ts';
 import type { Path } from './schema-tree.ts';
-import type { WrittenTable } from './sources.ts';
-import { ONCE } from './value-kinds.ts';
+import type { RawTable } from './sources.ts';
+import { NO_JIT } from './value-kinds.ts';
 
 interface ValidSections {
-  readonly listeners: readonly Numbered<CheckedListener>[];
-  readonly declaredTopics: readonly Numbered<CheckedTopic>[];
-  readonly mappings: readonly Numbered<CheckedMapping>[];
-  readonly kafka: CheckedConfig['kafka'] | undefined;
-  readonly topics: CheckedConfig['topics'] | undefined;
+  readonly listeners: readonly Indexed<ValidatedListener>[];
+  readonly declaredTopics: readonly Indexed<ValidatedTopic>[];
+  readonly mappings: readonly Indexed<ValidatedMapping>[];
+  readonly kafka: ValidatedConfig['kafka'] | undefined;
+  readonly topics: ValidatedConfig['topics'] | undefined;
 }
 
-export function brokenRules(
-  values: WrittenTable,
+export function findRuleViolations(
+  values: RawTable,
   { isEmbedded = false }: { readonly isEmbedded?: boolean } = {},
-): BrokenRule[] {
+): RuleViolation[] {
   const sections = validSections(values);
   return [
     ...(isEmbedded ? [] : missingListener(values)),
@@ -41,18 +41,18 @@ export function brokenRules(
   ];
 }
 
-function validSections(values: WrittenTable): ValidSections {
+function validSections(values: RawTable): ValidSections {
   const sections = configSchema.shape;
   return {
-    listeners: validElements(values['listener'], (value) => listenerSchema.safeParse(value, ONCE).data),
-    declaredTopics: validElements(values['topic'], (value) => topicSchema.safeParse(value, ONCE).data),
-    mappings: validElements(values['mapping'], (value) => mappingSchema.safeParse(value, ONCE).data),
-    kafka: sections.kafka.safeParse(values['kafka'], ONCE).data,
-    topics: sections.topics.safeParse(values['topics'], ONCE).data,
+    listeners: validElements(values['listener'], (value) => listenerSchema.safeParse(value, NO_JIT).data),
+    declaredTopics: validElements(values['topic'], (value) => topicSchema.safeParse(value, NO_JIT).data),
+    mappings: validElements(values['mapping'], (value) => mappingSchema.safeParse(value, NO_JIT).data),
+    kafka: sections.kafka.safeParse(values['kafka'], NO_JIT).data,
+    topics: sections.topics.safeParse(values['topics'], NO_JIT).data,
   };
 }
 
-function validElements<T>(elements: unknown, check: (value: unknown) => T | undefined): Numbered<T>[] {
+function validElements<T>(elements: unknown, check: (value: unknown) => T | undefined): Indexed<T>[] {
   if (!Array.isArray(elements)) return [];
   return elements.flatMap((element: unknown, index) => {
     const value = check(element);
@@ -60,7 +60,7 @@ function validElements<T>(elements: unknown, check: (value: unknown) => T | unde
   });
 }
 
-function* missingListener(values: WrittenTable): Generator<BrokenRule> {
+function* missingListener(values: RawTable): Generator<RuleViolation> {
   const listeners = values['listener'];
   if (listeners === undefined || (Array.isArray(listeners) && listeners.length === 0)) {
     yield {
@@ -71,7 +71,7 @@ function* missingListener(values: WrittenTable): Generator<BrokenRule> {
   }
 }
 
-function* listenerRules(listeners: readonly Numbered<CheckedListener>[]): Generator<BrokenRule> {
+function* listenerRules(listeners: readonly Indexed<ValidatedListener>[]): Generator<RuleViolation> {
   yield* duplicateNames('listener', listeners);
   yield* portConflicts(listeners);
   for (const { index, value } of listeners) {
@@ -82,7 +82,7 @@ function* listenerRules(listeners: readonly Numbered<CheckedListener>[]): Genera
   }
 }
 
-function* anonymousRules(path: Path, listener: CheckedListener): Generator<BrokenRule> {
+function* anonymousRules(path: Path, listener: ValidatedListener): Generator<RuleViolation> {
   if (listener.anonymous === false) {
     const hint = 'authentication is not supported yet; remove this key and bind a loopback address';
     yield { path: [...path, 'anonymous'], message: 'false would reject every client', hint };
@@ -96,7 +96,7 @@ function* anonymousRules(path: Path, listener: CheckedListener): Generator<Broke
   }
 }
 
-function* advertisedRules(path: Path, listener: CheckedListener): Generator<BrokenRule> {
+function* advertisedRules(path: Path, listener: ValidatedListener): Generator<RuleViolation> {
   const { advertised, protocol } = listener;
   if (advertised === undefined) return;
   const keyPath = [...path, 'advertised'];
@@ -121,8 +121,8 @@ function* advertisedRules(path: Path, listener: CheckedListener): Generator<Brok
 
 function* proxyRules(
   path: Path,
-  { protocol, proxy_trusted, origins, limits }: CheckedListener,
-): Generator<BrokenRule> {
+  { protocol, proxy_trusted, origins, limits }: ValidatedListener,
+): Generator<RuleViolation> {
   if (proxy_trusted !== undefined) {
     const keyPath = [...path, 'proxy_trusted'];
     if (protocol !== 'mqtt' && protocol !== 'mqtt-ws') {
@@ -154,7 +154,7 @@ function* proxyRules(
   }
 }
 
-function* hostRules(path: Path, { protocol, hosts }: CheckedListener): Generator<BrokenRule> {
+function* hostRules(path: Path, { protocol, hosts }: ValidatedListener): Generator<RuleViolation> {
   if (hosts === undefined) return;
   const keyPath = [...path, 'hosts'];
   if (protocol !== 'http') {
@@ -173,8 +173,8 @@ function* hostRules(path: Path, { protocol, hosts }: CheckedListener): Generator
 
 function* duplicateNames(
   section: string,
-  elements: readonly Numbered<{ readonly name: string }>[],
-): Generator<BrokenRule> {
+  elements: readonly Indexed<{ readonly name: string }>[],
+): Generator<RuleViolation> {
   const seen = new Set<string>();
   for (const { index, value } of elements) {
     if (seen.has(value.name)) {
@@ -187,7 +187,7 @@ function* duplicateNames(
   }
 }
 
-function* portConflicts(listeners: readonly Numbered<CheckedListener>[]): Generator<BrokenRule> {
+function* portConflicts(listeners: readonly Indexed<ValidatedListener>[]): Generator<RuleViolation> {
   for (const [position, { index, value }] of listeners.entries()) {
     const conflict = listeners
       .slice(0, position)
@@ -204,7 +204,7 @@ export function portsCollide(left: Address, right: Address): boolean {
   return left.host === right.host || isWildcard(left.host) || isWildcard(right.host);
 }
 
-function* topicNameRules(declaredTopics: readonly Numbered<CheckedTopic>[]): Generator<BrokenRule> {
+function* topicNameRules(declaredTopics: readonly Indexed<ValidatedTopic>[]): Generator<RuleViolation> {
   const names = new Map<string, string>();
   for (const { index, value } of declaredTopics) {
     const path = ['topic', index, 'name'];
@@ -222,7 +222,7 @@ function* topicNameRules(declaredTopics: readonly Numbered<CheckedTopic>[]): Gen
   }
 }
 
-function* topicRules({ topics, declaredTopics }: ValidSections): Generator<BrokenRule> {
+function* topicRules({ topics, declaredTopics }: ValidSections): Generator<RuleViolation> {
   if (topics === undefined) return;
   if (topics.partitions > topics.partitions_max) {
     const message = `must be at most partitions_max, which is ${topics.partitions_max}`;
@@ -236,7 +236,7 @@ function* topicRules({ topics, declaredTopics }: ValidSections): Generator<Broke
   }
 }
 
-function* kafkaRules(kafka: CheckedConfig['kafka'] | undefined): Generator<BrokenRule> {
+function* kafkaRules(kafka: ValidatedConfig['kafka'] | undefined): Generator<RuleViolation> {
   if (kafka && kafka.group_consumer_heartbeat_interval >= kafka.group_consumer_session_timeout) {
     yield {
       path: ['kafka', 'group_consumer_heartbeat_interval'],

@@ -2,11 +2,11 @@
 import type * as z from 'zod';
 import { nearest } from './nearest.ts';
 import { nodeAt, type Path, type SchemaNode, schemaValues, type ValueNode } from './schema-tree.ts';
-import { type ConfigIssue, dottedKey, sourceOf, valueAt, type WrittenTree } from './sources.ts';
-import { DURATION_FORM, SIZE_FORM } from './units.ts';
+import { type ConfigIssue, dottedKey, type RawConfig, sourceOf, valueAt } from './sources.ts';
+import { DURATION_EXAMPLES, SIZE_EXAMPLES } from './units.ts';
 
 export function schemaIssues(
-  tree: WrittenTree,
+  tree: RawConfig,
   schema: SchemaNode,
   issues: readonly z.core.$ZodIssue[],
 ): ConfigIssue[] {
@@ -17,7 +17,7 @@ export function schemaIssues(
   });
 }
 
-function unknownKey(tree: WrittenTree, schema: SchemaNode, table: Path, key: string): ConfigIssue {
+function unknownKey(tree: RawConfig, schema: SchemaNode, table: Path, key: string): ConfigIssue {
   const path = [...table, key];
   const node = nodeAt(schema, table);
   const siblings = node?.kind === 'table' ? [...node.keys.keys()] : [];
@@ -38,7 +38,7 @@ function validKeysHint(keys: readonly string[]): string | undefined {
   return keys.length === 0 ? undefined : `valid keys: ${keys.join(', ')}`;
 }
 
-function toIssue(tree: WrittenTree, schema: SchemaNode, path: Path, issue: z.core.$ZodIssue): ConfigIssue {
+function toIssue(tree: RawConfig, schema: SchemaNode, path: Path, issue: z.core.$ZodIssue): ConfigIssue {
   const value = valueAt(tree.values, path);
   const location = { source: sourceOf(tree, path), key: dottedKey(tree.values, path) };
   const node = nodeAt(schema, path);
@@ -93,8 +93,8 @@ function expectedType(node: SchemaNode | undefined): string {
 function formHint(node: SchemaNode | undefined): string | undefined {
   if (node?.kind !== 'value') return undefined;
   const forms: Readonly<Record<ValueNode['form'], string>> = {
-    duration: `such as ${DURATION_FORM}`,
-    size: `such as ${SIZE_FORM}`,
+    duration: `such as ${DURATION_EXAMPLES}`,
+    size: `such as ${SIZE_EXAMPLES}`,
     'host:port': 'such as "127.0.0.1:9092"',
   };
   return forms[node.form] ?? (node.choices.length > 0 ? `one of ${node.choices.join(', ')}` : undefined);

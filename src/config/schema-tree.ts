@@ -1,7 +1,7 @@
 // A traversable view of the zod schema, used to resolve overrides, suggest keys and list defaults.
 import type * as z from 'zod';
 
-export type SchemaNode = TableNode | TablesNode | ValueNode;
+export type SchemaNode = TableNode | TableArrayNode | ValueNode;
 
 /** `[section]`, or `{ … }` as a value. */
 export interface TableNode {
@@ -10,7 +10,7 @@ export interface TableNode {
 }
 
 /** `[[section]]`: elements are found by their `name`. */
-export interface TablesNode {
+export interface TableArrayNode {
   readonly kind: 'tables';
   readonly element: TableNode;
 }

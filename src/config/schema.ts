@@ -4,7 +4,7 @@ import * as z from 'zod';
 import { kafkaSchema } from './kafka-schema.ts';
 import { mappingSchema } from './mappings.ts';
 import { mqttSchema } from './mqtt-schema.ts';
-import { DURATION_FORM, parseDuration, parseSize, SIZE_FORM } from './units.ts';
+import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from './units.ts';
 import { address, DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
@@ -20,13 +20,13 @@ interface KafkaUnit {
 const BYTES: KafkaUnit = {
   form: 'bytes or size',
   name: 'bytes',
-  example: `a size such as ${SIZE_FORM}`,
+  example: `a size such as ${SIZE_EXAMPLES}`,
   parse: parseSize,
 };
 const MILLISECONDS: KafkaUnit = {
   form: 'ms or duration',
   name: 'milliseconds',
-  example: `a duration such as ${DURATION_FORM}`,
+  example: `a duration such as ${DURATION_EXAMPLES}`,
   parse: parseDuration,
 };
 const RECORDS: KafkaUnit = {
@@ -311,6 +311,6 @@ export const configSchema = z.strictObject({
 });
 
 /** The validated configuration, with defaults applied and units converted. */
-export type CheckedConfig = z.output<typeof configSchema>;
-export type CheckedListener = z.output<typeof listenerSchema>;
-export type CheckedTopic = z.output<typeof topicSchema>;
+export type ValidatedConfig = z.output<typeof configSchema>;
+export type ValidatedListener = z.output<typeof listenerSchema>;
+export type ValidatedTopic = z.output<typeof topicSchema>;

@@ -20,34 +20,34 @@ export interface ConfigIssue {
 }
 
 /** The unvalidated values from the file and overrides, with their sources. */
-export interface WrittenTree {
+export interface RawConfig {
   readonly file: string;
-  readonly values: WrittenTable;
+  readonly values: RawTable;
   readonly lines: KeyLines;
   readonly overridden: Map<string, Source>;
   /** The environment variables that the file references. */
   readonly variables: Set<string>;
 }
 
-export type WrittenTable = { [key: string]: unknown };
+export type RawTable = { [key: string]: unknown };
 
-export function isTable(value: unknown): value is WrittenTable {
+export function isTable(value: unknown): value is RawTable {
   // Dates are the only other object type in TOML.
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Date);
 }
 
-export function valueAt(tree: WrittenTable, path: Path): unknown {
+export function valueAt(tree: RawTable, path: Path): unknown {
   let value: unknown = tree;
   for (const step of path) {
     // Arrays are indexed the same way as tables.
     if (typeof value !== 'object' || value === null || !Object.hasOwn(value, step)) return undefined;
-    value = (value as WrittenTable)[step];
+    value = (value as RawTable)[step];
   }
   return value;
 }
 
 /** Returns the source of a key, or of its closest enclosing table if the key is unset. */
-export function sourceOf(tree: WrittenTree, path: Path): Source {
+export function sourceOf(tree: RawConfig, path: Path): Source {
   for (let length = path.length; length > 0; length--) {
     const key = pathKey(path.slice(0, length));
     const override = tree.overridden.get(key);
@@ -58,7 +58,7 @@ export function sourceOf(tree: WrittenTree, path: Path): Source {
   return { kind: 'file', file: tree.file, line: undefined };
 }
 
-export function dottedKey(tree: WrittenTable, path: Path): string {
+export function dottedKey(tree: RawTable, path: Path): string {
   let dotted = '';
   path.forEach((step, index) => {
     if (typeof step === 'string') {

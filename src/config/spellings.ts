@@ -1,15 +1,8 @@
 // Rewrites alternative spellings of keys and values to the ones in the schema. Anything unrecognized is left unchanged
 // for validation to report.
-import { readText } from './interpolation.ts';
+import { coerceString } from './interpolation.ts';
 import type { Path, SchemaNode, TableNode, ValueNode } from './schema-tree.ts';
-import {
-  type ConfigIssue,
-  dottedKey,
-  isTable,
-  sourceOf,
-  type WrittenTable,
-  type WrittenTree,
-} from './sources.ts';
+import { type ConfigIssue, dottedKey, isTable, type RawConfig, type RawTable, sourceOf } from './sources.ts';
 import { pathKey } from './toml-positions.ts';
 
 /**
@@ -17,9 +10,9 @@ import { pathKey } from './toml-positions.ts';
  * `retention`, whereas the schema has one key `"retention.ms"`. A key given in two spellings is an issue.
  */
 export function normalizeKeys(
-  tree: WrittenTree,
+  tree: RawConfig,
   schema: SchemaNode,
-): { readonly tree: WrittenTree; readonly issues: ConfigIssue[] } {
+): { readonly tree: RawConfig; readonly issues: ConfigIssue[] } {
   const lines = new Map(tree.lines);
   const issues: ConfigIssue[] = [];
   const visit = (value: unknown, node: SchemaNode | undefined, writtenPath: Path, path: Path): unknown => {
@@ -48,13 +41,13 @@ export function normalizeKeys(
     return Object.fromEntries(entries);
   };
   // Visiting a table returns a table.
-  const values = visit(tree.values, schema, [], []) as WrittenTable;
+  const values = visit(tree.values, schema, [], []) as RawTable;
   return { tree: { ...tree, values, lines }, issues };
 }
 
 /** Yields the entries of a table, descending into subtables whose name starts a dotted key of the schema. */
 function* dottedEntries(
-  table: WrittenTable,
+  table: RawTable,
   node: TableNode,
   prefix: readonly string[] = [],
 ): Generator<[parts: string[], value: unknown]> {
@@ -84,7 +77,7 @@ function normalizeValue(value: unknown, node: ValueNode): unknown {
   // A string keeps every digit and, unlike a bigint, can be serialized as JSON.
   if (typeof value === 'bigint') return node.type === 'number-or-string' ? String(value) : Number(value);
   if (typeof value !== 'string') return value;
-  if (node.type === 'number' || node.type === 'boolean') return readText(node, value);
+  if (node.type === 'number' || node.type === 'boolean') return coerceString(node, value);
   return node.choices.find((choice) => comparable(choice) === comparable(value)) ?? value;
 }
 

@@ -1,7 +1,14 @@
 // zod schemas for durations, sizes and addresses.
 import * as z from 'zod';
 import { parseAddress } from './address.ts';
-import { DURATION_FORM, formatDuration, formatSize, parseDuration, parseSize, SIZE_FORM } from './units.ts';
+import {
+  DURATION_EXAMPLES,
+  formatDuration,
+  formatSize,
+  parseDuration,
+  parseSize,
+  SIZE_EXAMPLES,
+} from './units.ts';
 
 declare module 'zod' {
   /** Read by schema-tree.ts. */
@@ -31,9 +38,9 @@ const quantity =
       .meta({ form });
 
 /** Bounds and result are in milliseconds. */
-export const duration = quantity('duration', DURATION_FORM, parseDuration, formatDuration);
+export const duration = quantity('duration', DURATION_EXAMPLES, parseDuration, formatDuration);
 /** Bounds and result are in bytes. */
-export const size = quantity('size', SIZE_FORM, parseSize, formatSize);
+export const size = quantity('size', SIZE_EXAMPLES, parseSize, formatSize);
 
 export const address = (form: string, hint: string) =>
   z
@@ -48,7 +55,7 @@ export const address = (form: string, hint: string) =>
     .meta({ form: 'host:port' });
 
 /** The configuration is parsed rarely, so compiling a parser would cost more time than it saves. */
-export const ONCE = { jitless: true } as const;
+export const NO_JIT = { jitless: true } as const;
 
 export const MIB = 1024 ** 2;
 export const GIB = 1024 ** 3;

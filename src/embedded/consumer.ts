@@ -2,7 +2,7 @@
 // neither on the consumer's lag nor on the number of partitions.
 import { setImmediate } from 'node:timers/promises';
 import type { Hub, Partition, RecordCursor, RecordRange } from '../../protocols/port/index.ts';
-import { refusalError } from '../admin/topics/errors.ts';
+import { rejectionError } from '../admin/topics/errors.ts';
 import { fromAdminError, PolylogError } from './errors.ts';
 import type { ConsumedRecord, ConsumeOptions } from './types.ts';
 
@@ -104,7 +104,7 @@ export class Consumer {
       return records;
     }
     if (result.refused !== 'offset-out-of-range' || offset >= partition.logStartOffset) {
-      throw fromAdminError(refusalError(result));
+      throw fromAdminError(rejectionError(result));
     }
     position.offset = partition.logStartOffset;
     this.#options.onSkip?.({ partition: partition.partition, fromOffset: offset, toOffset: position.offset });

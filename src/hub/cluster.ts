@@ -1,7 +1,7 @@
 // Cluster metadata for a single node.
 import type { Cluster, Endpoint, Node } from '../../protocols/port/index.ts';
+import type { BlockIdAllocator } from './id-allocator.ts';
 import { partitionOfKey } from './murmur2.ts';
-import type { NumberBlocks } from './number-blocks.ts';
 import type { HubTopics } from './topics/topics.ts';
 
 /** The coordinator of an ID is the leader of its partition in these topics. */
@@ -18,11 +18,11 @@ interface ClusterOptions {
   readonly nodeId: number;
   readonly rack: string | undefined;
   readonly topics: HubTopics;
-  readonly producerIds: NumberBlocks;
+  readonly producerIds: BlockIdAllocator;
   readonly advertised: (listener: string) => Endpoint | undefined;
 }
 
-export class OneNodeCluster implements Cluster {
+export class SingleNodeCluster implements Cluster {
   readonly clusterId: string;
   readonly nodeId: number;
   readonly #options: ClusterOptions;

@@ -1,36 +1,36 @@
 // Implements the port's `Hub` on the local stores. It owns the tailers and state tables; the broker owns the stores.
 import type {
   Access,
+  AppendRejected,
   Clock,
   DiskSpace,
   Endpoint,
-  Followed,
   Hub,
   HubSettings,
-  Log,
+  Logger,
   Partition,
   Published,
   Random,
   RecordCursor,
   RecordWriter,
-  Refused,
   StateTable,
   StateTableOptions,
+  TailerHandle,
 } from '../../protocols/port/index.ts';
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
 import { ALLOW_ALL } from './access.ts';
-import { OneNodeCluster } from './cluster.ts';
+import { SingleNodeCluster } from './cluster.ts';
+import { BlockIdAllocator } from './id-allocator.ts';
 import { PRODUCER_ID_BLOCK } from './limits.ts';
 import { partitionOfKey } from './murmur2.ts';
-import { NumberBlocks } from './number-blocks.ts';
 import { HubPartition } from './partition.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
-import { Follower, type FollowOptions } from './tailer.ts';
+import { Tailer, type TailerOptions } from './tailer.ts';
 import { checkTopicConfig } from './topics/configs.ts';
 import { DeclaredTopics } from './topics/declared-topics.ts';
-import { Reopening } from './topics/reopening.ts';
+import { PartitionReopener } from './topics/reopening.ts';
 import { TopicStore } from './topics/topic-store.ts';
 import { HubTopics } from './topics/topics.ts';
 
@@ -45,7 +45,7 @@ export interface HubOptions {
   readonly advertised: ReadonlyMap<string, Endpoint>;
   readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
+  readonly log: Logger;
 }
 
 /** A topic configuration error, with a user-facing message. */
@@ -72,7 +72,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   const live: LiveSettings = { defaults: options.topics, advertised: options.advertised };
   const declared = new DeclaredTopics(options.declaredTopics);
   checkDefaults(live.defaults);
-  const onLogFailed = (partition: HubPartition): void => reopener.failed(partition);
+  const onLogFailed = (partition: HubPartition): void => reopener.onLogFailed(partition);
   const topicStore = new TopicStore({
     metaStore,
     store,
@@ -102,14 +102,14 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     },
     loaded,
   );
-  const reopener = new Reopening({ topics, store, clock, log });
+  const reopener = new PartitionReopener({ topics, store, clock, log });
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
-  const cluster = new OneNodeCluster({
+  const cluster = new SingleNodeCluster({
     clusterId: store.identity.clusterId,
     nodeId,
     rack: options.rack,
     topics,
-    producerIds: new NumberBlocks(metaStore, 'producer-id', PRODUCER_ID_BLOCK),
+    producerIds: new BlockIdAllocator(metaStore, 'producer-id', PRODUCER_ID_BLOCK),
     advertised: (listener) => live.advertised.get(listener),
   });
   return new LocalHub({ topics, declared, cluster, live, store, reopener, clock, random, log });
@@ -123,29 +123,29 @@ interface LiveSettings {
 
 export class LocalHub implements Hub {
   readonly topics: HubTopics;
-  readonly cluster: OneNodeCluster;
+  readonly cluster: SingleNodeCluster;
   readonly settings: HubSettings;
   readonly access: Access = ALLOW_ALL;
   readonly clock: Clock;
   readonly random: Random;
-  readonly log: Log;
+  readonly log: Logger;
   readonly #declared: DeclaredTopics;
   readonly #live: LiveSettings;
   readonly #store: LogStore;
-  readonly #reopener: Reopening;
-  readonly #tailers = new Set<Follower>();
+  readonly #reopener: PartitionReopener;
+  readonly #tailers = new Set<Tailer>();
   readonly #tables: HubStateTable[] = [];
 
   constructor(options: {
     readonly topics: HubTopics;
     readonly declared: DeclaredTopics;
-    readonly cluster: OneNodeCluster;
+    readonly cluster: SingleNodeCluster;
     readonly live: LiveSettings;
     readonly store: LogStore;
-    readonly reopener: Reopening;
+    readonly reopener: PartitionReopener;
     readonly clock: Clock;
     readonly random: Random;
-    readonly log: Log;
+    readonly log: Logger;
   }) {
     this.topics = options.topics;
     this.cluster = options.cluster;
@@ -179,12 +179,12 @@ export class LocalHub implements Hub {
     return partitionOfKey(key, partitions);
   }
 
-  publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
+  publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
     return asHubPartition(partition).publish(fill);
   }
 
-  follow(partition: Partition, options: FollowOptions): Followed {
-    const tailer = new Follower(asHubPartition(partition), options, {
+  follow(partition: Partition, options: TailerOptions): TailerHandle {
+    const tailer = new Tailer(asHubPartition(partition), options, {
       clock: this.clock,
       log: this.log,
       onClosed: (closed) => this.#tailers.delete(closed),
@@ -293,7 +293,7 @@ function partlyApplied(changed: readonly string[], cause: unknown): PartlyApplie
 async function declareTopic(
   topics: HubTopics,
   declared: DeclaredTopic,
-  log: Log,
+  log: Logger,
   validateOnly = false,
 ): Promise<void> {
   const { name, partitions } = declared;

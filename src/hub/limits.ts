@@ -5,21 +5,21 @@ export const BATCH_BYTES_MAX = 256 * 1024 * 1024;
 export const PARTITIONS_MAX = 200_000;
 
 /** Partitions opened concurrently: enough to keep the disk busy while bounding memory. */
-export const OPENING_MAX = 32;
+export const PARTITION_OPEN_CONCURRENCY = 32;
 
 /** IDs reserved in the MetaStore at a time. Log IDs are u32, enough for 16 million blocks. */
 export const PRODUCER_ID_BLOCK = 1000;
 export const LOG_ID_BLOCK = 256;
 
 /** Default size of a tailer's read, in stored bytes. */
-export const FOLLOW_BYTES = 1024 * 1024;
+export const TAILER_READ_BYTES = 1024 * 1024;
 
 /** Ranges that a tailer handles before it yields to the event loop. Cached reads would otherwise never yield. */
-export const FOLLOW_RANGES_PER_TURN = 16;
+export const TAILER_RANGES_PER_YIELD = 16;
 
 /** Exponential backoff after a tailer's read fails. */
-export const FOLLOW_RETRY_DELAY_MIN_MS = 1000;
-export const FOLLOW_RETRY_DELAY_MAX_MS = 30_000;
+export const TAILER_RETRY_MIN_MS = 1000;
+export const TAILER_RETRY_MAX_MS = 30_000;
 
 /** Free space required to reopen a partition that failed on a full disk. */
 export const REOPENING_FREE_BYTES = 8 * 1024 * 1024;

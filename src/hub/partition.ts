@@ -4,37 +4,37 @@
 import type {
   Acks,
   Appended,
+  AppendRejected,
+  AppendRejection,
   BatchOptions,
   BatchPosition,
   Clock,
   EpochEnd,
-  Log,
+  Logger,
   Partition,
   ProducerView,
   Published,
   ReadOptions,
-  ReadRefusal,
-  ReadRefused,
+  ReadRejected,
+  ReadRejection,
   ReadResult,
   RecordsDeleted,
   RecordWriter,
-  Refusal,
-  Refused,
   SegmentView,
   TimestampedOffset,
   TransactionEnd,
   Visibility,
 } from '../../protocols/port/index.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
+import { AdvanceListeners } from './advance-listeners.ts';
 import { BATCH_BYTES_MAX } from './limits.ts';
-import { readRefusalOf, refusalOf } from './storage-errors.ts';
-import { WakeUps } from './wake-ups.ts';
+import { toAppendRejection, toReadRejection } from './storage-errors.ts';
 
 type Outcome = Promise<StorageError | undefined>;
 
 /** The result of appends and reads while the partition has no usable log. */
 interface NoLog {
-  readonly refused: ReadRefusal & Refusal;
+  readonly refused: ReadRejection & AppendRejection;
   readonly message: string;
 }
 
@@ -55,7 +55,7 @@ export class HubPartition implements Partition {
   #deleted = false;
   #leaderEpoch: number;
 
-  readonly #advanceListeners: WakeUps;
+  readonly #advanceListeners: AdvanceListeners;
   readonly #writes = new SharedOutcome();
   readonly #flushes = new SharedOutcome();
   readonly #reopenListeners = new Set<(log: PartitionLog) => void>();
@@ -67,7 +67,7 @@ export class HubPartition implements Partition {
     readonly leaderEpoch: number;
     readonly internal: boolean;
     readonly clock: Clock;
-    readonly log: Log;
+    readonly log: Logger;
   }) {
     this.topic = options.topic;
     this.topicId = options.topicId;
@@ -75,7 +75,7 @@ export class HubPartition implements Partition {
     this.#leaderEpoch = options.leaderEpoch;
     this.#internal = options.internal;
     this.#clock = options.clock;
-    this.#advanceListeners = new WakeUps((error) =>
+    this.#advanceListeners = new AdvanceListeners((error) =>
       options.log.error('listener-failed', { partition: this.name, error }),
     );
     this.#noLog = { refused: 'not-leader', message: `${this.name} is not open` };
@@ -109,9 +109,9 @@ export class HubPartition implements Partition {
     log.onCommitted = (offset) => this.#advanceTo(log, offset);
     log.onFailed = onFailed;
     // Wake readers whose position is now below the log start offset.
-    log.onStartMoved = () => this.#advanceListeners.call();
+    log.onStartMoved = () => this.#advanceListeners.notify();
     for (const listener of this.#reopenListeners) listener(log);
-    this.#advanceListeners.call();
+    this.#advanceListeners.notify();
   }
 
   /** Makes appends and reads report that the log could not be opened. */
@@ -125,7 +125,7 @@ export class HubPartition implements Partition {
     this.#writable = undefined;
     this.#deleted = true;
     this.#noLog = { refused: 'unknown-topic', message: `topic "${this.topic}" was deleted` };
-    this.#advanceListeners.call();
+    this.#advanceListeners.notify();
   }
 
   get openError(): string | undefined {
@@ -168,7 +168,7 @@ export class HubPartition implements Partition {
     return this.#log?.segmentCount ?? 0;
   }
 
-  append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | Refused {
+  append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | AppendRejected {
     const log = this.#writable;
     if (log === undefined) return this.#noLog;
     if (options.byteLengthHint !== undefined && options.byteLengthHint > BATCH_BYTES_MAX) {
@@ -200,7 +200,7 @@ export class HubPartition implements Partition {
   }
 
   /** See {@link Hub.publish}. */
-  publish(fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
+  publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
     const log = this.#writable;
     if (log === undefined) return Promise.resolve(this.#noLog);
     try {
@@ -210,7 +210,7 @@ export class HubPartition implements Partition {
     }
   }
 
-  async endTransaction(end: TransactionEnd): Promise<Published | Refused> {
+  async endTransaction(end: TransactionEnd): Promise<Published | AppendRejected> {
     const log = this.#writable;
     if (log === undefined) return this.#noLog;
     const { producerId, producerEpoch, outcome, coordinatorEpoch } = end;
@@ -247,18 +247,18 @@ export class HubPartition implements Partition {
         log.readCached(offset, maxBytes, end, isolation) ?? (await log.read(offset, maxBytes, end, isolation))
       );
     } catch (error) {
-      if (error instanceof StorageError) return readRefusalOf(error);
+      if (error instanceof StorageError) return toReadRejection(error);
       throw error;
     }
   }
 
-  async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRefused> {
+  async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
     const log = this.#writable;
     if (log === undefined) return this.#noLog;
     try {
       return { logStartOffset: await log.deleteRecords(beforeOffset) };
     } catch (error) {
-      if (error instanceof StorageError) return readRefusalOf(error);
+      if (error instanceof StorageError) return toReadRejection(error);
       throw error;
     }
   }
@@ -279,7 +279,7 @@ export class HubPartition implements Partition {
     return (await this.#log?.reads.segments()) ?? [];
   }
 
-  async positionOf(offset: number): Promise<BatchPosition | ReadRefused> {
+  async positionOf(offset: number): Promise<BatchPosition | ReadRejected> {
     const log = this.#log;
     if (log === undefined) return this.#noLog;
     try {
@@ -288,7 +288,7 @@ export class HubPartition implements Partition {
       const message = `${this.name} has no records between offsets ${offset} and ${log.highWatermark}`;
       return { refused: 'offset-out-of-range', message };
     } catch (error) {
-      if (error instanceof StorageError) return readRefusalOf(error);
+      if (error instanceof StorageError) return toReadRejection(error);
       throw error;
     }
   }
@@ -326,7 +326,7 @@ export class HubPartition implements Partition {
 
   #advanceTo(log: PartitionLog, committedOffset: number): void {
     log.setHighWatermark(committedOffset);
-    this.#advanceListeners.call();
+    this.#advanceListeners.notify();
   }
 }
 
@@ -357,9 +357,9 @@ function endOf(log: PartitionLog, upTo: Visibility): number {
 /** Maps a storage promise to a port promise once, so that appends that share a flush share the result. */
 class SharedOutcome {
   #source: Outcome | undefined;
-  #shared: Promise<Published | Refused> = ALREADY_PUBLISHED;
+  #shared: Promise<Published | AppendRejected> = ALREADY_PUBLISHED;
 
-  of(source: Outcome): Promise<Published | Refused> {
+  of(source: Outcome): Promise<Published | AppendRejected> {
     if (source !== this.#source) {
       this.#source = source;
       this.#shared = source.then(toAppendResult);
@@ -368,12 +368,12 @@ class SharedOutcome {
   }
 }
 
-function toAppendResult(error: StorageError | undefined): Published | Refused {
-  return error === undefined ? PUBLISHED : refusalOf(error);
+function toAppendResult(error: StorageError | undefined): Published | AppendRejected {
+  return error === undefined ? PUBLISHED : toAppendRejection(error);
 }
 
 /** Converts a storage error to a result. Any other error comes from the caller's `fill` and is rethrown. */
-function toRejectionOrThrow(error: unknown): Refused {
-  if (error instanceof StorageError) return refusalOf(error);
+function toRejectionOrThrow(error: unknown): AppendRejected {
+  if (error instanceof StorageError) return toAppendRejection(error);
   throw error;
 }

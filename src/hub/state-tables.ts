@@ -1,8 +1,8 @@
 // Implements the port's `StateTable` on an internal compacted topic.
 import type {
+  AppendRejected,
   Clock,
-  Log,
-  Refused,
+  Logger,
   StatePartitionState,
   StateRecord,
   StateTable,
@@ -11,7 +11,7 @@ import type {
 import { type PartitionLog, StateTable as StoredTable } from '../../storage/index.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { HubPartition } from './partition.ts';
-import { refusalOf } from './storage-errors.ts';
+import { toAppendRejection } from './storage-errors.ts';
 import type { HubTopic } from './topics/topic.ts';
 
 /**
@@ -30,7 +30,7 @@ export const STATE_TOPIC_CONFIG: Readonly<Record<string, string>> = {
 export async function openStateTable(
   topic: HubTopic,
   options: StateTableOptions,
-  { clock, log }: { readonly clock: Clock; readonly log: Log },
+  { clock, log }: { readonly clock: Clock; readonly log: Logger },
 ): Promise<HubStateTable> {
   const { apply, onState } = options;
   const table = new StoredTable({
@@ -79,9 +79,9 @@ export class HubStateTable implements StateTable {
     return this.#table.stateOf(partition);
   }
 
-  async write(partition: number, records: readonly StateRecord[]): Promise<undefined | Refused> {
+  async write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
     const error = await this.#table.write(partition, records);
-    return error === undefined ? undefined : refusalOf(error);
+    return error === undefined ? undefined : toAppendRejection(error);
   }
 
   read(partition: number, offset: number): Promise<StateRecord | undefined> {

@@ -1,10 +1,15 @@
 // Maps storage errors to the port's rejection reasons.
-import type { ReadRefusal, ReadRefused, Refusal, Refused } from '../../protocols/port/index.ts';
+import type {
+  AppendRejected,
+  AppendRejection,
+  ReadRejected,
+  ReadRejection,
+} from '../../protocols/port/index.ts';
 import { StorageError, type StorageErrorCode } from '../../storage/index.ts';
 
 interface Rejections {
-  readonly append: Refusal;
-  readonly read: ReadRefusal;
+  readonly append: AppendRejection;
+  readonly read: ReadRejection;
 }
 
 const REJECTIONS: Readonly<Record<StorageErrorCode, Rejections>> = {
@@ -31,7 +36,7 @@ const REJECTIONS: Readonly<Record<StorageErrorCode, Rejections>> = {
   'record-too-large': { append: 'too-large', read: 'storage' },
 };
 
-export function refusalOf(error: StorageError): Refused {
+export function toAppendRejection(error: StorageError): AppendRejected {
   return { refused: REJECTIONS[reasonOf(error)].append, message: error.message };
 }
 
@@ -41,6 +46,6 @@ function reasonOf({ code, cause }: StorageError): StorageErrorCode {
   return isFull ? 'disk-full' : code;
 }
 
-export function readRefusalOf(error: StorageError): ReadRefused {
+export function toReadRejection(error: StorageError): ReadRejected {
   return { refused: REJECTIONS[error.code].read, message: error.message };
 }

@@ -3,46 +3,46 @@
 
 import type {
   Clock,
-  Followed,
   Hub,
-  Log,
-  ReadRefusal,
+  Logger,
+  ReadRejection,
   ReadResult,
   RecordRange,
+  TailerHandle,
   Timer,
 } from '../../protocols/port/index.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import {
-  FOLLOW_BYTES,
-  FOLLOW_RANGES_PER_TURN,
-  FOLLOW_RETRY_DELAY_MAX_MS,
-  FOLLOW_RETRY_DELAY_MIN_MS,
+  TAILER_RANGES_PER_YIELD,
+  TAILER_READ_BYTES,
+  TAILER_RETRY_MAX_MS,
+  TAILER_RETRY_MIN_MS,
 } from './limits.ts';
 import type { HubPartition } from './partition.ts';
 
-export type FollowOptions = Parameters<Hub['follow']>[1];
+export type TailerOptions = Parameters<Hub['follow']>[1];
 
-export class Follower implements Followed {
+export class Tailer implements TailerHandle {
   readonly #partition: HubPartition;
-  readonly #options: FollowOptions;
+  readonly #options: TailerOptions;
   readonly #visibility: 'lastStable' | 'highWatermark';
   readonly #clock: Clock;
-  readonly #log: Log;
-  readonly #onClosed: (tailer: Follower) => void;
+  readonly #log: Logger;
+  readonly #onClosed: (tailer: Tailer) => void;
   readonly #stopListening: () => void;
   #offset: number;
   #running = false;
   #closed = false;
-  #retryDelayMs = FOLLOW_RETRY_DELAY_MIN_MS;
+  #retryDelayMs = TAILER_RETRY_MIN_MS;
   #retryTimer: Timer | undefined;
 
   constructor(
     partition: HubPartition,
-    options: FollowOptions,
+    options: TailerOptions,
     context: {
       readonly clock: Clock;
-      readonly log: Log;
-      readonly onClosed: (tailer: Follower) => void;
+      readonly log: Logger;
+      readonly onClosed: (tailer: Tailer) => void;
     },
   ) {
     this.#partition = partition;
@@ -88,7 +88,7 @@ export class Follower implements Followed {
   }
 
   async #run(): Promise<void> {
-    const maxBytes = this.#options.maxBytes ?? FOLLOW_BYTES;
+    const maxBytes = this.#options.maxBytes ?? TAILER_READ_BYTES;
     for (let ranges = 1; !this.#closed && this.#hasMore(); ranges++) {
       const result = await this.#read(maxBytes);
       if (this.#closed) {
@@ -100,7 +100,7 @@ export class Follower implements Followed {
         this.#retryLater(result.refused, result.message);
         break;
       }
-      if (ranges % FOLLOW_RANGES_PER_TURN === 0) await nextTurn();
+      if (ranges % TAILER_RANGES_PER_YIELD === 0) await nextTurn();
     }
     this.#running = false;
   }
@@ -120,7 +120,7 @@ export class Follower implements Followed {
   }
 
   async #deliver(range: RecordRange): Promise<void> {
-    this.#retryDelayMs = FOLLOW_RETRY_DELAY_MIN_MS;
+    this.#retryDelayMs = TAILER_RETRY_MIN_MS;
     const fromOffset = this.#offset;
     this.#offset = range.nextOffset;
     // The range is not shared, so it is safe to modify.
@@ -136,7 +136,7 @@ export class Follower implements Followed {
   }
 
   /** Moves a position below the log start offset up to it. Returns whether it moved. */
-  #skipToLogStart(rejection: ReadRefusal): boolean {
+  #skipToLogStart(rejection: ReadRejection): boolean {
     const { logStartOffset } = this.#partition;
     if (rejection !== 'offset-out-of-range' || this.#offset >= logStartOffset) return false;
     const fromOffset = this.#offset;
@@ -146,7 +146,7 @@ export class Follower implements Followed {
   }
 
   /** Reports a failed read and schedules a retry, unless the topic was deleted. */
-  #retryLater(rejection: ReadRefusal, message: string): void {
+  #retryLater(rejection: ReadRejection, message: string): void {
     if (rejection === 'unknown-topic') this.close();
     this.#options.onError?.(rejection, message);
     if (this.#closed) return;
@@ -154,6 +154,6 @@ export class Follower implements Followed {
       this.#retryTimer = undefined;
       this.#wake();
     });
-    this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, FOLLOW_RETRY_DELAY_MAX_MS);
+    this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, TAILER_RETRY_MAX_MS);
   }
 }

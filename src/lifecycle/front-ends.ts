@@ -1,8 +1,8 @@
 // Opens, changes and closes listeners at startup and on reload. A front end is created for its first listener.
-import type { FrontEnd, Hub, ListenerView, Log } from '../../protocols/port/index.ts';
+import type { FrontEnd, Hub, ListenerView, Logger } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
-import { listenProblem } from './listen-probe.ts';
+import { probeListen } from './listen-probe.ts';
 
 export interface OpenFrontEnd {
   readonly frontEnd: FrontEnd;
@@ -32,7 +32,7 @@ interface FrontEndsOptions {
   readonly factories: readonly FrontEndFactory[];
   /** If undefined, admin listeners are not opened. */
   readonly startAdmin: ((listeners: readonly ListenerConfig[]) => Promise<AdminServer>) | undefined;
-  readonly log: Log;
+  readonly log: Logger;
 }
 
 /** A startup or reload failure, with a user-facing message. */
@@ -101,7 +101,7 @@ export class FrontEnds {
     );
     // Probe the addresses first, because creating a front end cannot be rolled back.
     for (const listener of added) {
-      const problem = await listenProblem(listener);
+      const problem = await probeListen(listener);
       if (problem !== undefined) throw listenError(listener, problem);
     }
     const opened: string[] = [];

@@ -4,15 +4,15 @@ import path from 'node:path';
 import type {
   Clock,
   Endpoint,
-  GroupDirectory,
+  GroupAdmin,
   GroupError,
   Hub,
   ListenerView,
-  Log,
+  Logger,
   MessagingDirectory,
   MetricSink,
   Random,
-  TransactionDirectory,
+  TransactionAdmin,
 } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import {
@@ -29,7 +29,7 @@ import {
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
 import { type LocalHub, openHub } from '../hub/hub.ts';
-import { refuseLostMeta } from '../hub/topics/topic-store.ts';
+import { checkForLostMeta } from '../hub/topics/topic-store.ts';
 import { type AdminServer, BrokerError, type FrontEndFactory, FrontEnds } from './front-ends.ts';
 import type { Recovery } from './recovery.ts';
 
@@ -40,8 +40,8 @@ export interface Broker {
   readonly startedAtMs: number;
   readonly recovery: Recovery;
   readonly storeCounters: Readonly<StoreCounters>;
-  readonly groups: GroupDirectory;
-  readonly transactions: TransactionDirectory;
+  readonly groups: GroupAdmin;
+  readonly transactions: TransactionAdmin;
   /** Undefined unless the MQTT front end is open. */
   readonly messaging: MessagingDirectory | undefined;
   /** Reports the front ends' metrics and the store's buffer usage. */
@@ -63,7 +63,7 @@ export interface BrokerOptions {
   /** Serves the listeners of protocol `http`; without it they stay closed. */
   readonly startAdmin?: (broker: Broker, listeners: readonly ListenerConfig[]) => Promise<AdminServer>;
   /** Protocols whose front ends are opened even without a listener, for embedded use. */
-  readonly unheard?: readonly string[];
+  readonly alwaysOpen?: readonly string[];
   /** Modules to preload while the stores wait for the disk. */
   readonly imports?: readonly (() => Promise<unknown>)[];
   readonly clock?: Clock;
@@ -78,7 +78,7 @@ const CLOSE_MS = 500;
 /** Time allowed for the whole shutdown, including the final flush. Must stay below 5 s. */
 const STOP_MS = 4500;
 
-const NO_TRANSACTIONS: TransactionDirectory = {
+const NO_TRANSACTIONS: TransactionAdmin = {
   list: () => [],
   get: () => undefined,
   abort: async (id) => ({ error: 'unknown-transaction', message: `transactional ID "${id}" does not exist` }),
@@ -86,7 +86,7 @@ const NO_TRANSACTIONS: TransactionDirectory = {
 const noGroup = async (id: string): Promise<GroupError> => {
   return { error: 'unknown-group', message: `group "${id}" does not exist` };
 };
-const NO_GROUPS: GroupDirectory = {
+const NO_GROUPS: GroupAdmin = {
   list: () => [],
   get: () => undefined,
   offsets: () => undefined,
@@ -98,7 +98,7 @@ const NO_GROUPS: GroupDirectory = {
 /** @throws StorageError, HubError or BrokerError, after closing everything it opened */
 export async function runBroker(
   config: BrokerConfig,
-  log: Log,
+  log: Logger,
   frontEnds: readonly FrontEndFactory[],
   options: BrokerOptions = {},
 ): Promise<Broker> {
@@ -115,7 +115,7 @@ export async function runBroker(
 class RunningBroker implements Broker {
   readonly startedAtMs: number;
   #config: BrokerConfig;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #options: BrokerOptions;
   readonly #clock: Clock;
   readonly #random: Random;
@@ -132,7 +132,12 @@ class RunningBroker implements Broker {
   #stopping: Promise<void> | undefined;
   #releaseSmallWrites: () => void = () => undefined;
 
-  constructor(config: BrokerConfig, log: Log, factories: readonly FrontEndFactory[], options: BrokerOptions) {
+  constructor(
+    config: BrokerConfig,
+    log: Logger,
+    factories: readonly FrontEndFactory[],
+    options: BrokerOptions,
+  ) {
     this.#config = config;
     this.#log = log;
     this.#options = options;
@@ -150,7 +155,7 @@ class RunningBroker implements Broker {
   async start(): Promise<void> {
     try {
       await this.#openHub();
-      await this.#frontEnds.start(this.#started.hub, this.#config, this.#options.unheard);
+      await this.#frontEnds.start(this.#started.hub, this.#config, this.#options.alwaysOpen);
     } finally {
       this.#releaseSmallWrites();
     }
@@ -189,11 +194,11 @@ class RunningBroker implements Broker {
     return this.#started.recovery;
   }
 
-  get groups(): GroupDirectory {
+  get groups(): GroupAdmin {
     return this.#frontEnds.all.find((frontEnd) => frontEnd.groups !== undefined)?.groups ?? NO_GROUPS;
   }
 
-  get transactions(): TransactionDirectory {
+  get transactions(): TransactionAdmin {
     const coordinator = this.#frontEnds.all.find((frontEnd) => frontEnd.transactions !== undefined);
     return coordinator?.transactions ?? NO_TRANSACTIONS;
   }
@@ -246,7 +251,7 @@ class RunningBroker implements Broker {
     this.#closeSteps.push({ name: 'log store', work: () => store.close() });
     const metaStore = this.#metaStore!; // set by onOwned
     this.#closeSteps.push({ name: 'meta store', work: () => metaStore.close() });
-    this.#releaseSmallWrites = store.holdSmallWrites();
+    this.#releaseSmallWrites = store.pauseMetadataWrites();
     const advertised = advertisedBy(this.#config.listeners);
     const hub = await openHub({
       store,
@@ -275,7 +280,7 @@ class RunningBroker implements Broker {
     const directory = path.join(dataDirectory, 'meta');
     if (!(await levelDatabaseExists(nodeFileSystem, directory))) {
       const names = (await findTopicsOnDisk(nodeFileSystem, dataDirectory)).map(({ name }) => name);
-      refuseLostMeta(dataDirectory, names);
+      checkForLostMeta(dataDirectory, names);
     }
     this.#metaStore = await openMetaStore(directory);
   }

@@ -50,11 +50,11 @@ export class LogLevels {
   }
 
   /** A fast check of whether any logger has this level enabled. */
-  mayWrite(level: Level): boolean {
+  isEnabledAnywhere(level: Level): boolean {
     return rankOf(level) >= this.#lowestRank;
   }
 
-  writes(logger: LoggerName, level: Level): boolean {
+  isEnabled(logger: LoggerName, level: Level): boolean {
     return rankOf(level) >= (this.#ranks.get(logger) ?? 0);
   }
 

@@ -1,7 +1,7 @@
 // Implements `Logger` with pino, as text or JSON. Repeated warnings and errors are rate-limited. Debug and info events
 // are not, because they are opt-in or rare.
 import { type Logger as PinoLogger, pino } from 'pino';
-import type { Log } from '../../protocols/port/index.ts';
+import type { Logger } from '../../protocols/port/index.ts';
 import type { LogConfig } from '../config/resolve.ts';
 import { loggerOf } from './events.ts';
 import { type Level, type LevelClock, LogLevels } from './levels.ts';
@@ -12,7 +12,7 @@ export interface LogOutput {
   readonly isTTY?: boolean | undefined;
 }
 
-export interface HubLog extends Log {
+export interface HubLogger extends Logger {
   readonly levels: LogLevels;
   /** Logs synchronously, without rate limiting, before the process exits. */
   fatal(event: string, fields?: object): void;
@@ -20,7 +20,7 @@ export interface HubLog extends Log {
   close(): void;
 }
 
-export interface HubLogOptions extends LogConfig {
+export interface HubLoggerOptions extends LogConfig {
   readonly output: LogOutput;
   /** A monotonic clock in milliseconds, replaceable in tests. */
   readonly now?: () => number;
@@ -32,7 +32,7 @@ const REPEAT_BURST = 10;
 const REPEAT_WINDOW_MS = 10_000;
 const REPEAT_EVENTS_MAX = 256;
 
-export async function openLog(options: HubLogOptions): Promise<HubLog> {
+export async function createLogger(options: HubLoggerOptions): Promise<HubLogger> {
   const { format, output } = options;
   const formatLine = format === 'text' ? await textFormatter(output.isTTY === true) : (line: string) => line;
   const logger = pino(
@@ -71,13 +71,13 @@ async function textFormatter(isColored: boolean): Promise<(line: string) => stri
   });
 }
 
-class RateLimitedLogger implements HubLog {
+class RateLimitedLogger implements HubLogger {
   readonly levels: LogLevels;
   readonly #logger: PinoLogger;
   readonly #limit: RepeatLimit;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(logger: PinoLogger, { level, now, levelClock }: HubLogOptions) {
+  constructor(logger: PinoLogger, { level, now, levelClock }: HubLoggerOptions) {
     this.#logger = logger;
     this.levels = new LogLevels(level, levelClock ?? LEVEL_CLOCK, ({ name, level, source, untilMs }) => {
       const until = untilMs === undefined ? undefined : new Date(untilMs).toISOString();
@@ -121,7 +121,7 @@ class RateLimitedLogger implements HubLog {
   }
 
   #isEnabled(level: Level, event: string): boolean {
-    return this.levels.mayWrite(level) && this.levels.writes(loggerOf(event), level);
+    return this.levels.isEnabledAnywhere(level) && this.levels.isEnabled(loggerOf(event), level);
   }
 
   #admits(event: string, fields: object | undefined): boolean {

@@ -1,6 +1,6 @@
 // Collects metrics from in-memory state at scrape time. Clients cannot create an unbounded number of series.
 import type {
-  GroupDirectory,
+  GroupAdmin,
   Hub,
   ListenerView,
   MetricSink,
@@ -14,7 +14,7 @@ export interface MetricsTarget {
   readonly startedAtMs: number;
   readonly recovery: { readonly durationMs: number; readonly recoveredBytes: number };
   readonly storeCounters: Readonly<StoreCounters>;
-  readonly groups: GroupDirectory;
+  readonly groups: GroupAdmin;
   listeners(): readonly ListenerView[];
   ready(): readonly string[];
   /** Adds the metrics of the front ends and other components. */
@@ -74,7 +74,7 @@ function collectLogs(topics: Topics, sink: MetricSink): void {
   sink.add('log_segments', segments);
 }
 
-function collectGroups(groups: GroupDirectory, topics: Topics, sink: MetricSink): void {
+function collectGroups(groups: GroupAdmin, topics: Topics, sink: MetricSink): void {
   const lags: { readonly group: string; readonly lag: number }[] = [];
   let scanned = 0;
   for (const { groupId, state } of groups.list()) {

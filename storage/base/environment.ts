@@ -16,7 +16,7 @@ export interface Random {
   uuid(): string;
 }
 
-export interface Log {
+export interface Logger {
   debug(event: string, fields?: object): void;
   info(event: string, fields?: object): void;
   warn(event: string, fields?: object): void;

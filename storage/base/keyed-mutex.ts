@@ -1,5 +1,5 @@
 // Runs tasks with the same key one at a time, in FIFO order.
-export class Turns {
+export class KeyedMutex {
   /** The last queued task for each key. */
   readonly #tails = new Map<string, Promise<unknown>>();
 

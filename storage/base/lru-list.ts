@@ -1,12 +1,12 @@
 // An intrusive LRU list. Reinsertion into a Set is slower: V8 skips every deleted slot to find the first entry, which
 // takes 6 to 10 µs with 10,000 entries.
 
-export interface Linked<T> {
+export interface LruNode<T> {
   older: T | undefined;
   newer: T | undefined;
 }
 
-export class UseOrder<T extends Linked<T>> {
+export class LruList<T extends LruNode<T>> {
   #oldest: T | undefined;
   #newest: T | undefined;
 

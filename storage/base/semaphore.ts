@@ -1,7 +1,7 @@
 // A FIFO semaphore that bounds concurrent use of memory, threads and file descriptors.
 import { assert } from './assert.ts';
 
-export class Gate {
+export class Semaphore {
   readonly #permits: number;
   #free: number;
   /** Entries before `#head` have already been resumed. */
@@ -13,17 +13,17 @@ export class Gate {
     this.#free = permits;
   }
 
-  async pass<Result>(work: () => Promise<Result>): Promise<Result> {
-    await this.enter();
+  async run<Result>(work: () => Promise<Result>): Promise<Result> {
+    await this.acquire();
     try {
       return await work();
     } finally {
-      this.leave();
+      this.release();
     }
   }
 
   /** Takes every permit of an idle semaphore. The returned function releases them. */
-  hold(): () => void {
+  acquireAll(): () => void {
     assert(
       this.#free === this.#permits,
       `the semaphore is idle (${this.#permits - this.#free} of ${this.#permits} permits are in use)`,
@@ -33,16 +33,16 @@ export class Gate {
     return () => {
       assert(isHeld, 'the permits are released only once');
       isHeld = false;
-      for (let permit = 0; permit < this.#permits; permit++) this.leave();
+      for (let permit = 0; permit < this.#permits; permit++) this.release();
     };
   }
 
-  async enter(): Promise<void> {
+  async acquire(): Promise<void> {
     if (this.#free > 0) this.#free--;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
-  leave(): void {
+  release(): void {
     const next = this.#waiting[this.#head++];
     // Compact in bulk, because shift() is linear with thousands of waiters.
     if (2 * this.#head >= this.#waiting.length) {

@@ -39,7 +39,7 @@ export class BufferPool {
   }
 
   /** The buffer and its views must not be used afterwards. */
-  giveBack(buffer: Buffer): void {
+  release(buffer: Buffer): void {
     const sizeClass = this.#classes.get(buffer.length);
     if (sizeClass === undefined || !this.#evictFor(sizeClass)) return;
     sizeClass.free.push(buffer);

@@ -6,7 +6,7 @@ import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import {
   BATCH_FRAME_BYTES,
-  type BatchVerdict,
+  type BatchStatus,
   batchBaseOffsetAt,
   batchByteLengthAt,
   batchLastOffsetAt,
@@ -14,7 +14,7 @@ import {
   verifyBatch,
   viewOf,
 } from '../format/frame.ts';
-import type { RangePlace, Segment } from '../segments/segment.ts';
+import type { RangeLocation, Segment } from '../segments/segment.ts';
 import type { BufferPool } from './buffer-pool.ts';
 
 export class FileBlock {
@@ -67,7 +67,7 @@ export class FileBlock {
     if (length >= BATCH_FRAME_BYTES && looksLikeBatch(view, 0)) {
       const required = Math.min(batchByteLengthAt(view, 0), available);
       if (required > length && required <= bytesMax) {
-        pool.giveBack(bytes);
+        pool.release(bytes);
         length = required;
         bytes = pool.take(length);
         await readExactly(file, bytes, length, position);
@@ -78,7 +78,7 @@ export class FileBlock {
   }
 
   /** Verifies the batch at `at`. */
-  check(at: number): BatchVerdict {
+  check(at: number): BatchStatus {
     if (at < this.#checked) return 'good';
     const status = verifyBatch(this.bytes, this.#view, at, this.length);
     if (status === 'good' && at === this.#checked) this.#checked = this.endOf(at);
@@ -99,7 +99,7 @@ export class FileBlock {
   }
 
   /** End of the last complete batch, according to the unverified length fields. */
-  get wholeEnd(): number {
+  get completeBytes(): number {
     if (this.#completeBytes >= 0) return this.#completeBytes;
     let end = 0;
     while (this.length - end >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, end)) {
@@ -127,17 +127,17 @@ export class FileBlock {
       end = batchEnd;
       nextOffset = lastOffset + 1;
     }
-    this.hold();
+    this.retain();
     return new FileRange(this, start, end, nextOffset);
   }
 
-  hold(): void {
+  retain(): void {
     this.#references++;
   }
 
-  letGo(): void {
+  release(): void {
     this.#references--;
-    if (this.#references === 0) this.#pool.giveBack(this.bytes);
+    if (this.#references === 0) this.#pool.release(this.bytes);
   }
 }
 
@@ -162,12 +162,12 @@ export class FileRange implements RecordRange {
   }
 
   /** Undefined after release. */
-  get place(): RangePlace | undefined {
+  get location(): RangeLocation | undefined {
     return this.#block && { segment: this.segment, position: this.#block.position + this.start };
   }
 
   release(): void {
-    this.#block?.letGo();
+    this.#block?.release();
     this.#block = undefined;
   }
 }

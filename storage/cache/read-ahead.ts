@@ -23,7 +23,7 @@ interface ReadAheadOptions {
   readonly clock: Clock;
   readonly counters: StoreCounters;
   /** Called with each change in the number of cached bytes. */
-  onKept(bytes: number): void;
+  onSizeChange(bytes: number): void;
 }
 
 /** Store-wide limits on prefetched blocks, which are kept in LRU order. */
@@ -46,7 +46,7 @@ export class ReadAheadBudget {
   }
 
   /** Evicts consumed and idle blocks until `bytes` more fit. Returns whether they do. */
-  hasRoom(bytes: number): boolean {
+  ensureCapacity(bytes: number): boolean {
     if (this.#bytes + bytes <= READ_AHEAD_BYTES_MAX) return true;
     for (const entry of this.#entries) {
       if (!this.#isEvictable(entry)) continue;
@@ -59,13 +59,13 @@ export class ReadAheadBudget {
   add(entry: CachedBlock): void {
     this.#entries.add(entry);
     this.#bytes += entry.byteLength;
-    this.options.onKept(entry.byteLength);
+    this.options.onSizeChange(entry.byteLength);
   }
 
   remove(entry: CachedBlock): void {
     if (!this.#entries.delete(entry)) return;
     this.#bytes -= entry.byteLength;
-    this.options.onKept(-entry.byteLength);
+    this.options.onSizeChange(-entry.byteLength);
   }
 
   touch(entry: CachedBlock): void {
@@ -73,7 +73,7 @@ export class ReadAheadBudget {
     if (this.#entries.delete(entry)) this.#entries.add(entry);
   }
 
-  async reading<Result>(work: Promise<Result>): Promise<Result> {
+  async trackRead<Result>(work: Promise<Result>): Promise<Result> {
     this.#inFlight++;
     try {
       return await work;
@@ -120,13 +120,13 @@ export class ReadAhead {
     // The load may have failed, or the block may have been evicted meanwhile.
     if (block === undefined || !this.#entries.includes(entry) || !holdsBatch(block, position))
       return undefined;
-    block.hold();
+    block.retain();
     this.#budget.touch(entry);
     return block;
   }
 
   /** Returns whether another block fits, evicting if necessary. */
-  hasRoom(): boolean {
+  ensureCapacity(): boolean {
     if (this.#closed) return false;
     if (this.#entries.length >= READ_AHEAD_BLOCKS_MAX) {
       const oldest =
@@ -135,22 +135,22 @@ export class ReadAhead {
       if (oldest === undefined) return false;
       this.drop(oldest);
     }
-    return this.#budget.hasRoom(READ_AHEAD_BLOCK_BYTES);
+    return this.#budget.ensureCapacity(READ_AHEAD_BLOCK_BYTES);
   }
 
   /** Caches a block that a sequential reader loaded, and prefetches the next one. */
   keep(block: FileBlock): void {
     if (this.#closed || block.bytes.length > READ_AHEAD_BLOCK_BYTES_MAX) return;
     const { segment, position } = block;
-    block.hold();
+    block.retain();
     this.#add({ segment, position, byteLength: block.bytes.length, block, loading: undefined });
-    this.readOn(segment, position + block.wholeEnd);
+    this.prefetch(segment, position + block.completeBytes);
   }
 
-  readOn(segment: Segment, position: number): void {
+  prefetch(segment: Segment, position: number): void {
     if (position >= segment.flushedBytes || segment.gone || this.#find(segment, position) !== undefined)
       return;
-    if (!this.#budget.mayRead || !this.hasRoom()) return;
+    if (!this.#budget.mayRead || !this.ensureCapacity()) return;
     const { files, pool, counters } = this.#budget.options;
     counters.readAheads++;
     const entry = this.#add({
@@ -163,12 +163,12 @@ export class ReadAhead {
     const load = files.with(segment.path, (file) =>
       FileBlock.load(pool, file, segment, position, READ_AHEAD_BLOCK_BYTES, READ_AHEAD_BLOCK_BYTES),
     );
-    entry.loading = this.#budget.reading(load).then(
+    entry.loading = this.#budget.trackRead(load).then(
       (block) => {
         entry.loading = undefined;
-        if (!this.#entries.includes(entry)) return block.letGo();
+        if (!this.#entries.includes(entry)) return block.release();
         entry.block = block;
-        if (block.wholeEnd === 0) this.drop(entry);
+        if (block.completeBytes === 0) this.drop(entry);
       },
       // A reader that needs the block repeats the read and reports the error.
       () => {
@@ -179,14 +179,14 @@ export class ReadAhead {
   }
 
   /** Records that the block was read up to file position `end`. */
-  used(block: FileBlock, end: number): void {
-    if (end < block.position + block.wholeEnd) return;
+  markRead(block: FileBlock, end: number): void {
+    if (end < block.position + block.completeBytes) return;
     const entry = this.#entries.find((candidate) => candidate.block === block);
     if (entry !== undefined) entry.consumed = true;
   }
 
   /** Evicts a corrupt block, so that the next reader rereads the file. */
-  forget(block: FileBlock): void {
+  evict(block: FileBlock): void {
     const entry = this.#entries.find((candidate) => candidate.block === block);
     if (entry !== undefined) this.drop(entry);
   }
@@ -196,7 +196,7 @@ export class ReadAhead {
     if (index < 0) return;
     this.#entries.splice(index, 1);
     this.#budget.remove(entry);
-    entry.block?.letGo();
+    entry.block?.release();
   }
 
   /** Waits for loads in flight. */
@@ -229,5 +229,5 @@ export class ReadAhead {
 }
 
 function holdsBatch(block: FileBlock, position: number): boolean {
-  return position >= block.position && position < block.position + block.wholeEnd;
+  return position >= block.position && position < block.position + block.completeBytes;
 }

@@ -8,13 +8,13 @@
 // Bytes below `filled` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
 
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
-import { type Linked, UseOrder } from '../base/lru-list.ts';
+import { LruList, type LruNode } from '../base/lru-list.ts';
 import { viewOf } from '../format/frame.ts';
 import { CHUNK_BYTES_MAX, CHUNK_BYTES_MIN } from '../limits.ts';
-import type { RangePlace, Segment } from '../segments/segment.ts';
+import type { RangeLocation, Segment } from '../segments/segment.ts';
 import type { BufferPool } from './buffer-pool.ts';
 
-export class Chunk implements Linked<Chunk> {
+export class Chunk implements LruNode<Chunk> {
   readonly bytes: Buffer;
   readonly view: DataView;
   /** Set by the first finished batch, along with `filePosition` and `firstOffset`. */
@@ -50,7 +50,7 @@ export class Chunk implements Linked<Chunk> {
   }
 
   evict(): void {
-    this.#owner.forget(this);
+    this.#owner.evict(this);
   }
 }
 
@@ -74,7 +74,7 @@ export class ChunkRange implements RecordRange {
   }
 
   /** Undefined after release. */
-  get place(): RangePlace | undefined {
+  get location(): RangeLocation | undefined {
     const { segment, filePosition } = this.#chunk ?? {};
     if (segment === undefined || filePosition === undefined) return undefined;
     return { segment, position: filePosition + this.start };
@@ -85,12 +85,12 @@ export class ChunkRange implements RecordRange {
     if (chunk === undefined) return;
     this.#chunk = undefined;
     chunk.leases--;
-    if (chunk.leases === 0) chunk.releasePool?.giveBack(chunk.bytes);
+    if (chunk.leases === 0) chunk.releasePool?.release(chunk.bytes);
   }
 }
 
 export interface ChunkOwner {
-  forget(chunk: Chunk): void;
+  evict(chunk: Chunk): void;
 }
 
 /** Fraction of the limit reserved for chunks. */
@@ -100,7 +100,7 @@ const CHUNKS_SHARE_MIN = 1 / 4;
 export class TailCache {
   readonly bytesMax: number;
   readonly #pool: BufferPool;
-  readonly #chunks = new UseOrder<Chunk>();
+  readonly #chunks = new LruList<Chunk>();
   #bytes = 0;
   #externalBytes = 0;
 
@@ -139,7 +139,7 @@ export class TailCache {
     this.#bytes -= chunk.bytes.length;
     // A write may still be using the buffer.
     if (!chunk.evictable) return;
-    if (chunk.leases === 0) this.#pool.giveBack(chunk.bytes);
+    if (chunk.leases === 0) this.#pool.release(chunk.bytes);
     else chunk.releasePool = this.#pool;
   }
 
@@ -175,7 +175,7 @@ export class PartitionTail implements ChunkOwner {
   }
 
   /** Returns the newest chunk if it has `minBytes` free, otherwise a new one. */
-  withRoom(minBytes: number): Chunk {
+  withCapacity(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
     if (newest !== undefined && newest.filled + minBytes <= newest.bytes.length) return newest;
     return this.next(minBytes);
@@ -218,16 +218,16 @@ export class PartitionTail implements ChunkOwner {
     return ranges;
   }
 
-  forget(chunk: Chunk): void {
+  evict(chunk: Chunk): void {
     const index = this.#chunks.indexOf(chunk);
     if (index >= 0) this.#chunks.splice(index, 1);
     this.#onEvict(chunk);
   }
 
   /** Evicts the unpinned chunks of removed segments. */
-  forgetGone(): void {
+  evictRemoved(): void {
     for (const chunk of this.#chunks.filter((candidate) => candidate.segment?.gone && candidate.evictable)) {
-      this.forget(chunk);
+      this.evict(chunk);
       this.#cache.remove(chunk);
     }
   }

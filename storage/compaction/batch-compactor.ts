@@ -50,7 +50,7 @@ export class BatchCompactor {
     this.length = 0;
   }
 
-  hasRoomFor(byteLength: number): boolean {
+  fits(byteLength: number): boolean {
     return this.length + byteLength <= this.bytes.length;
   }
 

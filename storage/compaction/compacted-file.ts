@@ -8,16 +8,16 @@ import { BATCH_FRAME_BYTES, batchBaseOffsetAt, viewOf } from '../format/frame.ts
 import { COMPACTION_BUFFER_BYTES, COMPACTION_FLUSH_BYTES } from '../limits.ts';
 import { Segment } from '../segments/segment.ts';
 import { SegmentIndex } from '../segments/segment-index.ts';
-import type { StoreParts } from '../store-context.ts';
-import type { Pace } from '../throttle.ts';
+import type { StoreContext } from '../store-context.ts';
+import type { Throttle } from '../throttle.ts';
 import { BatchCompactor } from './batch-compactor.ts';
 
 const NO_TIMESTAMP_MS = -1;
 
 export class CompactedFile {
   readonly path: string;
-  readonly #context: StoreParts;
-  readonly #throttle: Pace;
+  readonly #context: StoreContext;
+  readonly #throttle: Throttle;
   readonly #directory: string;
   readonly #first: Segment;
   readonly #index: SegmentIndex;
@@ -30,7 +30,7 @@ export class CompactedFile {
   #lastWasDropped = false;
 
   /** @param first the oldest replaced segment, whose name the file will take */
-  constructor(context: StoreParts, throttle: Pace, directory: string, first: Segment) {
+  constructor(context: StoreContext, throttle: Throttle, directory: string, first: Segment) {
     this.#context = context;
     this.#throttle = throttle;
     this.#directory = directory;
@@ -51,16 +51,16 @@ export class CompactedFile {
   }
 
   /** If the cursor's batch does not fit, call `ensureCapacity` before `begin`. */
-  hasRoomFor(cursor: BatchCursor): boolean {
-    return this.#batches.hasRoomFor(cursor.batchByteLength);
+  fits(cursor: BatchCursor): boolean {
+    return this.#batches.fits(cursor.batchByteLength);
   }
 
-  async makeRoom(cursor: BatchCursor): Promise<void> {
+  async ensureCapacity(cursor: BatchCursor): Promise<void> {
     await this.#write();
     const { pool } = this.#context;
     const { bytes } = this.#batches;
     if (cursor.batchByteLength <= bytes.length) return;
-    pool.giveBack(bytes);
+    pool.release(bytes);
     this.#batches.reset(pool.take(cursor.batchByteLength));
   }
 
@@ -83,10 +83,15 @@ export class CompactedFile {
     const byteLength = batches.end(cursor, keepIfEmpty);
     this.#lastWasDropped = byteLength === 0;
     if (byteLength > 0) {
-      this.#index.note(cursor.batchBaseOffset, position, batches.firstTimestampMs, batches.maxTimestampMs);
+      this.#index.addBatch(
+        cursor.batchBaseOffset,
+        position,
+        batches.firstTimestampMs,
+        batches.maxTimestampMs,
+      );
       const { batchBaseOffset, batchProducerId, batchAborts, controlRecord } = cursor;
       if (controlRecord !== undefined) {
-        this.#index.noteEnd(batchBaseOffset, batchProducerId, batchAborts, controlRecord);
+        this.#index.addMarker(batchBaseOffset, batchProducerId, batchAborts, controlRecord);
       }
     } else {
       cursor.bytes.copy(this.#lastFrame, 0, cursor.batchStart, cursor.batchStart + BATCH_FRAME_BYTES);
@@ -126,15 +131,15 @@ export class CompactedFile {
   }
 
   release(): void {
-    this.#context.pool.giveBack(this.#batches.bytes);
+    this.#context.pool.release(this.#batches.bytes);
   }
 
   /** The empty final batch preserves the segment's end offset and leader epoch. */
   async #addLastFrame(): Promise<void> {
-    if (!this.#batches.hasRoomFor(BATCH_FRAME_BYTES)) await this.#write();
+    if (!this.#batches.fits(BATCH_FRAME_BYTES)) await this.#write();
     const position = this.byteSize;
     this.#batches.addEmpty(this.#lastFrame);
-    this.#index.note(
+    this.#index.addBatch(
       batchBaseOffsetAt(viewOf(this.#lastFrame), 0),
       position,
       NO_TIMESTAMP_MS,
@@ -152,7 +157,7 @@ export class CompactedFile {
     this.#context.counters.compactedBytes += length;
     this.#throttle.spend(length);
     if (this.#position - this.#flushedBytes >= COMPACTION_FLUSH_BYTES) await this.#flush();
-    if (this.#throttle.isSpent()) await this.#throttle.rest();
+    if (this.#throttle.shouldPause()) await this.#throttle.pause();
   }
 
   async #flush(): Promise<void> {

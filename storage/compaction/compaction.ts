@@ -6,9 +6,9 @@ import { storageErrorOf } from '../errors.ts';
 import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
-import { momentOf } from '../segments/retention.ts';
-import type { StoreParts } from '../store-context.ts';
-import { Pace } from '../throttle.ts';
+import { readClocks } from '../segments/retention.ts';
+import type { StoreContext } from '../store-context.ts';
+import { Throttle } from '../throttle.ts';
 import {
   afterRound,
   type CompactionCheckpoint,
@@ -20,7 +20,7 @@ import {
 import { KeyOffsetMap } from './key-offset-map.ts';
 import { CompactionPass } from './pass.ts';
 import { type CompactionPlan, planCompaction } from './plan.ts';
-import { removeLeftovers } from './segment-swap.ts';
+import { deleteObsoleteFiles } from './segment-swap.ts';
 
 export interface CompactionOptions {
   readonly random: Random;
@@ -38,21 +38,21 @@ interface Compactable {
 interface LogState {
   checkpoint: CompactionCheckpoint | undefined;
   /** Replaced segment files that have not been deleted yet. */
-  readonly leftovers: string[];
+  readonly obsoleteFiles: string[];
   failures: number;
   retryAtMonotonicMs: number;
 }
 
 export class Compaction {
-  readonly #context: StoreParts;
+  readonly #context: StoreContext;
   readonly #options: CompactionOptions;
-  readonly #throttle: Pace;
+  readonly #throttle: Throttle;
   readonly #states = new WeakMap<CompactedLog, LogState>();
 
-  constructor(context: StoreParts, options: CompactionOptions) {
+  constructor(context: StoreContext, options: CompactionOptions) {
     this.#context = context;
     this.#options = options;
-    this.#throttle = new Pace(context.clock, options.bytesPerSecond);
+    this.#throttle = new Throttle(context.clock, options.bytesPerSecond);
   }
 
   /** Compacts eligible logs, overdue ones first and then the dirtiest. Never rejects. */
@@ -65,7 +65,7 @@ export class Compaction {
       if (!log.isWritable()) continue;
       const plan = await this.#attempt(log, () => this.#plan(log));
       if (plan !== undefined) due.push({ log, plan });
-      if (this.#throttle.isSpent()) await this.#throttle.rest();
+      if (this.#throttle.shouldPause()) await this.#throttle.pause();
     }
     due.sort(
       (a, b) => Number(b.plan.isOverdue) - Number(a.plan.isOverdue) || b.plan.dirtyRatio - a.plan.dirtyRatio,
@@ -108,14 +108,14 @@ export class Compaction {
 
   async #plan(log: CompactedLog): Promise<CompactionPlan | undefined> {
     const checkpoint = await this.#checkpointOf(log);
-    const now = momentOf(this.#context.clock);
-    return planCompaction(log, checkpoint, now, (segment) => log.completion.timesOf(segment));
+    const now = readClocks(this.#context.clock);
+    return planCompaction(log, checkpoint, now, (segment) => log.indexBuilder.timesOf(segment));
   }
 
   async #compact(log: CompactedLog, stopped: () => boolean): Promise<void> {
     const { fileSystem, clock } = this.#context;
-    const { leftovers } = this.#stateOf(log);
-    await removeLeftovers(this.#context, log.directory, leftovers);
+    const { obsoleteFiles } = this.#stateOf(log);
+    await deleteObsoleteFiles(this.#context, log.directory, obsoleteFiles);
     const startedAtMs = clock.monotonic();
     let passes = 0;
     let map: KeyOffsetMap | undefined;
@@ -127,21 +127,21 @@ export class Compaction {
       const bytesBefore = plan.segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
       map ??= new KeyOffsetMap(this.#options.mapBytes, plan.dirtyOffsets, this.#secret());
       map.clear();
-      const { wallMs } = momentOf(clock);
+      const { wallMs } = readClocks(clock);
       const expired = tombstonesExpireBelow(before.rounds, wallMs, log.config().deleteRetentionMs);
       const pass = new CompactionPass(this.#context, {
         log,
         segments: plan.segments,
         cleanedOffset: before.cleanedOffset,
         map,
-        pace: this.#throttle,
+        throttle: this.#throttle,
         tombstonesExpireBelow: expired,
         tombstonesKnownBelow: before.rounds.at(-1)?.endOffset ?? 0,
-        leftovers,
+        obsoleteFiles,
         stopped,
       });
-      const { endOffset, leftTombstones } = await pass.run();
-      const after = afterRound(before, endOffset, clock.now(), expired, leftTombstones);
+      const { endOffset, keptTombstones } = await pass.run();
+      const after = afterRound(before, endOffset, clock.now(), expired, keptTombstones);
       await writeCompactionCheckpoint(fileSystem, log.directory, after);
       const state = this.#stateOf(log);
       state.checkpoint = after;
@@ -178,7 +178,7 @@ export class Compaction {
     if (state === undefined) {
       state = {
         checkpoint: undefined,
-        leftovers: [],
+        obsoleteFiles: [],
         failures: 0,
         retryAtMonotonicMs: Number.NEGATIVE_INFINITY,
       };

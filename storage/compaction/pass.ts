@@ -10,8 +10,8 @@ import { AbortedBatches } from '../format/aborted-batches.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
 import type { Segment } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
-import type { Pace } from '../throttle.ts';
+import type { StoreContext } from '../store-context.ts';
+import type { Throttle } from '../throttle.ts';
 import { ClosedSegmentScan } from './closed-segment-scan.ts';
 import { CompactedFile } from './compacted-file.ts';
 import type { KeyOffsetMap } from './key-offset-map.ts';
@@ -26,13 +26,13 @@ interface PassOptions {
   readonly cleanedOffset: number;
   /** Must be empty. */
   readonly map: KeyOffsetMap;
-  readonly pace: Pace;
+  readonly throttle: Throttle;
   /** Tombstones and transaction markers below this offset are removed. */
   readonly tombstonesExpireBelow: number;
   /** Tombstones below this offset are already tracked by the checkpoint. */
   readonly tombstonesKnownBelow: number;
   /** Collects replaced files that could not be deleted. */
-  readonly leftovers: string[];
+  readonly obsoleteFiles: string[];
   /** Polled to cancel the pass. */
   stopped(): boolean;
 }
@@ -41,7 +41,7 @@ interface PassResult {
   /** The log is compacted below this offset. */
   readonly endOffset: number;
   /** Whether the pass kept tombstones or transaction markers that the checkpoint does not track yet. */
-  readonly leftTombstones: boolean;
+  readonly keptTombstones: boolean;
 }
 
 interface Changes {
@@ -50,12 +50,12 @@ interface Changes {
 }
 
 export class CompactionPass {
-  readonly #context: StoreParts;
+  readonly #context: StoreContext;
   readonly #options: PassOptions;
   #endOffset = 0;
   #keptTombstones = false;
 
-  constructor(context: StoreParts, options: PassOptions) {
+  constructor(context: StoreContext, options: PassOptions) {
     this.#context = context;
     this.#options = options;
   }
@@ -65,7 +65,7 @@ export class CompactionPass {
     this.#endOffset = await this.#mapKeys();
     let segments = this.#options.segments.filter(({ baseOffset }) => baseOffset < this.#endOffset);
     while (segments.length > 0) segments = segments.slice(await this.#compactGroup(segments));
-    return { endOffset: this.#endOffset, leftTombstones: this.#keptTombstones };
+    return { endOffset: this.#endOffset, keptTombstones: this.#keptTombstones };
   }
 
   /** Fills the map and returns the end offset of the pass. */
@@ -148,11 +148,11 @@ export class CompactionPass {
 
   /** Rewrites as many leading segments as fit in one file, and returns their count. */
   async #compactGroup(segments: readonly Segment[]): Promise<number> {
-    const { log, pace, leftovers } = this.#options;
+    const { log, throttle, obsoleteFiles } = this.#options;
     const { counters } = this.#context;
     const first = segments[0]!;
     await this.#requireFreeSpace(segments);
-    const file = new CompactedFile(this.#context, pace, log.directory, first);
+    const file = new CompactedFile(this.#context, throttle, log.directory, first);
     try {
       await file.create();
       const group: Segment[] = [];
@@ -168,7 +168,7 @@ export class CompactionPass {
       const isSame = group.length === 1 && changes.records + changes.batches === 0;
       if (!isSame) {
         const next = await file.finish(group, await this.#appendedAtMs(group));
-        if (!(await replaceSegments(this.#context, log, group, next, leftovers)))
+        if (!(await replaceSegments(this.#context, log, group, next, obsoleteFiles)))
           throw this.#cancelledError();
         counters.compactedRecords += changes.records;
         return group.length;
@@ -189,7 +189,7 @@ export class CompactionPass {
     const allBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
     const fileBytes = Math.max(log.config().segmentBytes, segments[0]?.byteSize ?? 0);
     const neededBytes = Math.min(allBytes, fileBytes);
-    if (await this.#context.disk.hasRoomFor(neededBytes)) return;
+    if (await this.#context.disk.hasSpaceFor(neededBytes)) return;
     throw new StorageError(
       'disk-full',
       `compacting ${log.name} needs ${neededBytes} bytes of temporary disk space`,
@@ -202,7 +202,7 @@ export class CompactionPass {
     let records = 0;
     await this.#forEachBatch(segment, async (batches, isAborted) => {
       const { cursor } = batches;
-      if (!output.hasRoomFor(cursor)) await output.makeRoom(cursor);
+      if (!output.fits(cursor)) await output.ensureCapacity(cursor);
       output.begin(cursor);
       while (cursor.nextRecord()) {
         if (this.#keepsRecord(batches, isAborted)) output.keep(cursor);
@@ -261,10 +261,10 @@ export class CompactionPass {
 
   /** Returns the wall-clock time of the last append to any of the segments. */
   async #appendedAtMs(segments: readonly Segment[]): Promise<number> {
-    const { completion } = this.#options.log;
+    const { indexBuilder } = this.#options.log;
     let latestMs = 0;
     for (const segment of segments) {
-      const times = await completion.knownTimes(segment);
+      const times = await indexBuilder.knownTimes(segment);
       const atMs = times?.appendedAtMs ?? (await this.#context.fileSystem.stat(segment.path)).mtimeMs;
       latestMs = Math.max(latestMs, atMs);
     }
@@ -272,14 +272,14 @@ export class CompactionPass {
   }
 
   get #shouldYield(): boolean {
-    return this.#options.pace.isSpent();
+    return this.#options.throttle.shouldPause();
   }
 
   async #yield(batches: ClosedSegmentScan): Promise<void> {
-    const { pace } = this.#options;
-    pace.spend(batches.takeBytes());
+    const { throttle } = this.#options;
+    throttle.spend(batches.takeBytes());
     if (this.#options.stopped() || !this.#options.log.isWritable()) throw this.#cancelledError();
-    await pace.rest();
+    await throttle.pause();
   }
 
   #cancelledError(): StorageError {

@@ -1,6 +1,6 @@
 // Decides whether a log is due for compaction, and which segments are eligible.
 import type { CompactedLog } from '../partition/compacted-log.ts';
-import { ageMsOf, type Moment } from '../segments/retention.ts';
+import { ageMsOf, type ClockReading } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
 import { type CompactionCheckpoint, tombstonesExpireBelow } from './checkpoint.ts';
@@ -31,7 +31,7 @@ function compactableSegments(log: CompactedLog): readonly Segment[] {
 export async function planCompaction(
   log: CompactedLog,
   checkpoint: CompactionCheckpoint,
-  now: Moment,
+  now: ClockReading,
   times: (segment: Segment) => Promise<SegmentTimes | undefined>,
 ): Promise<CompactionPlan | undefined> {
   const config = log.config();
@@ -71,7 +71,7 @@ export async function planCompaction(
 function agesOf(
   segment: Segment,
   times: SegmentTimes | undefined,
-  now: Moment,
+  now: ClockReading,
 ): { readonly firstMs: number; readonly lastMs: number } {
   if (times === undefined) return { firstMs: 0, lastMs: 0 };
   const { firstTimestampMs, maxTimestampMs, appendedAtMs } = times;

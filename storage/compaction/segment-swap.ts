@@ -12,7 +12,7 @@ import { errorCodeOf } from '../errors.ts';
 import { segmentFileName } from '../files/file-names.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
 import type { Segment } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 
 /**
  * Returns false, without changes, if the log was closed or one of the segments was removed in the meantime.
@@ -20,7 +20,7 @@ import type { StoreParts } from '../store-context.ts';
  * @param obsoleteFiles collects files that could not be deleted; they must be deleted before the next compaction
  */
 export async function replaceSegments(
-  context: StoreParts,
+  context: StoreContext,
   log: CompactedLog,
   replaced: readonly Segment[],
   next: Segment,
@@ -38,13 +38,13 @@ export async function replaceSegments(
   for (const path of others) context.files.drop(path);
   log.background.add('indexing', moveIndex(log, replaced, next));
   await context.fileSystem.syncDirectory(log.directory);
-  await removeLeftovers(context, log.directory, obsoleteFiles);
+  await deleteObsoleteFiles(context, log.directory, obsoleteFiles);
   return true;
 }
 
 /** Deletes the files in order, each durably before the next, and removes them from the array. */
-export async function removeLeftovers(
-  { fileSystem, files }: Pick<StoreParts, 'fileSystem' | 'files'>,
+export async function deleteObsoleteFiles(
+  { fileSystem, files }: Pick<StoreContext, 'fileSystem' | 'files'>,
   directory: string,
   obsoleteFiles: string[],
 ): Promise<void> {
@@ -65,11 +65,11 @@ export async function removeLeftovers(
 async function invalidatePositions(log: CompactedLog, replaced: readonly Segment[]): Promise<void> {
   const bases = replaced.map(({ baseOffset }) => baseOffset);
   const newest = log.segments.all.findLast(({ flushedBytes }) => flushedBytes > 0);
-  await log.batchesMove(bases, newest?.baseOffset ?? bases[0] ?? 0);
+  await log.invalidatePositions(bases, newest?.baseOffset ?? bases[0] ?? 0);
 }
 
 async function renameOverFirst(
-  { files, fileSystem }: StoreParts,
+  { files, fileSystem }: StoreContext,
   log: CompactedLog,
   replaced: readonly Segment[],
   next: Segment,
@@ -90,11 +90,11 @@ async function renameOverFirst(
     // A descriptor cached for this path refers to the replaced file.
     files.drop(path);
   });
-  log.tail.forgetGone();
+  log.tail.evictRemoved();
 }
 
 /** Replaces the old segments' index entries with those built during the rewrite. */
 async function moveIndex(log: CompactedLog, replaced: readonly Segment[], next: Segment): Promise<void> {
-  for (const segment of replaced) await log.completion.forget(segment);
-  if (!next.gone) await log.completion.closeSegment(next);
+  for (const segment of replaced) await log.indexBuilder.drop(segment);
+  if (!next.gone) await log.indexBuilder.closeSegment(next);
 }

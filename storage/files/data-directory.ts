@@ -4,7 +4,7 @@ import type { Random } from '../base/environment.ts';
 import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
 import { NODE_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
-import { refuseNewer } from './manifest.ts';
+import { checkFormatVersion } from './manifest.ts';
 import { asFields, makeDirectory, readJsonFile, UNREADABLE, writeJsonFile } from './metadata-file.ts';
 import { LAYOUT_VERSION_MAX } from './topic-layout.ts';
 
@@ -36,7 +36,7 @@ export async function prepareDirectory(fileSystem: FileSystem, directory: string
  * Reads `node.json`, or generates an identity for {@link writeIdentity} to persist. Requires the directory lock.
  * @throws StorageError data-directory, format, io
  */
-export async function identify(
+export async function loadNodeIdentity(
   fileSystem: FileSystem,
   directory: string,
   nodeId: number,
@@ -78,7 +78,7 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
   }
   if (content === undefined) return undefined;
   const fields = asFields(content) ?? {};
-  refuseNewer(fields['formatVersion'], path, LAYOUT_VERSION_MAX);
+  checkFormatVersion(fields['formatVersion'], path, LAYOUT_VERSION_MAX);
   const { clusterId, nodeId, diskId, cleanStop } = fields;
   if (
     content === UNREADABLE ||

@@ -1,22 +1,22 @@
 // Limits short-lived file descriptors, which thousands of logs opening or closing at once would otherwise exhaust.
 
-import { Gate } from '../base/semaphore.ts';
+import { Semaphore } from '../base/semaphore.ts';
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts';
 
 /** Wraps a file system so that `open` waits while `max` files are open. */
-export function withinDescriptors(fileSystem: FileSystem, max: number): FileSystem {
-  const semaphore = new Gate(max);
+export function withDescriptorLimit(fileSystem: FileSystem, max: number): FileSystem {
+  const semaphore = new Semaphore(max);
   return {
     open: async (path: string, mode: OpenMode, synchronous?: boolean) => {
-      await semaphore.enter();
+      await semaphore.acquire();
       try {
         return new CountedFile(await fileSystem.open(path, mode, synchronous), semaphore);
       } catch (error) {
-        semaphore.leave();
+        semaphore.release();
         throw error;
       }
     },
-    syncDirectory: (path) => semaphore.pass(() => fileSystem.syncDirectory(path)),
+    syncDirectory: (path) => semaphore.run(() => fileSystem.syncDirectory(path)),
     readdir: (path) => fileSystem.readdir(path),
     stat: (path) => fileSystem.stat(path),
     mkdir: (path) => fileSystem.mkdir(path),
@@ -33,9 +33,9 @@ export function withinDescriptors(fileSystem: FileSystem, max: number): FileSyst
 class CountedFile implements OpenFile {
   readonly isSynchronous: boolean;
   readonly #file: OpenFile;
-  readonly #semaphore: Gate;
+  readonly #semaphore: Semaphore;
 
-  constructor(file: OpenFile, semaphore: Gate) {
+  constructor(file: OpenFile, semaphore: Semaphore) {
     this.isSynchronous = file.isSynchronous === true;
     this.#file = file;
     this.#semaphore = semaphore;
@@ -61,7 +61,7 @@ class CountedFile implements OpenFile {
     try {
       await this.#file.close();
     } finally {
-      this.#semaphore.leave();
+      this.#semaphore.release();
     }
   }
 }

@@ -3,9 +3,9 @@
 //
 // Below the reserve, appends are rejected. Internal logs may use nearly all of it, because consumers need them to
 // connect and to record their progress. Appends resume somewhat above the reserve, so that the state does not flap.
-import type { Clock, Log, Timer } from '../base/environment.ts';
+import type { Clock, Logger, Timer } from '../base/environment.ts';
 import { StorageError } from '../errors.ts';
-import { DISK_CHECK_INTERVAL_MS, ROOM_SPARE_BYTES_MIN } from '../limits.ts';
+import { DISK_CHECK_INTERVAL_MS, PREALLOCATION_FREE_BYTES_MIN } from '../limits.ts';
 import type { FileSystem } from './file-system.ts';
 
 /** Internal logs leave this much free, or a quarter of the reserve if that is less. Deleting data needs metadata writes. */
@@ -15,7 +15,7 @@ interface DiskSpaceOptions {
   readonly fileSystem: FileSystem;
   readonly directory: string;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   /** 0 disables the reserve and its measurements. */
   readonly reserveBytes: number;
   /** Appended bytes that may not have reached the file system. */
@@ -48,14 +48,14 @@ export class DiskSpace {
   }
 
   /** Whether free space is below the reserve. */
-  get isShort(): boolean {
+  get isLow(): boolean {
     return this.#isLow;
   }
 
   /** Whether there is enough free space to preallocate. False if it is not measured. */
-  get hasPlenty(): boolean {
+  get canPreallocate(): boolean {
     if (this.#reserveBytes === 0 || this.#isUnknown) return false;
-    return this.#freeBytes - this.#reserveBytes >= ROOM_SPARE_BYTES_MIN;
+    return this.#freeBytes - this.#reserveBytes >= PREALLOCATION_FREE_BYTES_MIN;
   }
 
   /** Returns the free bytes, or undefined if the query fails. */
@@ -69,7 +69,7 @@ export class DiskSpace {
   }
 
   /** @throws StorageError disk-full */
-  refuseAppends(isInternal: boolean): void {
+  checkAppend(isInternal: boolean): void {
     if (!this.#isLow) return;
     this.#markInUse();
     if (isInternal && this.#freeBytes >= Math.min(this.#reserveBytes / 4, INTERNAL_RESERVE_BYTES_MAX)) return;
@@ -80,7 +80,7 @@ export class DiskSpace {
   }
 
   /** Whether background work can write `bytes` without using the reserve. Never rejects. */
-  async hasRoomFor(bytes: number): Promise<boolean> {
+  async hasSpaceFor(bytes: number): Promise<boolean> {
     if (this.#reserveBytes === 0) return true;
     const freeBytes = await this.measure();
     return freeBytes === undefined || freeBytes - bytes >= this.#reserveBytes;

@@ -31,7 +31,7 @@ export async function readManifest(fileSystem: FileSystem, directory: string): P
   const fields = asFields(await readJsonFile(fileSystem, path));
   if (fields === undefined) return undefined;
   const { formatVersion, leaderEpoch, highWatermark, logStartOffset } = fields;
-  refuseNewer(formatVersion, path);
+  checkFormatVersion(formatVersion, path);
   if (!isOffset(leaderEpoch) || !isOffset(highWatermark) || !isOffset(logStartOffset)) return undefined;
   return { leaderEpoch, highWatermark, logStartOffset };
 }
@@ -79,7 +79,7 @@ export function writeCheckpoint(
 }
 
 /** @throws StorageError format */
-export function refuseNewer(formatVersion: unknown, path: string, supported = FORMAT_VERSION): void {
+export function checkFormatVersion(formatVersion: unknown, path: string, supported = FORMAT_VERSION): void {
   if (typeof formatVersion !== 'number' || formatVersion <= supported) return;
   throw new StorageError(
     'format',

@@ -21,10 +21,10 @@ export function writeJsonFile(
   value: unknown,
   durability: Durability = 'durable',
 ): Promise<void> {
-  return writeWholeFile(fileSystem, path, Buffer.from(jsonFileOf(value)), durability);
+  return writeWholeFile(fileSystem, path, Buffer.from(encodeJsonFile(value)), durability);
 }
 
-export function jsonFileOf(value: unknown): string {
+export function encodeJsonFile(value: unknown): string {
   const text = JSON.stringify(value);
   return asFields(value) === undefined ? `${text}\n` : withChecksum(text.slice(0, -1));
 }
@@ -59,7 +59,7 @@ export async function writeWholeFile(
   durability: Durability,
 ): Promise<void> {
   const temporaryPath = `${path}.new`;
-  await removeIfThere(fileSystem, temporaryPath);
+  await removeIfExists(fileSystem, temporaryPath);
   const file = await fileSystem.open(temporaryPath, 'create');
   try {
     await file.write(bytes, 0, bytes.length, 0);
@@ -147,7 +147,7 @@ export async function makeDirectory(fileSystem: FileSystem, path: string): Promi
   }
 }
 
-export async function removeIfThere(fileSystem: FileSystem, path: string): Promise<void> {
+export async function removeIfExists(fileSystem: FileSystem, path: string): Promise<void> {
   try {
     await fileSystem.unlink(path);
   } catch (error) {

@@ -3,8 +3,8 @@
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { CoalescedWork } from '../base/coalesced-work.ts';
-import type { Log } from '../base/environment.ts';
-import { Gate } from '../base/semaphore.ts';
+import type { Logger } from '../base/environment.ts';
+import { Semaphore } from '../base/semaphore.ts';
 import { errorCodeOf } from '../errors.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import { RENAMES_MAX } from '../limits.ts';
@@ -16,14 +16,14 @@ import {
   topicOfDirectoryName,
 } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
-import { refuseNewer } from './manifest.ts';
+import { checkFormatVersion } from './manifest.ts';
 import { asFields, makeDirectory, readJsonFile, writeJsonFile } from './metadata-file.ts';
 import { TopicLayout } from './topic-layout.ts';
 
 export class TopicDirectories {
   readonly #fileSystem: FileSystem;
   readonly #data: string;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #layout: TopicLayout;
   readonly #versionWrite: CoalescedWork;
   /** By topic id, so that all partitions share one creation. */
@@ -32,7 +32,7 @@ export class TopicDirectories {
   readonly #topicsSync: CoalescedWork;
   readonly #deletedSync: CoalescedWork;
   /** Keeps renames from saturating libuv's four threads. */
-  readonly #renames = new Gate(RENAMES_MAX);
+  readonly #renames = new Semaphore(RENAMES_MAX);
   /** Lookups in flight by topic id, shared by the topic's partitions. */
   readonly #lookups = new Map<string, Promise<boolean>>();
   #removing: Promise<void> = Promise.resolve();
@@ -42,7 +42,7 @@ export class TopicDirectories {
   constructor(
     fileSystem: FileSystem,
     dataDirectory: string,
-    log: Log,
+    log: Logger,
     writeLayoutVersion: (version: number) => Promise<void>,
   ) {
     this.#fileSystem = fileSystem;
@@ -118,7 +118,7 @@ export class TopicDirectories {
   /** Durably frees the name, unless the directory belongs to another topic id. */
   async delete(topic: string, topicId: string): Promise<void> {
     this.#creations.delete(topicId);
-    const deletedPath = await this.#renames.pass(async () =>
+    const deletedPath = await this.#renames.run(async () =>
       (await this.has(topic, topicId)) ? this.#moveToDeleted(topic, topicId) : undefined,
     );
     // Sync even if nothing was moved: an earlier attempt may have failed at this point.
@@ -182,7 +182,7 @@ export class TopicDirectories {
   async #idOf(directory: string): Promise<string | undefined> {
     const path = join(directory, TOPIC_FILE);
     const fields = asFields(await readJsonFile(this.#fileSystem, path));
-    refuseNewer(fields?.['formatVersion'], path);
+    checkFormatVersion(fields?.['formatVersion'], path);
     const topicId = fields?.['topicId'];
     return typeof topicId === 'string' ? topicId : undefined;
   }

@@ -98,9 +98,9 @@ export function batchChecksum(bytes: Buffer, view: DataView, at: number, byteLen
 }
 
 /** `short`: truncated. `bad`: invalid header or checksum. `newer`: valid checksum but an unsupported format version. */
-export type BatchVerdict = 'good' | 'short' | 'bad' | 'newer';
+export type BatchStatus = 'good' | 'short' | 'bad' | 'newer';
 
-export function verifyBatch(bytes: Buffer, view: DataView, at: number, end: number): BatchVerdict {
+export function verifyBatch(bytes: Buffer, view: DataView, at: number, end: number): BatchStatus {
   if (end - at < BATCH_FRAME_BYTES) return 'short';
   if (!looksLikeBatch(view, at)) return 'bad';
   const byteLength = batchByteLengthAt(view, at);

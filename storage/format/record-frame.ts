@@ -30,7 +30,7 @@ export function writeRecordHead(view: DataView, at: number, offset: number, time
 }
 
 /** Updates a copy of another record's head. @param headBytes length of everything before the value */
-export function writeRecordHeadAgain(
+export function patchRecordHead(
   view: DataView,
   at: number,
   offset: number,

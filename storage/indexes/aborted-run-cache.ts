@@ -1,13 +1,13 @@
 // A store-wide LRU cache of aborted-transaction rows. It needs no invalidation: a closed segment's rows are immutable,
 // and its replacement is a different Segment object.
 
-import { type Linked, UseOrder } from '../base/lru-list.ts';
+import { LruList, type LruNode } from '../base/lru-list.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { AbortedRun } from '../segments/segment-transactions.ts';
 
 const ENTRY_OVERHEAD_BYTES = 256;
 
-interface CachedRun extends Linked<CachedRun> {
+interface CachedRun extends LruNode<CachedRun> {
   readonly segment: Segment;
   readonly number: number;
   readonly run: AbortedRun;
@@ -15,7 +15,7 @@ interface CachedRun extends Linked<CachedRun> {
 
 export class AbortedRunCache {
   readonly #bytesMax: number;
-  readonly #lru = new UseOrder<CachedRun>();
+  readonly #lru = new LruList<CachedRun>();
   readonly #bySegment = new WeakMap<Segment, Map<number, CachedRun>>();
   #bytes = 0;
 

@@ -20,7 +20,7 @@ import {
   type TransactionSummary,
 } from '../segments/segment-transactions.ts';
 import type { OffsetIndex } from './offset-index.ts';
-import type { IndexCompletion } from './rebuild.ts';
+import type { IndexBuilder } from './rebuild.ts';
 
 /** Base offsets of the first and last transactional data batches in a range. */
 export interface Span {
@@ -95,9 +95,9 @@ class Search {
 export class AbortedTransactions {
   readonly #segments: SegmentList;
   readonly #index: OffsetIndex;
-  readonly #indexBuilder: IndexCompletion;
+  readonly #indexBuilder: IndexBuilder;
 
-  constructor(segments: SegmentList, index: OffsetIndex, indexBuilder: IndexCompletion) {
+  constructor(segments: SegmentList, index: OffsetIndex, indexBuilder: IndexBuilder) {
     this.#segments = segments;
     this.#index = index;
     this.#indexBuilder = indexBuilder;
@@ -171,7 +171,7 @@ export class AbortedTransactions {
     const length = runLength(number, abortedCount);
     const run = await this.#index.abortedRun(segment, number, length);
     if (run !== undefined) return run;
-    if (!segment.gone) await this.#indexBuilder.mend(segment, true);
+    if (!segment.gone) await this.#indexBuilder.repair(segment, true);
     const rebuilt = await this.#index.abortedRun(segment, number, length);
     if (rebuilt !== undefined || segment.gone) return rebuilt;
     throw new StorageError('io', `${segment.path}: could not rebuild the aborted transaction index`);

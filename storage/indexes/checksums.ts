@@ -1,7 +1,7 @@
 // Checksums each index row's key and value, because LevelDB does not verify reads. Readers detect a wrong position but
 // must trust timestamps. A corrupt row reads as empty, and its segment's rows are dropped for rebuilding.
 import { crc32c } from '../base/crc32c.ts';
-import type { Log } from '../base/environment.ts';
+import type { Logger } from '../base/environment.ts';
 import { StorageError } from '../errors.ts';
 import { viewOf } from '../format/frame.ts';
 import { type IndexDatabase, type IndexRow, openLevelIndex } from './database.ts';
@@ -14,7 +14,7 @@ const SEGMENT_AT = 1;
 const SEGMENT_END = SEGMENT_AT + 4 + 8;
 
 /** Opens the index of a data directory. @throws StorageError locked, io */
-export async function openCheckedIndex(directory: string, log: Log): Promise<IndexDatabase> {
+export async function openCheckedIndex(directory: string, log: Logger): Promise<IndexDatabase> {
   const onCorrupt = (error: unknown): void => log.warn('index.damaged', { directory, error });
   const database = await openLevelIndex(directory, onCorrupt);
   return withChecksums(database, (key) => {

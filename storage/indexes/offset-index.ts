@@ -117,10 +117,10 @@ export class OffsetIndex {
       writeInt64(viewOf(firstOffset), 0, run.firstOffset);
       rows.push({ key: this.#timeKey(segment, run.maxTimestampBeforeAt(0)), value: firstOffset });
     }
-    this.#cache.grown(segment);
+    this.#cache.rowsAdded(segment);
     try {
       await this.#database.put(rows);
-      this.#cache.grown(segment);
+      this.#cache.rowsAdded(segment);
     } catch (error) {
       for (const run of runs) run.stored = false;
       for (const [at, { run }] of aborted.entries()) run.stored = before[at]!;
@@ -192,7 +192,7 @@ export class OffsetIndex {
       const run = abortedRunOf(row && Buffer.from(row), runLength(number, count));
       if (run === undefined) return 'lost';
       run.stored = run.length;
-      run.cut(run.countBelow(offset));
+      run.truncate(run.countBelow(offset));
       if (run.length === 0) break;
       runs.push(run);
       if (run.length < ABORTED_RUN_LENGTH) break;

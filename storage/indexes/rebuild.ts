@@ -17,7 +17,7 @@ import {
 import { BatchScan } from '../segments/batch-scan.ts';
 import type { Segment } from '../segments/segment.ts';
 import { type IndexEntry, SegmentIndex, type SegmentTimes } from '../segments/segment-index.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 import type { OffsetIndex } from './offset-index.ts';
 
 /** Entries are persisted after this many scanned bytes, to bound memory. */
@@ -25,14 +25,14 @@ const STORE_BYTES = 64 * 1024 * 1024;
 
 const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 
-export class IndexCompletion {
-  readonly #store: StoreParts;
+export class IndexBuilder {
+  readonly #store: StoreContext;
   readonly #index: OffsetIndex;
   /** Allocated only while work is in flight. */
   #running: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
   #released: 'closed' | 'deleted' | undefined;
 
-  constructor(store: StoreParts, index: OffsetIndex) {
+  constructor(store: StoreContext, index: OffsetIndex) {
     this.#store = store;
     this.#index = index;
   }
@@ -75,12 +75,12 @@ export class IndexCompletion {
   }
 
   /** Drops the entries of removed segments and all others below `baseOffset`. */
-  async forgetBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
+  async dropBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
     for (const segment of segments) await this.#running?.get(segment)?.catch(() => {});
     await this.#index.dropBelow(segments, baseOffset);
   }
 
-  async forget(segment: Segment): Promise<void> {
+  async drop(segment: Segment): Promise<void> {
     await this.#running?.get(segment)?.catch(() => {});
     await this.#index.dropSegment(segment);
   }
@@ -94,7 +94,7 @@ export class IndexCompletion {
           new StorageError(this.#released, `cannot index ${segment.path}: the log is ${this.#released}`),
         );
       running = this.#store.scans
-        .pass(() => this.#completeFile(segment))
+        .run(() => this.#completeFile(segment))
         .catch((error: unknown) => {
           throw storageErrorOf(error, `indexing ${segment.path}`);
         })
@@ -105,7 +105,7 @@ export class IndexCompletion {
   }
 
   /** Called when a reader finds a wrong or missing entry. */
-  async mend(segment: Segment, wrong: boolean): Promise<void> {
+  async repair(segment: Segment, wrong: boolean): Promise<void> {
     if (segment.index !== undefined || segment.gone) return;
     if (wrong) this.#store.log.warn('log.index-wrong', { segment: segment.path });
     await (wrong ? this.rebuild(segment) : this.complete(segment));
@@ -207,18 +207,18 @@ export class IndexCompletion {
       const baseOffset = batchBaseOffsetAt(view, at);
       if (baseOffset >= segment.endOffset) return;
       if (batchRecordCountAt(view, at) === 0) {
-        if (!firstOnly) index.noteEmpty(baseOffset, scan.position);
+        if (!firstOnly) index.addEmptyBatch(baseOffset, scan.position);
         continue;
       }
       const firstTimestampMs = readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
       if (firstOnly) return index.setFirstTimestamp(firstTimestampMs);
-      index.note(baseOffset, scan.position, firstTimestampMs, batchMaxTimestampAt(view, at));
+      index.addBatch(baseOffset, scan.position, firstTimestampMs, batchMaxTimestampAt(view, at));
       const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
       if ((attributes & ATTRIBUTE_CONTROL) === 0) continue;
       const control = controlRecordOf(view, at, byteLength);
       if (control === undefined) continue;
       const producerId = readInt64(view, at + BATCH_PRODUCER_ID_AT);
-      index.noteEnd(baseOffset, producerId, (attributes & ATTRIBUTE_ABORTS) !== 0, control);
+      index.addMarker(baseOffset, producerId, (attributes & ATTRIBUTE_ABORTS) !== 0, control);
     }
   }
 }

@@ -1,6 +1,6 @@
 // A store-wide LRU cache of offset index rows.
 
-import { type Linked, UseOrder } from '../base/lru-list.ts';
+import { LruList, type LruNode } from '../base/lru-list.ts';
 import { ABORTED_CACHE_BYTES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { IndexRun } from '../segments/segment-index.ts';
@@ -8,7 +8,7 @@ import { AbortedRunCache } from './aborted-run-cache.ts';
 
 const ENTRY_OVERHEAD_BYTES = 256;
 
-interface CachedRun extends Linked<CachedRun> {
+interface CachedRun extends LruNode<CachedRun> {
   readonly segment: Segment;
   readonly run: IndexRun;
   /** No other row of the segment starts in (run.firstOffset, knownTo]. */
@@ -18,7 +18,7 @@ interface CachedRun extends Linked<CachedRun> {
 export class IndexCache {
   readonly abortedRuns: AbortedRunCache;
   readonly #bytesMax: number;
-  readonly #lru = new UseOrder<CachedRun>();
+  readonly #lru = new LruList<CachedRun>();
   /** Sorted by offset. */
   readonly #bySegment = new Map<Segment, CachedRun[]>();
   /** Incremented on database changes, so that a lookup that raced with a change is not cached. */
@@ -60,7 +60,7 @@ export class IndexCache {
     while (this.#bytes > this.#bytesMax && this.#lru.oldest !== undefined) this.#remove(this.#lru.oldest);
   }
 
-  grown(segment: Segment): void {
+  rowsAdded(segment: Segment): void {
     this.version++;
     for (const cached of this.#bySegment.get(segment) ?? []) {
       cached.knownTo = cached.run.offsetAt(cached.run.length - 1);

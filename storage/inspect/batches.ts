@@ -13,8 +13,8 @@ import {
   viewOf,
 } from '../format/frame.ts';
 import { SCAN_BYTES } from '../limits.ts';
-import { BatchScan, FileEndsEarly } from '../segments/batch-scan.ts';
-import { endOfBytes } from '../segments/zero-tail.ts';
+import { BatchScan, UnexpectedEofError } from '../segments/batch-scan.ts';
+import { endOfNonZeroBytes } from '../segments/zero-tail.ts';
 
 /** A batch with a valid checksum. `bytes` is reused when the iteration advances. */
 export interface InspectedBatch {
@@ -66,7 +66,7 @@ export async function* inspectBatches(
         continue;
       }
       const invalidAt = scan.position;
-      if ((await endOfBytes(file, invalidAt, end)) === invalidAt) {
+      if ((await endOfNonZeroBytes(file, invalidAt, end)) === invalidAt) {
         const byteLength = end - invalidAt;
         yield { kind: 'invalid', position: invalidAt, byteLength, status: 'preallocated', endsFile: true };
         return;
@@ -88,11 +88,15 @@ export async function* inspectBatches(
 }
 
 /** Returns the file size without trailing preallocated space. */
-export async function endWithoutRoom(fileSystem: FileSystem, path: string, size: number): Promise<number> {
+export async function sizeWithoutPreallocation(
+  fileSystem: FileSystem,
+  path: string,
+  size: number,
+): Promise<number> {
   const file = await fileSystem.open(path, 'read');
   try {
     // Trailing zeros may belong to a batch, so they require a scan.
-    if ((await endOfBytes(file, 0, size)) === size) return size;
+    if ((await endOfNonZeroBytes(file, 0, size)) === size) return size;
   } finally {
     await file.close();
   }
@@ -112,7 +116,7 @@ async function nextStatus(
     try {
       await scan.load(file);
     } catch (error) {
-      if (error instanceof FileEndsEarly) return 'shrunk';
+      if (error instanceof UnexpectedEofError) return 'shrunk';
       throw error;
     }
   }

@@ -95,6 +95,6 @@ export interface InspectionTotals {
   indexEntries: number;
 }
 
-export function noTotals(): InspectionTotals {
+export function emptyInspectionTotals(): InspectionTotals {
   return { logs: 0, segments: 0, batches: 0, records: 0, bytes: 0, indexEntries: 0 };
 }

@@ -7,14 +7,14 @@ export {
   dumpFrames,
   segmentFilesIn,
 } from './dump.ts';
-export { type Finding, Findings, type InspectionTotals, noTotals } from './findings.ts';
+export { emptyInspectionTotals, type Finding, Findings, type InspectionTotals } from './findings.ts';
 export {
   findInspectionTarget,
   type InspectedLog,
   type InspectionTarget,
   parseLogSelection,
 } from './targets.ts';
-export { type CutPlan, cutLog, planCut } from './truncate.ts';
+export { planTruncation, type TruncationPlan, truncateLog } from './truncate.ts';
 export { verifyLog } from './verify.ts';
 export { openInspectedIndex } from './verify-index.ts';
 export { checkNodeFile, checkTopicFile } from './verify-metadata-files.ts';

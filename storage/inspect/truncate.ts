@@ -14,18 +14,18 @@ import {
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { readCheckpoint, readManifest, writeCheckpoint, writeManifest } from '../files/manifest.ts';
-import { removeIfThere } from '../files/metadata-file.ts';
+import { removeIfExists } from '../files/metadata-file.ts';
 import { batchBaseOffsetAt, batchLastOffsetAt } from '../format/frame.ts';
 import type { IndexDatabase } from '../indexes/database.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import { readProducerSnapshot } from '../producers/snapshot.ts';
-import { keepAside } from '../recovery/tail-recovery.ts';
+import { backUpRange } from '../recovery/tail-recovery.ts';
 import { epochStarts, writeLeaderEpochs } from '../segments/leader-epochs.ts';
 import { Segment, SegmentList } from '../segments/segment.ts';
-import { endWithoutRoom, inspectBatches } from './batches.ts';
+import { inspectBatches, sizeWithoutPreallocation } from './batches.ts';
 import type { CheckedSegment } from './verify-segment.ts';
 
-export interface CutPlan {
+export interface TruncationPlan {
   readonly directory: string;
   /** The new log end offset, at or below the requested offset. */
   readonly endOffset: number;
@@ -39,7 +39,11 @@ export interface CutPlan {
 }
 
 /** Plans a truncation at `offset`. @throws StorageError offset-out-of-range, corrupt (before `offset`), format, io */
-export async function planCut(fileSystem: FileSystem, directory: string, offset: number): Promise<CutPlan> {
+export async function planTruncation(
+  fileSystem: FileSystem,
+  directory: string,
+  offset: number,
+): Promise<TruncationPlan> {
   try {
     const segments = await segmentsIn(fileSystem, directory);
     const manifest = await readManifest(fileSystem, directory);
@@ -84,9 +88,9 @@ export async function planCut(fileSystem: FileSystem, directory: string, offset:
 /**
  * Executes a plan. After an error the log still opens and the call can be retried. @throws StorageError io, disk-full
  */
-export async function cutLog(
+export async function truncateLog(
   fileSystem: FileSystem,
-  plan: CutPlan,
+  plan: TruncationPlan,
   index: { readonly database: IndexDatabase; readonly logId: number } | undefined,
 ): Promise<void> {
   const { directory, shortened, removed } = plan;
@@ -104,7 +108,11 @@ export async function cutLog(
   }
 }
 
-function planRemoveAll(directory: string, endOffset: number, removed: readonly CheckedSegment[]): CutPlan {
+function planRemoveAll(
+  directory: string,
+  endOffset: number,
+  removed: readonly CheckedSegment[],
+): TruncationPlan {
   const cutBytes = removed.reduce((sum, { byteSize }) => sum + byteSize, 0);
   return { directory, endOffset, shortened: undefined, removed, cutBytes, kept: [] };
 }
@@ -121,7 +129,7 @@ async function segmentsIn(fileSystem: FileSystem, directory: string): Promise<Ch
   segments.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
   const newest = segments.pop();
   if (newest === undefined) return segments;
-  const byteSize = await endWithoutRoom(fileSystem, newest.path, newest.byteSize);
+  const byteSize = await sizeWithoutPreallocation(fileSystem, newest.path, newest.byteSize);
   return [...segments, { ...newest, byteSize }];
 }
 
@@ -159,7 +167,7 @@ async function findTruncationPoint(
  * Rewinds the manifest and removes checkpoints and snapshots past the new end. The manifest is always written, because
  * if no segment remains it is the only record of the end offset and leader epoch.
  */
-async function rewindCheckpoints(fileSystem: FileSystem, plan: CutPlan): Promise<void> {
+async function rewindCheckpoints(fileSystem: FileSystem, plan: TruncationPlan): Promise<void> {
   const { directory, endOffset, kept, removed, shortened } = plan;
   const files = [...kept, ...(shortened === undefined ? [] : [shortened.segment])];
   const manifest = await readManifest(fileSystem, directory);
@@ -173,7 +181,7 @@ async function rewindCheckpoints(fileSystem: FileSystem, plan: CutPlan): Promise
   await writeManifest(fileSystem, directory, after, 'durable');
   const checkpoint = await readCheckpoint(fileSystem, directory);
   if (checkpoint === undefined || checkpoint.logEndOffset > endOffset) {
-    await removeIfThere(fileSystem, join(directory, CHECKPOINT_FILE));
+    await removeIfExists(fileSystem, join(directory, CHECKPOINT_FILE));
   } else {
     // Transaction markers may be removed, so recovery must search for open transactions again.
     const { stableOffset: _stale, ...rest } = checkpoint;
@@ -181,11 +189,11 @@ async function rewindCheckpoints(fileSystem: FileSystem, plan: CutPlan): Promise
   }
   const snapshot = await readProducerSnapshot(fileSystem, directory);
   if (snapshot === undefined || snapshot.logEndOffset > endOffset) {
-    await removeIfThere(fileSystem, join(directory, PRODUCER_SNAPSHOT_FILE));
+    await removeIfExists(fileSystem, join(directory, PRODUCER_SNAPSHOT_FILE));
   }
   const { cleanedOffset } = await readCompactionCheckpoint(fileSystem, directory);
   if (cleanedOffset > endOffset) {
-    await removeIfThere(fileSystem, join(directory, COMPACTION_CHECKPOINT_FILE));
+    await removeIfExists(fileSystem, join(directory, COMPACTION_CHECKPOINT_FILE));
   }
   await fileSystem.syncDirectory(directory);
 }
@@ -193,12 +201,12 @@ async function rewindCheckpoints(fileSystem: FileSystem, plan: CutPlan): Promise
 async function shorten(
   fileSystem: FileSystem,
   directory: string,
-  { segment, position }: NonNullable<CutPlan['shortened']>,
+  { segment, position }: NonNullable<TruncationPlan['shortened']>,
 ): Promise<void> {
   const file = await fileSystem.open(segment.path, 'write');
   try {
     const backup = join(directory, cutFileName(basename(segment.path), position));
-    await keepAside({ fileSystem }, backup, file, position, segment.byteSize - position);
+    await backUpRange({ fileSystem }, backup, file, position, segment.byteSize - position);
     await fileSystem.syncDirectory(directory);
     await file.truncate(position);
     await file.datasync();
@@ -208,14 +216,14 @@ async function shorten(
 }
 
 /** Includes the shortened segment, whose last entries would point past its new end. */
-async function dropRows(plan: CutPlan, index: OffsetIndex): Promise<void> {
+async function dropRows(plan: TruncationPlan, index: OffsetIndex): Promise<void> {
   const segments = [...plan.removed, ...(plan.shortened === undefined ? [] : [plan.shortened.segment])];
   for (const { leaderEpoch, baseOffset } of segments) {
     await index.dropSegment(new Segment(plan.directory, leaderEpoch, baseOffset));
   }
 }
 
-function segmentListOf({ directory, kept, shortened }: CutPlan): SegmentList {
+function segmentListOf({ directory, kept, shortened }: TruncationPlan): SegmentList {
   const segments = shortened === undefined ? kept : [...kept, shortened.segment];
   return new SegmentList(
     segments.map(({ leaderEpoch, baseOffset }) => new Segment(directory, leaderEpoch, baseOffset)),

@@ -57,8 +57,8 @@ export class SegmentIndexCheck {
   }
 
   /** Call for each valid batch, in order. */
-  note({ baseOffset, position, maxTimestampBeforeMs, producerId, aborts, control }: CheckedBatch): void {
-    if (control !== undefined) this.#transactions.note(baseOffset, producerId, aborts, control);
+  onBatch({ baseOffset, position, maxTimestampBeforeMs, producerId, aborts, control }: CheckedBatch): void {
+    if (control !== undefined) this.#transactions.addMarker(baseOffset, producerId, aborts, control);
     for (;;) {
       const run = this.#runs[this.#run];
       if (run === undefined) return;
@@ -186,7 +186,7 @@ export class SegmentIndexCheck {
 }
 
 /** Warns about the harmless rows that remain if the hub crashes just after deleting a segment. */
-export async function checkLeftOverRows(
+export async function checkOrphanedRows(
   { database, logId }: InspectedIndex,
   directory: string,
   segmentBases: ReadonlySet<number>,

@@ -12,11 +12,11 @@ import {
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import {
+  checkFormatVersion,
   type Manifest,
   type RecoveryCheckpoint,
   readCheckpoint,
   readManifest,
-  refuseNewer,
 } from '../files/manifest.ts';
 import { asFields, isOffset, readJsonFile } from '../files/metadata-file.ts';
 import { LAYOUT_VERSION_MAX } from '../files/topic-layout.ts';
@@ -208,7 +208,7 @@ async function checkVersioned(
   if (content === undefined) return;
   await readOrReport(path, findings, async () => {
     const fields = asFields(content);
-    refuseNewer(fields?.['formatVersion'], path, supportedVersion);
+    checkFormatVersion(fields?.['formatVersion'], path, supportedVersion);
     if (fields === undefined) return undefined;
     const problem = problemOf(fields);
     if (problem !== undefined) findings.error('small-file', { path }, problem);

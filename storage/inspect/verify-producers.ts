@@ -32,7 +32,7 @@ export class ProducerSnapshotCheck {
     }
   }
 
-  note({ baseOffset, endOffset, producerId, producerEpoch, baseSequence }: CheckedBatch): void {
+  onBatch({ baseOffset, endOffset, producerId, producerEpoch, baseSequence }: CheckedBatch): void {
     const expected = this.#unmatched.get(baseOffset);
     if (expected === undefined) return;
     this.#unmatched.delete(baseOffset);

@@ -29,7 +29,7 @@ export class TransactionCheck {
     this.#startOffset = offset;
   }
 
-  note(path: string, batch: CheckedBatch): void {
+  onBatch(path: string, batch: CheckedBatch): void {
     const { producerId, baseOffset, isControl, isTransactional } = batch;
     if (isControl) {
       this.#checkMarker(path, batch);

@@ -4,7 +4,7 @@ import { storageErrorOf } from '../errors.ts';
 import { isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import type { Findings, InspectionTotals } from './findings.ts';
-import { checkLeftOverRows, type InspectedIndex, SegmentIndexCheck } from './verify-index.ts';
+import { checkOrphanedRows, type InspectedIndex, SegmentIndexCheck } from './verify-index.ts';
 import {
   checkCheckpoint,
   checkCleanedOffset,
@@ -91,7 +91,7 @@ class LogCheck {
     this.#transactions.finish(hasAllBatches);
     if (index !== undefined) {
       const bases = new Set(files.map(({ baseOffset }) => baseOffset));
-      await checkLeftOverRows(index, directory, bases, findings);
+      await checkOrphanedRows(index, directory, bases, findings);
     }
   }
 
@@ -163,9 +163,9 @@ class LogCheck {
       isNewest,
       flushedOffset,
       onBatch: (batch: CheckedBatch) => {
-        check?.note(batch);
-        this.#snapshot?.note(batch);
-        this.#transactions.note(segment.path, batch);
+        check?.onBatch(batch);
+        this.#snapshot?.onBatch(batch);
+        this.#transactions.onBatch(segment.path, batch);
         onBatch(batch);
         onRead?.(totals.bytes + batch.endPosition);
       },

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { ClassicLevel, type DatabaseOptions } from 'classic-level';
 import { StorageError } from '../errors.ts';
 import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
-import { removeIfThere, writeWholeFile } from '../files/metadata-file.ts';
+import { removeIfExists, writeWholeFile } from '../files/metadata-file.ts';
 import { levelErrorOf } from './errors.ts';
 
 /** Free space a reopen needs besides the rewritten logs and manifest. */
@@ -106,7 +106,7 @@ export class LevelHandle<K, V> {
     // Free space does not reveal an exhausted quota or a read-only mount.
     const probe = join(directory, 'write-probe');
     await writeWholeFile(fileSystem, probe, Buffer.alloc(REOPEN_MARGIN_BYTES), 'whole');
-    await removeIfThere(fileSystem, probe);
+    await removeIfExists(fileSystem, probe);
   }
 
   async #reopen(): Promise<void> {

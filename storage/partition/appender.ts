@@ -9,23 +9,23 @@ import { controlValue } from '../format/control-record.ts';
 import { ATTRIBUTE_ABORTS, ATTRIBUTE_CONTROL } from '../format/frame.ts';
 import {
   BATCH_BYTES_MAX,
-  BATCH_ROOM_BYTES,
-  ROOM_IDLE_MS,
+  BATCH_INITIAL_BYTES,
+  PREALLOCATION_IDLE_MS,
   SHARED_BATCH_BYTES_MAX,
   SHARED_BATCH_RECORDS_MAX,
 } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import { type ProducerBatch, ProducerStates } from '../producers/producer-states.ts';
-import { type ProducerImage, producerImage } from '../producers/snapshot.ts';
+import { type EncodedSnapshot, encodeProducerSnapshot } from '../producers/snapshot.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
 import { rollAfterMs } from '../segments/retention.ts';
 import { Segment } from '../segments/segment.ts';
 import { SegmentIndex } from '../segments/segment-index.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 import { BatchWriter } from '../write/batch-writer.ts';
-import type { Committer } from '../write/flusher.ts';
-import { type Append, type CommitGroup, GroupedAppend, RepeatedAppend } from '../write/write-group.ts';
-import type { LogBody } from './log-context.ts';
+import type { Flusher } from '../write/flusher.ts';
+import { type Append, DuplicateAppend, GroupedAppend, type WriteGroup } from '../write/write-group.ts';
+import type { LogContext } from './log-context.ts';
 
 export interface TransactionEnd {
   readonly producerId: number;
@@ -39,9 +39,9 @@ type ControlFields = Pick<ProducerBatch, 'isControl' | 'coordinatorEpoch'>;
 const NO_CONTROL: ControlFields = { isControl: false, coordinatorEpoch: -1 };
 
 export class LogAppender {
-  readonly #store: StoreParts;
-  readonly #log: LogBody;
-  readonly #flusher: Committer;
+  readonly #store: StoreContext;
+  readonly #log: LogContext;
+  readonly #flusher: Flusher;
   config: LogConfig;
   /** Created on first use. */
   #producers: ProducerStates | undefined;
@@ -59,9 +59,9 @@ export class LogAppender {
   #monotonicMs = 0;
 
   constructor(
-    store: StoreParts,
-    log: LogBody,
-    flusher: Committer,
+    store: StoreContext,
+    log: LogContext,
+    flusher: Flusher,
     config: LogConfig,
     recovered: RecoveredLog,
   ) {
@@ -88,10 +88,10 @@ export class LogAppender {
   }
 
   /** Undefined if there are no producers. */
-  get producerImage(): ProducerImage | undefined {
+  get producerSnapshot(): EncodedSnapshot | undefined {
     const producers = this.#producers;
     if (producers === undefined || producers.size === 0) return undefined;
-    return producerImage(producers, this.#log.leaderEpoch, this.#logEndOffset);
+    return encodeProducerSnapshot(producers, this.#log.leaderEpoch, this.#logEndOffset);
   }
 
   get active(): Segment | undefined {
@@ -103,13 +103,13 @@ export class LogAppender {
     return segment !== this.#active && !this.#flusher.holds(segment);
   }
 
-  hasIdleRoom(monotonicMs: number): boolean {
+  hasIdlePreallocation(monotonicMs: number): boolean {
     const atMs = this.#active?.appendedAtMonotonicMs;
-    return atMs !== undefined && monotonicMs - atMs >= ROOM_IDLE_MS && this.#flusher.hasRoom;
+    return atMs !== undefined && monotonicMs - atMs >= PREALLOCATION_IDLE_MS && this.#flusher.isPreallocated;
   }
 
-  async endIdleRoom(monotonicMs: number): Promise<void> {
-    if (this.hasIdleRoom(monotonicMs)) await this.#flusher.endRoom();
+  async trimIdlePreallocation(monotonicMs: number): Promise<void> {
+    if (this.hasIdlePreallocation(monotonicMs)) await this.#flusher.trimPreallocation();
   }
 
   /** Whether the active segment is due to roll by age. */
@@ -125,9 +125,9 @@ export class LogAppender {
     const segment = this.#active;
     if (segment === undefined) return true;
     const flusher = this.#flusher;
-    await flusher.endRoom();
+    await flusher.trimPreallocation();
     if (this.#active !== segment || this.#sharing || this.#filling) return false;
-    if (segment.flushedBytes < segment.byteSize || !flusher.leave(segment)) return false;
+    if (segment.flushedBytes < segment.byteSize || !flusher.closeSegment(segment)) return false;
     this.#active = undefined;
     return true;
   }
@@ -140,7 +140,7 @@ export class LogAppender {
     assert(!this.#filling, 'fill does not append recursively');
     const { producerId = -1 } = options;
     if (producerId < 0) return this.#append(options, fill, 0);
-    const duplicate = this.#ensuredProducers.judge(options);
+    const duplicate = this.#ensuredProducers.validate(options);
     if (duplicate === undefined) {
       const append = this.#append(options, fill, 0);
       this.#updateProducer(options, NO_CONTROL);
@@ -148,7 +148,7 @@ export class LogAppender {
     }
     const flusher = this.#flusher;
     const group = flusher.covering(duplicate.baseOffset + duplicate.recordCount);
-    return new RepeatedAppend(duplicate, group, () => flusher.flush());
+    return new DuplicateAppend(duplicate, group, () => flusher.flush());
   }
 
   /** Appends a transaction marker. @throws StorageError fenced-producer, fenced-coordinator, busy */
@@ -156,8 +156,8 @@ export class LogAppender {
     assert(!this.#filling, 'fill does not append recursively');
     const { producerId, producerEpoch, aborts, coordinatorEpoch } = end;
     const producers = this.#ensuredProducers;
-    const firstOffset = producers.judgeEnd(end);
-    const stableOffset = producers.firstOpenBeside(producerId) ?? this.#logEndOffset + 1;
+    const firstOffset = producers.validateMarker(end);
+    const stableOffset = producers.firstOpenExcept(producerId) ?? this.#logEndOffset + 1;
     const record = { coordinatorEpoch, firstOffset, stableOffset };
     const value = controlValue(record);
     const options = { producerId, producerEpoch, transactional: true };
@@ -169,7 +169,7 @@ export class LogAppender {
     };
     const append = this.#append(options, fill, attributes);
     this.#updateProducer(options, { isControl: true, coordinatorEpoch });
-    this.#active!.index!.noteEnd(append.baseOffset, producerId, aborts, record);
+    this.#active!.index!.addMarker(append.baseOffset, producerId, aborts, record);
     return append;
   }
 
@@ -226,7 +226,7 @@ export class LogAppender {
   }
 
   /** Adds exactly one record to the open shared batch, at the log end offset. */
-  join(fill: (writer: BatchWriter) => void): CommitGroup {
+  join(fill: (writer: BatchWriter) => void): WriteGroup {
     assert(!this.#filling, 'fill does not append recursively');
     const writer = this.#sharing && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
     const { recordCount, byteLength, maxTimestampMs } = writer;
@@ -279,13 +279,13 @@ export class LogAppender {
   }
 
   /** Drops the writer's reference to an evicted chunk. */
-  forget(chunk: Chunk): void {
+  chunkEvicted(chunk: Chunk): void {
     if (this.#writer?.chunk === chunk) this.#writer = undefined;
   }
 
   #beginBatch(minBytes: number, options: BatchOptions, controlAttributes: number): BatchWriter {
     const { tail, leaderEpoch } = this.#log;
-    const chunk = tail.withRoom(Math.max(minBytes, BATCH_ROOM_BYTES));
+    const chunk = tail.withCapacity(Math.max(minBytes, BATCH_INITIAL_BYTES));
     chunk.open = true;
     this.#writer ??= this.#newWriter(chunk);
     this.#writer.begin(chunk, this.#logEndOffset, leaderEpoch, options, controlAttributes);
@@ -304,7 +304,7 @@ export class LogAppender {
   }
 
   /** Adds a finished batch to the log. */
-  #accept(writer: BatchWriter): CommitGroup {
+  #accept(writer: BatchWriter): WriteGroup {
     const { byteLength, baseOffset, recordCount } = writer;
     const { clock } = this.#store;
     const group = this.#flusher.join();
@@ -329,7 +329,7 @@ export class LogAppender {
       chunk.firstOffset = baseOffset;
     }
     const index = segment.index!; // an active segment has its entries in memory
-    index.note(baseOffset, segment.byteSize, writer.firstTimestampMs, writer.maxTimestampMs);
+    index.addBatch(baseOffset, segment.byteSize, writer.firstTimestampMs, writer.maxTimestampMs);
     index.appendedAtMs = this.#nowMs;
     segment.byteSize += byteLength;
     segment.endOffset = baseOffset + recordCount;

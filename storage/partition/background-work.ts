@@ -1,14 +1,14 @@
 // Tracks metadata and index writes that only close() waits for. Failures are just logged, since the data can be
 // rebuilt.
-import type { Log } from '../base/environment.ts';
+import type { Logger } from '../base/environment.ts';
 
 export class BackgroundWork {
   readonly #name: string;
-  readonly #log: Log;
+  readonly #log: Logger;
   /** Allocated only while work is in flight. */
   #running: Set<Promise<void>> | undefined;
 
-  constructor(name: string, log: Log) {
+  constructor(name: string, log: Logger) {
     this.#name = name;
     this.#log = log;
   }

@@ -2,9 +2,9 @@
 
 import type { LogConfig } from '../log-config.ts';
 import type { Segment } from '../segments/segment.ts';
-import type { LogBody } from './log-context.ts';
+import type { LogContext } from './log-context.ts';
 
-export interface CompactedLog extends LogBody {
+export interface CompactedLog extends LogContext {
   config(): LogConfig;
   /** Whether the log is open and has not failed. */
   isWritable(): boolean;
@@ -15,7 +15,7 @@ export interface CompactedLog extends LogBody {
   /** Whether this is the producer's last batch or marker, which recovery needs to rebuild its state. */
   isNewestOf(producerId: number, baseOffset: number): boolean;
   /** Durably invalidates any checkpoint that refers to byte positions in these segments. */
-  batchesMove(segmentBases: readonly number[], newestBase: number): Promise<void>;
+  invalidatePositions(segmentBases: readonly number[], newestBase: number): Promise<void>;
   /** Runs `change` with exclusive access to the segment list and its files. */
   exclusively<Result>(change: () => Promise<Result>): Promise<Result>;
 }

@@ -4,7 +4,7 @@ import type { RecordRange } from '../base/log-types.ts';
 import type { PartitionTail } from '../cache/tail-cache.ts';
 import type { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
-import type { IndexCompletion } from '../indexes/rebuild.ts';
+import type { IndexBuilder } from '../indexes/rebuild.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { SegmentList } from '../segments/segment.ts';
 import type { BackgroundWork } from './background-work.ts';
@@ -31,7 +31,7 @@ interface PartitionView {
 }
 
 /** State shared by the components of one partition log. */
-export interface LogBody {
+export interface LogContext {
   readonly partition: PartitionView;
   readonly state: LogState;
   /** For messages: `topic-3`. */
@@ -41,7 +41,7 @@ export interface LogBody {
   readonly segments: SegmentList;
   readonly tail: PartitionTail;
   readonly index: OffsetIndex;
-  readonly completion: IndexCompletion;
+  readonly indexBuilder: IndexBuilder;
   readonly aborted: AbortedTransactions;
   readonly background: BackgroundWork;
 }

@@ -5,33 +5,33 @@ import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
 import type { LogConfig } from '../log-config.ts';
 import {
   type AgedSegment,
+  type ClockReading,
   isAppendedInFuture,
   isExpired,
-  type Moment,
-  momentOf,
+  readClocks,
   surplusCount,
 } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 import type { LogAppender } from './appender.ts';
-import type { LogBody } from './log-context.ts';
-import type { LogFiles } from './metadata-files.ts';
+import type { LogContext } from './log-context.ts';
+import type { LogMetadataFiles } from './metadata-files.ts';
 
-export class LogTrimmer {
-  readonly #store: StoreParts;
-  readonly #log: LogBody;
+export class LogRetention {
+  readonly #store: StoreContext;
+  readonly #log: LogContext;
   readonly #appender: LogAppender;
-  readonly #metadata: LogFiles;
+  readonly #metadata: LogMetadataFiles;
   #startOffset: number;
   /** Tail of the queue of exclusive operations. Never rejects. */
   #changing: Promise<unknown> = Promise.resolve();
 
   constructor(
-    store: StoreParts,
-    log: LogBody,
+    store: StoreContext,
+    log: LogContext,
     appender: LogAppender,
-    metadata: LogFiles,
+    metadata: LogMetadataFiles,
     startOffset: number,
   ) {
     this.#store = store;
@@ -70,10 +70,10 @@ export class LogTrimmer {
 
   /** Whether {@link maintain} may have work to do. */
   isDue(): boolean {
-    const now = momentOf(this.#store.clock);
+    const now = readClocks(this.#store.clock);
     const { segments } = this.#log;
     if (this.#isRollDue(now) || this.#metadata.isStartBehind) return true;
-    if (this.#appender.hasIdleRoom(now.monotonicMs)) return true;
+    if (this.#appender.hasIdlePreallocation(now.monotonicMs)) return true;
     const oldest = segments.at(0);
     if (oldest === undefined || !this.#isClosed(oldest)) return false;
     return oldest.endOffset <= this.#startOffset || this.#mayDelete(oldest, now);
@@ -81,10 +81,10 @@ export class LogTrimmer {
 
   /** Rolls by age and applies retention. */
   async maintain(): Promise<void> {
-    const now = momentOf(this.#store.clock);
+    const now = readClocks(this.#store.clock);
     if (!this.#log.state.isTrimmable) return;
     if (this.#isRollDue(now)) await this.#appender.sealActive();
-    else await this.#appender.endIdleRoom(now.monotonicMs);
+    else await this.#appender.trimIdlePreallocation(now.monotonicMs);
     if (this.#appender.config.deletes) this.#moveTo(await this.#startAfterRetention(now));
     await this.exclusively(() => this.#persistStart());
   }
@@ -123,12 +123,12 @@ export class LogTrimmer {
 
   async #writeStart(startOffset: number): Promise<void> {
     try {
-      await this.#metadata.startMoved();
+      await this.#metadata.persistStart();
     } catch (error) {
       if (storageErrorOf(error, 'writing the manifest').code !== 'disk-full') throw error;
       // No space for the manifest. Deleting segments durably, oldest first, also records the new start.
       await this.#removeBelow(startOffset, true);
-      await this.#metadata.startMoved();
+      await this.#metadata.persistStart();
     }
   }
 
@@ -147,10 +147,10 @@ export class LogTrimmer {
     }
     if (obsolete.length === 0) return;
     segments.replace(obsolete, []);
-    this.#log.tail.forgetGone();
-    const { completion: indexBuilder, background } = this.#log;
+    this.#log.tail.evictRemoved();
+    const { indexBuilder, background } = this.#log;
     const baseOffset = segments.at(0)?.baseOffset ?? startOffset;
-    background.add('dropping index entries', indexBuilder.forgetBelow(obsolete, baseOffset));
+    background.add('dropping index entries', indexBuilder.dropBelow(obsolete, baseOffset));
     for (const segment of obsolete) {
       await this.#remove(segment);
       if (oneByOne) await this.#store.fileSystem.syncDirectory(directory);
@@ -174,7 +174,7 @@ export class LogTrimmer {
   }
 
   /** An idle segment also rolls once it is past retention, because only closed segments can be deleted. */
-  #isRollDue({ monotonicMs }: Moment): boolean {
+  #isRollDue({ monotonicMs }: ClockReading): boolean {
     if (this.#appender.isAged(monotonicMs)) return true;
     const { active, config } = this.#appender;
     const appendedAtMs = active?.appendedAtMonotonicMs;
@@ -182,7 +182,7 @@ export class LogTrimmer {
   }
 
   /** Whether the oldest segment may be eligible for deletion. */
-  #mayDelete(oldest: Segment, now: Moment): boolean {
+  #mayDelete(oldest: Segment, now: ClockReading): boolean {
     const { segments } = this.#log;
     const { config } = this.#appender;
     if (!config.deletes) return false;
@@ -195,7 +195,7 @@ export class LogTrimmer {
   }
 
   /** Returns the log start offset that satisfies both size and time retention. */
-  async #startAfterRetention(now: Moment): Promise<number> {
+  async #startAfterRetention(now: ClockReading): Promise<number> {
     const { segments } = this.#log;
     const { config } = this.#appender;
     const bound = Math.min(this.#log.partition.highWatermark, this.#log.partition.flushedOffset);
@@ -219,8 +219,8 @@ export class LogTrimmer {
     return start;
   }
 
-  async #isExpired(segment: Segment, now: Moment, config: LogConfig): Promise<boolean> {
-    const { completion: indexBuilder, background } = this.#log;
+  async #isExpired(segment: Segment, now: ClockReading, config: LogConfig): Promise<boolean> {
+    const { indexBuilder, background } = this.#log;
     const times = (await indexBuilder.knownTimes(segment)) ?? (await this.#timesByFile(segment, now, config));
     const aged = agedOf(segment, times);
     if (isExpired(aged, now, config)) return true;
@@ -232,12 +232,12 @@ export class LogTrimmer {
   }
 
   /** Times of an unindexed segment. Skips the scan if the file's mtime already shows that it has expired. */
-  async #timesByFile(segment: Segment, now: Moment, config: LogConfig): Promise<SegmentTimes> {
+  async #timesByFile(segment: Segment, now: ClockReading, config: LogConfig): Promise<SegmentTimes> {
     const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
     const byFile = { firstTimestampMs: -1, maxTimestampMs: -1, appendedAtMs: Math.min(mtimeMs, now.wallMs) };
     if (isExpired(agedOf(segment, byFile), now, config)) return byFile;
     try {
-      return (await this.#log.completion.timesOf(segment)) ?? byFile;
+      return (await this.#log.indexBuilder.timesOf(segment)) ?? byFile;
     } catch (error) {
       // A corrupt segment must still expire.
       if (error instanceof StorageError && error.code === 'corrupt') return byFile;

@@ -2,10 +2,10 @@
 import { StorageError } from '../errors.ts';
 import { UNFLUSHED_BYTES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 
 export class LogState {
-  readonly #store: StoreParts;
+  readonly #store: StoreContext;
   readonly #name: string;
   readonly #leaderEpoch: number;
   readonly #isInternal: boolean;
@@ -16,7 +16,7 @@ export class LogState {
 
   /** @param corrupt corruption found by recovery */
   constructor(
-    store: StoreParts,
+    store: StoreContext,
     name: string,
     options: { readonly leaderEpoch: number; readonly internal?: boolean },
     corrupt: StorageError | undefined,
@@ -66,7 +66,7 @@ export class LogState {
   }
 
   /** Called when a write or flush fails or times out. */
-  commitFailed(error: StorageError, flushedOffset: number): void {
+  flushFailed(error: StorageError, flushedOffset: number): void {
     const message = `${this.#name} is read-only until it is reopened: ${error.message}`;
     this.#failed = new StorageError('sticky', message, error);
     this.#store.log.error('log.failed', { log: this.#name, flushedOffset, error });
@@ -82,27 +82,27 @@ export class LogState {
   }
 
   /** @throws StorageError closed, deleted */
-  refuseUnlessOpen(): void {
+  ensureOpen(): void {
     if (this.#status === 'open') return;
     throw new StorageError(this.#status, `${this.#name} is ${this.#status}`);
   }
 
   /** @throws StorageError closed, deleted, sticky, corrupt */
-  refuseUnlessWritable(): void {
-    this.refuseUnlessOpen();
+  ensureWritable(): void {
+    this.ensureOpen();
     const { failed } = this;
     if (failed !== undefined) throw failed;
   }
 
   /** @throws StorageError closed, deleted, sticky, corrupt (if found by recovery) */
-  refuseUnlessTrimmable(): void {
-    this.refuseUnlessOpen();
+  ensureTrimmable(): void {
+    this.ensureOpen();
     if (this.#failed !== undefined) throw this.#failed;
   }
 
   /** @throws StorageError closed, deleted, sticky, corrupt, fenced-epoch, unknown-epoch, disk-full, busy */
-  refuseAppends(callersEpoch: number | undefined): void {
-    this.refuseUnlessWritable();
+  checkAppend(callersEpoch: number | undefined): void {
+    this.ensureWritable();
     if (callersEpoch !== undefined && callersEpoch !== this.#leaderEpoch) {
       const code = callersEpoch < this.#leaderEpoch ? 'fenced-epoch' : 'unknown-epoch';
       throw new StorageError(
@@ -110,7 +110,7 @@ export class LogState {
         `${this.#name} has leader epoch ${this.#leaderEpoch}, not ${callersEpoch}`,
       );
     }
-    this.#store.disk.refuseAppends(this.#isInternal);
+    this.#store.disk.checkAppend(this.#isInternal);
     if (this.#store.counters.unflushedBytes > UNFLUSHED_BYTES_MAX) {
       throw new StorageError(
         'busy',

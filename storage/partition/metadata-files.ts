@@ -11,29 +11,29 @@ import {
   writeManifest,
 } from '../files/manifest.ts';
 import type { Durability } from '../files/metadata-file.ts';
-import { type ProducerImage, writeProducerSnapshot } from '../producers/snapshot.ts';
+import { type EncodedSnapshot, writeProducerSnapshot } from '../producers/snapshot.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
 import { epochStarts, writeLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { SegmentList } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 import type { BackgroundWork } from './background-work.ts';
 
 /** Supplies the log's current state. */
 interface MetadataSource {
   manifest(): Manifest;
   /** Undefined when there are no producers. */
-  producers(): ProducerImage | undefined;
+  producers(): EncodedSnapshot | undefined;
   flush(): Promise<StorageError | undefined>;
 }
 
 /** A checkpoint with a producer snapshot taken at the same time or later. */
 interface DueCheckpoint {
   readonly checkpoint: RecoveryCheckpoint;
-  readonly producers: ProducerImage | undefined;
+  readonly producers: EncodedSnapshot | undefined;
 }
 
-export class LogFiles {
-  readonly #store: StoreParts;
+export class LogMetadataFiles {
+  readonly #store: StoreContext;
   readonly #directory: string;
   readonly #background: BackgroundWork;
   readonly #source: MetadataSource;
@@ -59,7 +59,7 @@ export class LogFiles {
   #closing = false;
 
   constructor(
-    store: StoreParts,
+    store: StoreContext,
     directory: string,
     background: BackgroundWork,
     recovered: RecoveredLog,
@@ -78,7 +78,7 @@ export class LogFiles {
 
   opened(): void {
     // Track the write only once it starts, so that close and delete do not wait for the queue.
-    void this.#store.smallWrites.pass(async () => {
+    void this.#store.metadataWrites.run(async () => {
       if (this.#closing) return;
       const writing = this.#writeManifest('durable');
       this.#background.add('writing the manifest', writing);
@@ -97,7 +97,7 @@ export class LogFiles {
   }
 
   /** Makes the log start offset durable. @throws StorageError io, disk-full, sticky */
-  async startMoved(): Promise<void> {
+  async persistStart(): Promise<void> {
     const { logStartOffset } = this.#source.manifest();
     // Snapshot first: once the manifest is written, recovery ignores everything below its start offset.
     await this.#snapshotProducers(logStartOffset);
@@ -148,7 +148,7 @@ export class LogFiles {
   }
 
   /** Before these segments are rewritten, durably moves any checkpoint in them to the start of the newest segment. */
-  async batchesMove(segmentBases: readonly number[], newestBase: number): Promise<void> {
+  async invalidatePositions(segmentBases: readonly number[], newestBase: number): Promise<void> {
     while (this.#checkpointing) await this.#checkpointWriting;
     if (this.#pending !== undefined && segmentBases.includes(this.#pending.checkpoint.segmentBase)) {
       this.#pending = undefined;
@@ -227,7 +227,7 @@ export class LogFiles {
     await this.#writeSnapshot(producers, 'durable');
   }
 
-  async #writeSnapshot(producers: ProducerImage, durability: Durability): Promise<void> {
+  async #writeSnapshot(producers: EncodedSnapshot, durability: Durability): Promise<void> {
     const writing = this.#snapshotWriting.then(async () => {
       if (this.#snapshotEndOffset > producers.logEndOffset) return;
       // Producer state below the log start cannot be rebuilt, so an unflushed file must not replace the snapshot.

@@ -8,28 +8,28 @@ import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
 import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
-import { IndexCompletion } from '../indexes/rebuild.ts';
+import { IndexBuilder } from '../indexes/rebuild.ts';
 import { type LogConfig, withinBounds } from '../log-config.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
 import type { LogFailure, RecoveredLog } from '../recovery/recovery.ts';
 import { endOfEpoch } from '../segments/leader-epochs.ts';
 import { type Segment, SegmentList } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';
-import type { Flushed } from '../write/flush-policy.ts';
-import { type CommitHost, Committer } from '../write/flusher.ts';
-import type { Append, Commit } from '../write/write-group.ts';
+import type { FlushTotals } from '../write/flush-policy.ts';
+import { Flusher, type FlusherHost } from '../write/flusher.ts';
+import type { Append, WriteProgress } from '../write/write-group.ts';
 import { LogAppender, type TransactionEnd } from './appender.ts';
 import { BackgroundWork } from './background-work.ts';
 import type { CompactedLog } from './compacted-log.ts';
-import type { LogBody, PartitionLogOptions } from './log-context.ts';
-import { LogTrimmer } from './log-retention.ts';
+import type { LogContext, PartitionLogOptions } from './log-context.ts';
+import { LogRetention } from './log-retention.ts';
 import { LogState } from './log-state.ts';
-import { LogFiles } from './metadata-files.ts';
+import { LogMetadataFiles } from './metadata-files.ts';
 import { LogReads } from './reads.ts';
 
-export class PartitionLog implements CommitHost {
+export class PartitionLog implements FlusherHost {
   readonly topic: string;
   readonly partition: number;
   readonly leaderEpoch: number;
@@ -45,21 +45,21 @@ export class PartitionLog implements CommitHost {
   /** Called when `failed` becomes set. */
   onFailed: (() => void) | undefined = undefined;
 
-  readonly #store: StoreParts;
-  readonly #context: LogBody;
+  readonly #store: StoreContext;
+  readonly #context: LogContext;
   readonly #state: LogState;
   #reads: LogReads | undefined;
-  readonly #flusher: Committer;
+  readonly #flusher: Flusher;
   readonly #appender: LogAppender;
-  readonly #metadata: LogFiles;
-  readonly #retention: LogTrimmer;
+  readonly #metadata: LogMetadataFiles;
+  readonly #retention: LogRetention;
   #compacted: CompactedLog | undefined;
   #highWatermark: number;
   #flushedOffset: number;
   #recoveredSegment: Segment | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(store: StoreParts, options: PartitionLogOptions, recovered: RecoveredLog) {
+  constructor(store: StoreContext, options: PartitionLogOptions, recovered: RecoveredLog) {
     this.topic = options.topic;
     this.partition = options.partition;
     this.leaderEpoch = options.leaderEpoch;
@@ -70,9 +70,9 @@ export class PartitionLog implements CommitHost {
     this.#highWatermark = recovered.logEndOffset;
     this.#flushedOffset = recovered.logEndOffset;
     this.#recoveredSegment = segments.newest;
-    const tail = new PartitionTail(store.cache, (chunk) => this.#appender.forget(chunk));
+    const tail = new PartitionTail(store.cache, (chunk) => this.#appender.chunkEvicted(chunk));
     const index = new OffsetIndex(store.index, options.logId, store.indexCache);
-    const indexBuilder = new IndexCompletion(store, index);
+    const indexBuilder = new IndexBuilder(store, index);
     this.#context = {
       partition: this,
       state: this.#state,
@@ -82,11 +82,11 @@ export class PartitionLog implements CommitHost {
       segments,
       tail,
       index,
-      completion: indexBuilder,
+      indexBuilder,
       aborted: new AbortedTransactions(segments, index, indexBuilder),
       background: new BackgroundWork(this.name, store.log),
     };
-    this.#flusher = new Committer(this, store, this.name, options.config);
+    this.#flusher = new Flusher(this, store, this.name, options.config);
     this.#appender = new LogAppender(
       store,
       this.#context,
@@ -94,12 +94,12 @@ export class PartitionLog implements CommitHost {
       withinBounds(options.config),
       recovered,
     );
-    this.#metadata = new LogFiles(store, options.directory, this.#context.background, recovered, {
+    this.#metadata = new LogMetadataFiles(store, options.directory, this.#context.background, recovered, {
       manifest: () => this.#manifest,
-      producers: () => this.#appender.producerImage,
+      producers: () => this.#appender.producerSnapshot,
       flush: () => this.#flusher.flush(),
     });
-    this.#retention = new LogTrimmer(
+    this.#retention = new LogRetention(
       store,
       this.#context,
       this.#appender,
@@ -166,7 +166,7 @@ export class PartitionLog implements CommitHost {
       `high watermark ${offset} is at most the log end ${this.logEndOffset}`,
     );
     this.#highWatermark = offset;
-    this.#appender.producers?.seenUpTo(offset);
+    this.#appender.producers?.onHighWatermark(offset);
   }
 
   /** Applies from the next append or maintenance cycle. */
@@ -185,13 +185,13 @@ export class PartitionLog implements CommitHost {
    *   sequence-gap, old-duplicate, invalid-transaction (before `fill` is called), record-too-large
    */
   append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
-    this.#state.refuseAppends(options.leaderEpoch);
+    this.#state.checkAppend(options.leaderEpoch);
     return this.#appender.append(options, fill);
   }
 
   /** Appends a transaction marker, even if no transaction is open. @throws as `append`, and fenced-coordinator */
   endTransaction(end: TransactionEnd): Append {
-    this.#state.refuseAppends(undefined);
+    this.#state.checkAppend(undefined);
     return this.#appender.endTransaction(end);
   }
 
@@ -201,8 +201,8 @@ export class PartitionLog implements CommitHost {
   }
 
   /** Adds exactly one record to the open shared batch, which has no producer identity. @throws as `append` */
-  join(fill: (writer: BatchWriter) => void): Commit {
-    this.#state.refuseAppends(undefined);
+  join(fill: (writer: BatchWriter) => void): WriteProgress {
+    this.#state.checkAppend(undefined);
     return this.#appender.join(fill);
   }
 
@@ -218,7 +218,7 @@ export class PartitionLog implements CommitHost {
     upTo: number,
     isolation: Isolation = 'all',
   ): Promise<RecordRange> {
-    this.#state.refuseUnlessOpen();
+    this.#state.ensureOpen();
     const bound = Math.min(upTo, this.logEndOffset);
     if (offset < this.logStartOffset || offset > bound) {
       const range = `${this.logStartOffset} to ${bound}`;
@@ -246,13 +246,13 @@ export class PartitionLog implements CommitHost {
 
   /** First record with timestamp ≥ `timestampMs` below `upTo`. @throws StorageError corrupt, io, closed, deleted */
   async offsetForTime(timestampMs: number, upTo: number): Promise<TimestampedOffset | undefined> {
-    this.#state.refuseUnlessOpen();
+    this.#state.ensureOpen();
     return this.reads.byTime.offsetForTime(timestampMs, Math.min(upTo, this.logEndOffset));
   }
 
   /** First record among those with the largest timestamp below `upTo`. @throws as `offsetForTime` */
   async offsetOfMaxTimestamp(upTo: number): Promise<TimestampedOffset | undefined> {
-    this.#state.refuseUnlessOpen();
+    this.#state.ensureOpen();
     return this.reads.byTime.offsetOfMaxTimestamp(Math.min(upTo, this.logEndOffset));
   }
 
@@ -268,7 +268,7 @@ export class PartitionLog implements CommitHost {
    * deleted
    */
   async deleteRecords(beforeOffset: number): Promise<number> {
-    this.#state.refuseUnlessTrimmable();
+    this.#state.ensureTrimmable();
     return this.#retention.deleteRecords(beforeOffset);
   }
 
@@ -322,7 +322,8 @@ export class PartitionLog implements CommitHost {
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
       isClosed: (segment) => this.#appender.isClosed(segment),
       isNewestOf: (producerId, offset) => this.producers?.isNewestOf(producerId, offset) === true,
-      batchesMove: (segmentBases, newestBase) => this.#metadata.batchesMove(segmentBases, newestBase),
+      invalidatePositions: (segmentBases, newestBase) =>
+        this.#metadata.invalidatePositions(segmentBases, newestBase),
       exclusively: (change) => this.#retention.exclusively(change),
       ...this.#context,
     };
@@ -371,7 +372,7 @@ export class PartitionLog implements CommitHost {
   }
 
   segmentClosed(segment: Segment): void {
-    this.#context.background.add('indexing', this.#context.completion.closeSegment(segment));
+    this.#context.background.add('indexing', this.#context.indexBuilder.closeSegment(segment));
     // Without a successor the log is idle, and may not flush again for a long time.
     if (segment === this.#context.segments.newest) this.#metadata.sealed(this.#checkpointOf(segment));
   }
@@ -380,7 +381,7 @@ export class PartitionLog implements CommitHost {
     this.#appender.flushed(ranges);
   }
 
-  flushed({ endOffset, batches, bytes }: Flushed, durationMs: number): void {
+  flushed({ endOffset, batches, bytes }: FlushTotals, durationMs: number): void {
     const { counters, cache } = this.#store;
     const { background, index } = this.#context;
     this.#flushedOffset = endOffset;
@@ -396,7 +397,7 @@ export class PartitionLog implements CommitHost {
     if (active !== undefined) this.#metadata.flushed(bytes, this.#checkpointOf(active));
   }
 
-  committed(offset: number): void {
+  acknowledged(offset: number): void {
     try {
       this.onCommitted?.(offset);
     } catch (error) {
@@ -408,7 +409,7 @@ export class PartitionLog implements CommitHost {
   flushFailed(error: StorageError): void {
     try {
       this.#appender.failed();
-      this.#state.commitFailed(error, this.#flushedOffset);
+      this.#state.flushFailed(error, this.#flushedOffset);
       this.onFailed?.();
     } catch (listenerError) {
       this.#store.log.error('log.failure-listener-failed', { log: this.name, error: listenerError });
@@ -419,7 +420,7 @@ export class PartitionLog implements CommitHost {
     return this.#store.counters.unflushedBytes;
   }
 
-  memoryIsShort(): boolean {
+  isCacheOverfull(): boolean {
     return this.#store.cache.isOverfull;
   }
 
@@ -442,12 +443,12 @@ export class PartitionLog implements CommitHost {
     this.#state.closed();
     await this.#flusher.flush();
     await this.#flusher.idle();
-    await this.#flusher.endRoom();
+    await this.#flusher.trimPreallocation();
     await this.#retention.settled();
     try {
       // The contents of a failed log's files are unknown. Write no checkpoint, so that recovery scans them.
       if (this.failed !== undefined) return;
-      const { background, completion: indexBuilder, segments } = this.#context;
+      const { background, indexBuilder, segments } = this.#context;
       const { active } = this.#appender;
       if (active !== undefined) background.add('indexing', indexBuilder.closeSegment(active));
       await indexBuilder.settled();
@@ -460,7 +461,7 @@ export class PartitionLog implements CommitHost {
   }
 
   async #release(reason: 'closed' | 'deleted'): Promise<void> {
-    const { background, completion: indexBuilder, segments, tail } = this.#context;
+    const { background, indexBuilder, segments, tail } = this.#context;
     // Must come first: a queued metadata write could otherwise overwrite the files of a reopened log.
     this.#metadata.abandon();
     await this.#reads?.byOffset.close();

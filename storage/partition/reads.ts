@@ -8,16 +8,16 @@ import { BatchCursor } from '../format/batch-cursor.ts';
 import { LogReader } from '../read/log-reader.ts';
 import { TimeLookup } from '../read/time-lookup.ts';
 import type { Segment } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
-import type { LogBody } from './log-context.ts';
+import type { StoreContext } from '../store-context.ts';
+import type { LogContext } from './log-context.ts';
 
 export class LogReads {
   readonly byOffset: LogReader;
-  readonly #log: LogBody;
+  readonly #log: LogContext;
   #byTime: TimeLookup | undefined;
 
-  constructor(store: StoreParts, log: LogBody) {
-    const { segments, tail, index, aborted, completion: indexBuilder, background, partition, state } = log;
+  constructor(store: StoreContext, log: LogContext) {
+    const { segments, tail, index, aborted, indexBuilder, background, partition, state } = log;
     this.#log = log;
     this.byOffset = new LogReader(store, {
       segments,
@@ -26,16 +26,16 @@ export class LogReads {
       aborted,
       logStartOffset: () => partition.logStartOffset,
       onBadIndex: (segment, wrong) => {
-        if (state.isOpen) background.add('indexing', indexBuilder.mend(segment, wrong));
+        if (state.isOpen) background.add('indexing', indexBuilder.repair(segment, wrong));
       },
-      ensureOpen: () => state.refuseUnlessOpen(),
+      ensureOpen: () => state.ensureOpen(),
       onCorrupt: (error, segment) => state.foundCorrupt(error, segment, partition.onFailed),
     });
   }
 
   /** @throws StorageError io */
   async segments(): Promise<readonly SegmentView[]> {
-    const { segments, completion: indexBuilder } = this.#log;
+    const { segments, indexBuilder } = this.#log;
     const { all } = segments;
     await indexBuilder.loadTimes(all);
     return all.map((segment) => viewOf(segment, segment === segments.newest && segment.index !== undefined));
@@ -45,7 +45,7 @@ export class LogReads {
   async positionOf(offset: number, upTo: number): Promise<BatchPosition | undefined> {
     const range = await this.#log.partition.read(offset, 1, upTo);
     const hasLocation = range instanceof ChunkRange || range instanceof FileRange;
-    const location = hasLocation && range.end > range.start ? range.place : undefined;
+    const location = hasLocation && range.end > range.start ? range.location : undefined;
     if (location === undefined) return undefined;
     const cursor = new BatchCursor();
     cursor.reset(range);

@@ -1,7 +1,7 @@
 // Bounds producer state across all logs by LRU eviction and expiry. Producers with an open transaction are pinned: they
 // are outside the LRU list, and are neither evicted nor expired.
 
-import { UseOrder } from '../base/lru-list.ts';
+import { LruList } from '../base/lru-list.ts';
 import { StorageError } from '../errors.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { ProducerState } from './producer-state.ts';
@@ -17,7 +17,7 @@ export class ProducerBudget {
   readonly expirationMs: number;
   readonly #producersMax: number;
   readonly #counters: StoreCounters;
-  readonly #lru = new UseOrder<ProducerState>();
+  readonly #lru = new LruList<ProducerState>();
   #count = 0;
   /** Set when recovered producers were added, since they are not ordered across logs. */
   #isUnsorted = false;
@@ -34,7 +34,7 @@ export class ProducerBudget {
   }
 
   /** Call before adding a producer. @throws StorageError busy if the budget is full and every producer is pinned */
-  refuseUnlessRoom(): void {
+  ensureCapacity(): void {
     if (this.#count < this.#producersMax || this.#lru.oldest !== undefined) return;
     throw new StorageError(
       'busy',
@@ -49,7 +49,7 @@ export class ProducerBudget {
     if (this.#count > this.#producersMax) this.#evict();
   }
 
-  addKnown(state: ProducerState): void {
+  addRecovered(state: ProducerState): void {
     this.#isUnsorted = true;
     this.add(state);
   }
@@ -59,11 +59,11 @@ export class ProducerBudget {
     if (state.newer !== undefined) this.#lru.touch(state);
   }
 
-  hold(state: ProducerState): void {
+  pin(state: ProducerState): void {
     this.#lru.remove(state);
   }
 
-  letGo(state: ProducerState): void {
+  unpin(state: ProducerState): void {
     this.#lru.add(state);
   }
 
@@ -76,7 +76,7 @@ export class ProducerBudget {
     this.#sort();
     for (const state of this.#lru) {
       if (!this.isExpired(state, nowMs)) return;
-      state.owner.forget(state);
+      state.owner.evict(state);
     }
   }
 
@@ -89,7 +89,7 @@ export class ProducerBudget {
     const state = this.#lru.oldest;
     // Never evict the producer just added, even if all others are pinned.
     if (state === undefined || state === this.#lru.newest) return;
-    state.owner.forget(state);
+    state.owner.evict(state);
     this.#counters.evictedProducers++;
   }
 

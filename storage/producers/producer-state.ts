@@ -3,7 +3,7 @@
 
 export const SEQUENCE_MAX = 2 ** 31 - 1;
 /** Matches the maximum number of in-flight requests of an idempotent producer. */
-export const REMEMBERED_BATCHES = 5;
+export const CACHED_BATCHES_MAX = 5;
 /** Beyond this distance, an old sequence number is indistinguishable from a future one after wraparound. */
 const COVERED_MAX = 2 ** 30;
 
@@ -12,7 +12,7 @@ const NO_SEQUENCE = -1;
 
 /** Per cached batch: baseSequence, recordCount (as appended), baseOffset, maxTimestampMs. */
 const FIELDS = 4;
-const EMPTY_WINDOW: readonly number[] = new Array<number>(REMEMBERED_BATCHES * FIELDS).fill(-0.5);
+const EMPTY_WINDOW: readonly number[] = new Array<number>(CACHED_BATCHES_MAX * FIELDS).fill(-0.5);
 
 /**
  * - `next`: the expected batch.
@@ -34,7 +34,7 @@ export interface SequencedBatch extends StoredBatch {
 }
 
 /** The persistent fields of a ProducerState. */
-export interface RememberedProducer {
+export interface SavedProducerState {
   readonly epoch: number;
   readonly lastSequence: number;
   readonly covered: number;
@@ -47,7 +47,7 @@ export interface RememberedProducer {
 
 export interface ProducerOwner {
   /** The producer must have no open transaction. */
-  forget(state: ProducerState): void;
+  evict(state: ProducerState): void;
 }
 
 export class ProducerState {
@@ -77,7 +77,7 @@ export class ProducerState {
     this.owner = owner;
   }
 
-  judge(epoch: number, baseSequence: number, recordCount: number): SequenceStatus {
+  validate(epoch: number, baseSequence: number, recordCount: number): SequenceStatus {
     if (epoch !== this.epoch) {
       if (epoch < this.epoch) return 'fenced';
       return baseSequence === 0 ? 'next' : 'gap';
@@ -92,23 +92,23 @@ export class ProducerState {
     return isOld ? 'old-duplicate' : 'gap';
   }
 
-  remembered(baseSequence: number, recordCount: number): StoredBatch | undefined {
+  findDuplicate(baseSequence: number, recordCount: number): StoredBatch | undefined {
     const at = this.#slotOf(baseSequence, recordCount);
     return at < 0 ? undefined : this.#batchAt(at);
   }
 
   /** Cached batches, oldest first. */
   get batches(): readonly SequencedBatch[] {
-    const first = this.#nextSlot - this.#count + REMEMBERED_BATCHES;
+    const first = this.#nextSlot - this.#count + CACHED_BATCHES_MAX;
     return Array.from({ length: this.#count }, (_, index) =>
-      this.#batchAt(((first + index) % REMEMBERED_BATCHES) * FIELDS),
+      this.#batchAt(((first + index) % CACHED_BATCHES_MAX) * FIELDS),
     );
   }
 
   /** −1 if no batch is cached. */
   get newestBaseOffset(): number {
     if (this.#count === 0) return -1;
-    const slot = (this.#nextSlot + REMEMBERED_BATCHES - 1) % REMEMBERED_BATCHES;
+    const slot = (this.#nextSlot + CACHED_BATCHES_MAX - 1) % CACHED_BATCHES_MAX;
     return this.#window[slot * FIELDS + 2]!;
   }
 
@@ -127,20 +127,20 @@ export class ProducerState {
     if (!follows) this.#reset(epoch);
     const window = this.#window;
     const at = this.#nextSlot * FIELDS;
-    if (this.#count < REMEMBERED_BATCHES) this.#count++;
+    if (this.#count < CACHED_BATCHES_MAX) this.#count++;
     else this.#cachedRecords -= window[at + 1]!;
     window[at] = baseSequence;
     window[at + 1] = recordCount;
     window[at + 2] = batch.baseOffset;
     window[at + 3] = batch.maxTimestampMs;
-    this.#nextSlot = (this.#nextSlot + 1) % REMEMBERED_BATCHES;
+    this.#nextSlot = (this.#nextSlot + 1) % CACHED_BATCHES_MAX;
     this.#cachedRecords += recordCount;
     this.#lastSequence = sequenceAfter(baseSequence, recordCount - 1);
     this.#covered = Math.min(this.#covered + recordCount, COVERED_MAX);
   }
 
   /** Applies a transaction marker. If it bumps the epoch, the next sequence number is 0. */
-  controlled(epoch: number, coordinatorEpoch: number, controlOffset: number): void {
+  markerAppended(epoch: number, coordinatorEpoch: number, controlOffset: number): void {
     this.coordinatorEpoch = coordinatorEpoch;
     this.controlOffset = controlOffset;
     if (epoch === this.epoch) return;
@@ -149,7 +149,7 @@ export class ProducerState {
     if (isKnown) this.#lastSequence = SEQUENCE_MAX;
   }
 
-  restore(saved: RememberedProducer): void {
+  restore(saved: SavedProducerState): void {
     const { epoch } = saved;
     this.#reset(epoch);
     for (const batch of saved.batches) this.appended(epoch, batch);

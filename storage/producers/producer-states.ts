@@ -7,7 +7,7 @@ import type { ProducerBudget } from './budget.ts';
 import {
   type ProducerOwner,
   ProducerState,
-  type RememberedProducer,
+  type SavedProducerState,
   SEQUENCE_MAX,
   type SequencedBatch,
   type StoredBatch,
@@ -24,7 +24,7 @@ export interface ProducerBatch extends SequencedBatch {
   readonly coordinatorEpoch: number;
 }
 
-export interface KnownProducer extends RememberedProducer {
+export interface SnapshotProducer extends SavedProducerState {
   readonly producerId: number;
   readonly usedAtMs: number;
   /** First offset of the open transaction, or −1. */
@@ -98,23 +98,23 @@ export class ProducerStates implements ProducerOwner {
    * Returns the original batch for a duplicate, or undefined if the batch may be appended.
    * @throws StorageError fenced-producer, sequence-gap, old-duplicate, invalid-transaction, busy
    */
-  judge(options: BatchOptions): StoredBatch | undefined {
+  validate(options: BatchOptions): StoredBatch | undefined {
     const { producerId = -1, producerEpoch = -1, baseSequence = -1, recordCount = 0 } = options;
     assert(producerEpoch >= 0, 'a producer has an epoch');
     const state = this.#states.get(producerId);
     this.#validated = state;
-    if (state === undefined) this.#budget.refuseUnlessRoom();
+    if (state === undefined) this.#budget.ensureCapacity();
     assert(
       baseSequence >= 0 && baseSequence <= SEQUENCE_MAX && recordCount > 0,
       'a batch of a producer has a sequence and a record count',
     );
     if (state === undefined) return undefined;
-    const status = state.judge(producerEpoch, baseSequence, recordCount);
+    const status = state.validate(producerEpoch, baseSequence, recordCount);
     if (status === 'next') {
       if (options.transactional === true || !this.#openTransactions.has(producerId)) return undefined;
       throw this.#rejection(state, 'in-transaction', options);
     }
-    if (status === 'duplicate') return state.remembered(baseSequence, recordCount);
+    if (status === 'duplicate') return state.findDuplicate(baseSequence, recordCount);
     throw this.#rejection(state, status, options);
   }
 
@@ -122,11 +122,11 @@ export class ProducerStates implements ProducerOwner {
    * Validates a marker's epochs. Returns the first offset of the open transaction, or −1.
    * @throws StorageError fenced-producer, fenced-coordinator, busy
    */
-  judgeEnd({ producerId, producerEpoch, coordinatorEpoch }: MarkerEpochs): number {
+  validateMarker({ producerId, producerEpoch, coordinatorEpoch }: MarkerEpochs): number {
     assert(producerId >= 0 && producerEpoch >= 0, 'a producer has an id and an epoch');
     const state = this.#states.get(producerId);
     this.#validated = state;
-    if (state === undefined) this.#budget.refuseUnlessRoom();
+    if (state === undefined) this.#budget.ensureCapacity();
     else if (producerEpoch < state.epoch)
       throw this.#rejection(state, 'fenced', { producerId, producerEpoch });
     else if (coordinatorEpoch < state.coordinatorEpoch) {
@@ -138,7 +138,7 @@ export class ProducerStates implements ProducerOwner {
   }
 
   /** First offset of the oldest open transaction of any other producer. */
-  firstOpenBeside(producerId: number): number | undefined {
+  firstOpenExcept(producerId: number): number | undefined {
     for (const [otherId, firstOffset] of this.#openTransactions) {
       if (otherId !== producerId) return firstOffset;
     }
@@ -170,7 +170,7 @@ export class ProducerStates implements ProducerOwner {
   }
 
   /** Loads a snapshot, skipping expired producers. */
-  restore(producers: readonly KnownProducer[], nowMs: number): void {
+  restore(producers: readonly SnapshotProducer[], nowMs: number): void {
     const inOrder = [...producers].sort((a, b) => a.transactionStart - b.transactionStart);
     for (const producer of inOrder) {
       if (producer.transactionStart < 0 && this.#budget.isExpired(producer, nowMs)) continue;
@@ -181,39 +181,39 @@ export class ProducerStates implements ProducerOwner {
   }
 
   /** Called after replaying an old segment, from which only open transactions are needed. */
-  forgetExpired(asOfMs: number): void {
+  evictExpired(asOfMs: number): void {
     for (const state of this.#states.values()) {
       const isOpen = this.#openTransactions.has(state.producerId);
-      if (!isOpen && this.#budget.isExpired(state, asOfMs)) this.forget(state);
+      if (!isOpen && this.#budget.isExpired(state, asOfMs)) this.evict(state);
     }
   }
 
   /** Completes the transactions whose markers are below the high watermark. */
-  seenUpTo(offset: number): void {
+  onHighWatermark(offset: number): void {
     if (this.#endedTransactions.length === 0) return;
     this.#endedTransactions = this.#endedTransactions.filter(({ controlOffset }) => controlOffset >= offset);
   }
 
-  forget(state: ProducerState): void {
+  evict(state: ProducerState): void {
     this.#states.delete(state.producerId);
     this.#budget.remove(state, this.#openTransactions.has(state.producerId));
   }
 
   release(): void {
-    for (const state of this.#states.values()) this.forget(state);
+    for (const state of this.#states.values()) this.evict(state);
     this.#openTransactions.clear();
   }
 
   #add(producerId: number, usedAtMs: number): ProducerState {
     const state = new ProducerState(producerId, usedAtMs, this);
     this.#states.set(producerId, state);
-    this.#budget.addKnown(state);
+    this.#budget.addRecovered(state);
     return state;
   }
 
   #apply(state: ProducerState, batch: ProducerBatch): void {
     if (batch.isControl) {
-      state.controlled(batch.epoch, batch.coordinatorEpoch, batch.baseOffset);
+      state.markerAppended(batch.epoch, batch.coordinatorEpoch, batch.baseOffset);
       this.#end(state, batch.baseOffset);
       return;
     }
@@ -225,7 +225,7 @@ export class ProducerStates implements ProducerOwner {
 
   #begin(state: ProducerState, firstOffset: number): void {
     this.#openTransactions.set(state.producerId, firstOffset);
-    this.#budget.hold(state);
+    this.#budget.pin(state);
   }
 
   #end(state: ProducerState, controlOffset: number): void {
@@ -233,7 +233,7 @@ export class ProducerStates implements ProducerOwner {
     if (firstOffset === undefined) return;
     this.#openTransactions.delete(state.producerId);
     this.#endedTransactions.push({ firstOffset, controlOffset });
-    this.#budget.letGo(state);
+    this.#budget.unpin(state);
   }
 
   #rejection(

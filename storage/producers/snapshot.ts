@@ -8,8 +8,8 @@ import type { FileSystem } from '../files/file-system.ts';
 import { type Durability, readWholeFile, writeWholeFile } from '../files/metadata-file.ts';
 import { viewOf } from '../format/frame.ts';
 import { writeArrayPrefix } from '../format/message-pack.ts';
-import { REMEMBERED_BATCHES, SEQUENCE_MAX, type SequencedBatch } from './producer-state.ts';
-import type { KnownProducer, ProducerStates } from './producer-states.ts';
+import { CACHED_BATCHES_MAX, SEQUENCE_MAX, type SequencedBatch } from './producer-state.ts';
+import type { ProducerStates, SnapshotProducer } from './producer-states.ts';
 
 const SNAPSHOT_VERSION = 2;
 /** Version 1 lacks `coordinatorEpoch` and `controlOffset`. */
@@ -19,11 +19,11 @@ export interface ProducerSnapshot {
   readonly leaderEpoch: number;
   /** The snapshot covers exactly the batches below this offset. */
   readonly logEndOffset: number;
-  readonly producers: readonly KnownProducer[];
+  readonly producers: readonly SnapshotProducer[];
 }
 
 /** Must not be written until the batches that it covers are flushed. */
-export interface ProducerImage {
+export interface EncodedSnapshot {
   readonly logEndOffset: number;
   /** Every transaction that began below it had ended. */
   readonly stableOffset: number;
@@ -32,18 +32,18 @@ export interface ProducerImage {
 
 const CHECKSUM_BYTES = 4;
 /** Upper bound for one producer, and for the header. No value or array prefix takes more than 9 bytes. */
-const PRODUCER_BYTES_MAX = 9 * (10 + 5 * REMEMBERED_BATCHES);
+const PRODUCER_BYTES_MAX = 9 * (10 + 5 * CACHED_BATCHES_MAX);
 /** A sanity limit, far above any real snapshot. */
 const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024;
 
 const packr = new Packr({ useRecords: false });
 const unpackr = new Unpackr({ useRecords: false, int64AsType: 'number' });
 
-export function producerImage(
+export function encodeProducerSnapshot(
   states: ProducerStates,
   leaderEpoch: number,
   logEndOffset: number,
-): ProducerImage {
+): EncodedSnapshot {
   const bytes = Buffer.allocUnsafeSlow((1 + states.size) * PRODUCER_BYTES_MAX);
   const view = viewOf(bytes);
   let at = writeArrayPrefix(bytes, view, CHECKSUM_BYTES, 4);
@@ -81,7 +81,7 @@ function int64(value: number): bigint {
 export function writeProducerSnapshot(
   fileSystem: FileSystem,
   directory: string,
-  snapshot: ProducerImage,
+  snapshot: EncodedSnapshot,
   durability: Durability,
 ): Promise<void> {
   return writeWholeFile(fileSystem, join(directory, PRODUCER_SNAPSHOT_FILE), snapshot.bytes, durability);
@@ -113,7 +113,7 @@ export async function readProducerSnapshot(
   }
 }
 
-function parseProducer(value: unknown, hasMarkers: boolean): KnownProducer {
+function parseProducer(value: unknown, hasMarkers: boolean): SnapshotProducer {
   const fields = array(value, hasMarkers ? 9 : 7);
   return {
     producerId: integer(fields[0], 0),
@@ -124,7 +124,7 @@ function parseProducer(value: unknown, hasMarkers: boolean): KnownProducer {
     transactionStart: integer(fields[5], -1),
     coordinatorEpoch: hasMarkers ? integer(fields[6], -(2 ** 31), 2 ** 31 - 1) : -1,
     controlOffset: hasMarkers ? integer(fields[7], -1) : -1,
-    batches: array(fields.at(-1), 0, REMEMBERED_BATCHES).map(parseBatch),
+    batches: array(fields.at(-1), 0, CACHED_BATCHES_MAX).map(parseBatch),
   };
 }
 

@@ -21,8 +21,8 @@ import {
   UNINDEXED_BYTES_MAX,
 } from '../limits.ts';
 import type { Segment, SegmentList } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
-import { ReadEnds } from './read-position-cache.ts';
+import type { StoreContext } from '../store-context.ts';
+import { ReadPositionCache } from './read-position-cache.ts';
 
 interface LogReaderOptions {
   readonly segments: SegmentList;
@@ -59,9 +59,9 @@ interface ReadStart {
 const START: ReadStart = { position: 0, expectedOffset: -1, byteLength: 0, run: 0 };
 
 export class LogReader {
-  readonly #store: StoreParts;
+  readonly #store: StoreContext;
   readonly #options: LogReaderOptions;
-  #positions: ReadEnds | undefined;
+  #positions: ReadPositionCache | undefined;
   #readAhead: ReadAhead | undefined;
   /**
    * The last batch that was too large for both its reader and the buffer pool. Fetch delivers such a batch in parts, and each
@@ -69,7 +69,7 @@ export class LogReader {
    */
   #oversized: WeakRef<FileBlock> | undefined;
 
-  constructor(store: StoreParts, options: LogReaderOptions) {
+  constructor(store: StoreContext, options: LogReaderOptions) {
     this.#store = store;
     this.#options = options;
   }
@@ -83,7 +83,7 @@ export class LogReader {
     if (segment.gone) return undefined;
     const { view } = chunk;
     let at = 0;
-    this.#positions ??= new ReadEnds();
+    this.#positions ??= new ReadPositionCache();
     const end = this.#positions.find(offset, segment);
     const known = end < 0 ? -1 : this.#positions.positionAt(end);
     if (known >= chunk.filePosition) {
@@ -214,7 +214,7 @@ export class LogReader {
       if (block !== undefined) {
         if (segment.gone) return releasing(block, 'gone');
         // Prefetch first, so that the I/O overlaps checksum verification.
-        this.#readAhead?.readOn(segment, block.position + block.wholeEnd);
+        this.#readAhead?.prefetch(segment, block.position + block.completeBytes);
         return this.#rangeOf(block, known.position - block.position, request, known.run);
       }
     }
@@ -276,7 +276,7 @@ export class LogReader {
       if (isAtEnd && at === block.length) return releasing(block, undefined);
       if (isAtEnd || status !== 'short')
         throw this.#corrupt(releasing(block, segment), position + at, status);
-      block.letGo();
+      block.release();
       position += at;
       expectedOffset = -1;
       byteLength = Math.max(byteLength, Math.min(4 * byteLength, SCAN_BYTES));
@@ -290,7 +290,7 @@ export class LogReader {
       block.position === position &&
       position + block.length <= segment.flushedBytes
     ) {
-      block.hold();
+      block.retain();
       return Promise.resolve(block);
     }
     // A descriptor opened after the log has released its files would stay cached.
@@ -306,7 +306,7 @@ export class LogReader {
     const { segment } = block;
     const status = block.check(at);
     if (status !== 'good') {
-      this.#readAhead?.forget(block);
+      this.#readAhead?.evict(block);
       throw this.#corrupt(releasing(block, segment), block.position + at, status);
     }
     // Ignore batches that overlap the next segment. They remain when a crash undoes a truncation.
@@ -316,15 +316,15 @@ export class LogReader {
     }
     const range = block.rangeFrom(at, request.maxBytes, bound);
     const end = block.position + range.end;
-    this.#positions ??= new ReadEnds();
+    this.#positions ??= new ReadPositionCache();
     this.#positions.put(range.nextOffset, segment, end, run + 1);
-    this.#readAhead?.used(block, end);
+    this.#readAhead?.markRead(block, end);
     return releasing(block, range);
   }
 
   #canReadAhead(): boolean {
     this.#readAhead ??= new ReadAhead(this.#store.readAhead);
-    return this.#readAhead.hasRoom();
+    return this.#readAhead.ensureCapacity();
   }
 
   #corrupt(segment: Segment, position: number, status: 'short' | 'bad' | 'newer'): StorageError {
@@ -342,6 +342,6 @@ export function emptyRange(offset: number): RecordRange {
 const NO_BYTES = Buffer.alloc(0);
 
 function releasing<Result>(block: FileBlock, result: Result): Result {
-  block.letGo();
+  block.release();
   return result;
 }

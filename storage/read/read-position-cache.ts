@@ -1,9 +1,9 @@
 // Caches where a partition's recent reads ended, so that sequential readers skip the index. A few slots suffice,
 // because readers close to each other share positions.
-import { READ_ENDS_MAX } from '../limits.ts';
+import { READ_POSITIONS_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 
-export class ReadEnds {
+export class ReadPositionCache {
   readonly #offsets: number[] = [];
   readonly #segments: Segment[] = [];
   readonly #positions: number[] = [];
@@ -37,6 +37,6 @@ export class ReadEnds {
     this.#segments[this.#next] = segment;
     this.#positions[this.#next] = position;
     this.#runs[this.#next] = run;
-    this.#next = (this.#next + 1) % READ_ENDS_MAX;
+    this.#next = (this.#next + 1) % READ_POSITIONS_MAX;
   }
 }

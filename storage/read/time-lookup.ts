@@ -3,14 +3,14 @@
 import type { RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
-import type { IndexCompletion } from '../indexes/rebuild.ts';
+import type { IndexBuilder } from '../indexes/rebuild.ts';
 import type { Segment, SegmentList } from '../segments/segment.ts';
 import type { IndexEntry } from '../segments/segment-index.ts';
 
 interface TimeLookupOptions {
   readonly segments: SegmentList;
   readonly index: OffsetIndex;
-  readonly completion: IndexCompletion;
+  readonly indexBuilder: IndexBuilder;
   readonly partition: {
     readonly logStartOffset: number;
     read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
@@ -40,7 +40,7 @@ export class TimeLookup {
 
   /** Retries if segments or records are removed during the lookup. */
   async #withRetry<Result>(lookup: (all: readonly Segment[]) => Promise<Result | 'gone'>): Promise<Result> {
-    const { segments, completion: indexBuilder } = this.#options;
+    const { segments, indexBuilder } = this.#options;
     for (;;) {
       const logStart = this.#options.partition.logStartOffset;
       const { all } = segments;
@@ -60,7 +60,7 @@ export class TimeLookup {
     timestampMs: number,
     upTo: number,
   ): Promise<TimestampedOffset | undefined | 'gone'> {
-    const { segments, completion: indexBuilder } = this.#options;
+    const { segments, indexBuilder } = this.#options;
     const logStart = this.#options.partition.logStartOffset;
     const first = Math.max(segments.floorIndex(logStart), this.#maximaOf(all).countBelow(timestampMs));
     for (let index = first; index < all.length; index++) {
@@ -79,7 +79,7 @@ export class TimeLookup {
   }
 
   async #maxTimestamp(all: readonly Segment[], upTo: number): Promise<number | undefined | 'gone'> {
-    const { segments, completion: indexBuilder } = this.#options;
+    const { segments, indexBuilder } = this.#options;
     const logStart = this.#options.partition.logStartOffset;
     let maxTimestampMs: number | undefined;
     for (let index = segments.floorIndex(logStart); index < all.length; index++) {

@@ -6,11 +6,11 @@ import { isCleanedFileName, parseCutFileName } from '../files/file-names.ts';
 import type { Manifest } from '../files/manifest.ts';
 import { CUT_FILES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 
 /** Deletes the segments entirely below the manifest's log start offset, and removes them from `segments`. */
 export async function removeBelowStart(
-  { fileSystem, log }: StoreParts,
+  { fileSystem, log }: StoreContext,
   directory: string,
   segments: Segment[],
   manifest: Manifest | undefined,
@@ -31,8 +31,8 @@ export async function removeBelowStart(
 }
 
 /** Deletes the output of interrupted compactions. */
-export async function removeCompacting(
-  { fileSystem, log }: StoreParts,
+export async function removeCleanedFiles(
+  { fileSystem, log }: StoreContext,
   directory: string,
   names: readonly string[],
 ): Promise<void> {
@@ -49,8 +49,8 @@ export async function removeCompacting(
 /**
  * Keeps only the newest few `.cut` files, for diagnosis. @param baseOffset files from segments below this are deleted
  */
-export async function removeOldCuts(
-  { fileSystem, log }: StoreParts,
+export async function removeOldCutFiles(
+  { fileSystem, log }: StoreContext,
   directory: string,
   names: readonly string[],
   baseOffset: number,

@@ -29,7 +29,7 @@ import {
 import { HEADER_SCAN_BYTES } from '../limits.ts';
 import { ProducerStates } from '../producers/producer-states.ts';
 import { type ProducerSnapshot, readProducerSnapshot } from '../producers/snapshot.ts';
-import type { StoreParts } from '../store-context.ts';
+import type { StoreContext } from '../store-context.ts';
 
 export interface SegmentFile {
   readonly name: string;
@@ -49,7 +49,7 @@ interface ProducerRecoveryOptions {
 }
 
 export class ProducerRecovery {
-  readonly #store: StoreParts;
+  readonly #store: StoreContext;
   readonly #options: ProducerRecoveryOptions;
   readonly #newestUsedAtMs: number;
   #states: ProducerStates;
@@ -59,7 +59,7 @@ export class ProducerRecovery {
   /** No open transaction starts below this offset. */
   #stableOffset: number;
 
-  constructor(store: StoreParts, options: ProducerRecoveryOptions) {
+  constructor(store: StoreContext, options: ProducerRecoveryOptions) {
     this.#store = store;
     this.#options = options;
     this.#newestUsedAtMs = this.#usedAtMs(options.files.at(-1));
@@ -98,12 +98,12 @@ export class ProducerRecovery {
   }
 
   /** Applies a valid batch from the tail scan. */
-  note(view: DataView, at: number): void {
+  replayBatch(view: DataView, at: number): void {
     this.#replay(view, at, this.#newestUsedAtMs);
   }
 
   /** Forces a full replay, because the checkpoint was wrong. */
-  distrust(): void {
+  invalidate(): void {
     this.#nextOffset = Number.POSITIVE_INFINITY;
   }
 
@@ -114,7 +114,7 @@ export class ProducerRecovery {
       this.#reset(0);
       await this.#replayFiles(logEndOffset);
     }
-    this.#states.seenUpTo(logEndOffset);
+    this.#states.onHighWatermark(logEndOffset);
     return this.#states.size === 0 ? undefined : this.#states;
   }
 
@@ -163,8 +163,8 @@ export class ProducerRecovery {
       const isOld = file.mtimeMs < cutoffMs;
       if (!isNeeded || (isOld && fileEndOffset <= this.#stableOffset)) continue;
       this.#isRebuilt = true;
-      await this.#store.scans.pass(() => this.#replayFile(file, endOffset));
-      if (isOld) this.#states.forgetExpired(this.#newestUsedAtMs);
+      await this.#store.scans.run(() => this.#replayFile(file, endOffset));
+      if (isOld) this.#states.evictExpired(this.#newestUsedAtMs);
     }
     this.#nextOffset = Math.max(this.#nextOffset, endOffset);
   }

@@ -6,10 +6,10 @@ import { CHECKPOINT_FILE, MANIFEST_FILE, parseSegmentFileName } from '../files/f
 import { type Manifest, type RecoveryCheckpoint, readCheckpoint, readManifest } from '../files/manifest.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { Segment } from '../segments/segment.ts';
-import type { StoreParts } from '../store-context.ts';
-import { removeBelowStart, removeCompacting, removeOldCuts } from './orphaned-files.ts';
+import type { StoreContext } from '../store-context.ts';
+import { removeBelowStart, removeCleanedFiles, removeOldCutFiles } from './orphaned-files.ts';
 import { ProducerRecovery, type SegmentFile } from './producer-recovery.ts';
-import { recoverNewest, startOfScan, type TailVerdict } from './tail-recovery.ts';
+import { recoverNewest, startOfScan, type TailResult } from './tail-recovery.ts';
 
 export interface RecoveredLog {
   readonly segments: readonly Segment[];
@@ -38,21 +38,24 @@ export interface LogFailure {
   readonly abandon: () => void;
 }
 
-export interface LogSurvey {
+export interface DirectoryScan {
   readonly names: readonly string[];
   /** Undefined if missing or corrupt. */
   readonly manifest: Manifest | undefined;
 }
 
 /** Rejects with ENOENT when the directory is missing. @throws StorageError format */
-export async function surveyLog({ fileSystem }: StoreParts, directory: string): Promise<LogSurvey> {
+export async function scanLogDirectory(
+  { fileSystem }: StoreContext,
+  directory: string,
+): Promise<DirectoryScan> {
   const names = await fileSystem.readdir(directory);
   const manifest = names.includes(MANIFEST_FILE) ? await readManifest(fileSystem, directory) : undefined;
   return { names, manifest };
 }
 
 /** Highest leader epoch in the file names and the manifest; 0 when there is none. */
-export function highestEpochOf({ names, manifest }: LogSurvey): number {
+export function highestEpochOf({ names, manifest }: DirectoryScan): number {
   const epochs = names.map((name) => parseSegmentFileName(name)?.leaderEpoch ?? 0);
   return epochs.reduce((highest, epoch) => Math.max(highest, epoch), manifest?.leaderEpoch ?? 0);
 }
@@ -62,10 +65,10 @@ export function highestEpochOf({ names, manifest }: LogSurvey): number {
  * @throws StorageError fenced-epoch, format, corrupt, io
  */
 export async function recoverLog(
-  store: StoreParts,
+  store: StoreContext,
   directory: string,
   logId: number,
-  { names, manifest }: LogSurvey,
+  { names, manifest }: DirectoryScan,
   leaderEpoch: number,
   failure: LogFailure | undefined,
 ): Promise<RecoveredLog> {
@@ -76,7 +79,7 @@ export async function recoverLog(
   const checkpoint = names.includes(CHECKPOINT_FILE)
     ? await readCheckpoint(fileSystem, directory)
     : undefined;
-  await removeCompacting(store, directory, names);
+  await removeCleanedFiles(store, directory, names);
   const { files, empty, conflicting } = await segmentFiles(store, directory, names);
   const newest = files.at(-1);
   const onDisk = [...files, ...empty, ...conflicting].reduce(
@@ -99,7 +102,7 @@ export async function recoverLog(
     (_, index) => (files[index + 1]?.baseOffset ?? Number.POSITIVE_INFINITY) > startOffset,
   );
   const producers = new ProducerRecovery(store, { directory, files: retained, checkpoint, names });
-  let tailResult: TailVerdict | undefined;
+  let tailResult: TailResult | undefined;
   if (newest === undefined) {
     await producers.begin(startOffset);
   } else {
@@ -113,7 +116,7 @@ export async function recoverLog(
       provenOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
     };
     tailResult = await store.scans
-      .pass(() => recoverNewest(store, tail, producers))
+      .run(() => recoverNewest(store, tail, producers))
       .catch((error: unknown) => {
         producers.release();
         throw error;
@@ -146,7 +149,7 @@ export async function recoverLog(
   if (logEndOffset < highWatermark) {
     log.error('log.records-missing', { directory, logEndOffset, highWatermark });
   }
-  await removeOldCuts(store, directory, names, segments[0]?.baseOffset ?? logStartOffset);
+  await removeOldCutFiles(store, directory, names, segments[0]?.baseOffset ?? logStartOffset);
   const last = segments.at(-1);
   const checkpointAtEnd =
     last === undefined ||
@@ -186,7 +189,7 @@ interface LogContents {
 
 /** Opens the log read-only up to the first conflicting segment, without modifying any file. */
 async function recoverUpTo(
-  store: StoreParts,
+  store: StoreContext,
   { name, baseOffset }: SegmentFile,
   { directory, files, checkpoint, names, manifest }: LogContents,
 ): Promise<RecoveredLog> {
@@ -217,7 +220,7 @@ async function recoverUpTo(
 }
 
 async function segmentFiles(
-  store: StoreParts,
+  store: StoreContext,
   directory: string,
   names: readonly string[],
 ): Promise<SegmentFiles> {

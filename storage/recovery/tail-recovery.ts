@@ -14,14 +14,19 @@ import {
   viewOf,
 } from '../format/frame.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
-import { CUT_ZEROS_MAX, DAMAGE_SEARCH_BYTES_MAX, SCAN_BYTES, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
+import {
+  CORRUPTION_SEARCH_BYTES_MAX,
+  CUT_ZEROS_MAX,
+  SCAN_BYTES,
+  UNFLUSHED_LOG_BYTES_MAX,
+} from '../limits.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
 import { Segment } from '../segments/segment.ts';
-import { endOfBytes } from '../segments/zero-tail.ts';
-import type { StoreParts } from '../store-context.ts';
+import { endOfNonZeroBytes } from '../segments/zero-tail.ts';
+import type { StoreContext } from '../store-context.ts';
 import type { ProducerRecovery, SegmentFile } from './producer-recovery.ts';
 
-export interface TailVerdict {
+export interface TailResult {
   readonly byteSize: number;
   readonly endOffset: number;
   readonly corrupt: StorageError | undefined;
@@ -44,10 +49,10 @@ interface NewestFile {
 }
 
 export async function recoverNewest(
-  store: StoreParts,
+  store: StoreContext,
   newest: NewestFile,
   producers: ProducerRecovery,
-): Promise<TailVerdict> {
+): Promise<TailResult> {
   const { directory, file, checkpoint, flushedBytes, provenOffset } = newest;
   const path = join(directory, file.name);
   const claimed = startOfScan(file, checkpoint);
@@ -66,7 +71,7 @@ export async function recoverNewest(
       offset = await scanBatches(handle, scan, file, file.baseOffset, producers);
       if (offset !== claimed.offset || scan.position + scan.byteLength !== claimed.position) {
         start = startOf(file);
-        producers.distrust();
+        producers.invalidate();
       }
     }
     const byteSize = scan.position + scan.byteLength;
@@ -114,7 +119,7 @@ function startOf({ baseOffset }: SegmentFile): BatchBoundary {
  * scan from the preceding index entry ends exactly there. Otherwise the caller scans the whole file.
  */
 async function confirmCheckpoint(
-  store: StoreParts,
+  store: StoreContext,
   { directory, logId, file, checkpoint }: NewestFile,
   handle: OpenFile,
   end: number,
@@ -165,7 +170,7 @@ async function scanBatches(
       scan.byteLength = 0;
       return offset;
     }
-    producers?.note(view, at);
+    producers?.replayBatch(view, at);
     offset = batchLastOffsetAt(view, at) + 1;
   }
 }
@@ -178,7 +183,7 @@ async function validBatchFollows(
   offset: number,
   provenOffset: number,
 ): Promise<boolean> {
-  const bytes = Buffer.allocUnsafeSlow(Math.min(file.byteSize - position, DAMAGE_SEARCH_BYTES_MAX));
+  const bytes = Buffer.allocUnsafeSlow(Math.min(file.byteSize - position, CORRUPTION_SEARCH_BYTES_MAX));
   const loaded = await handle.read(bytes, 0, bytes.length, position);
   const view = viewOf(bytes);
   for (let at = 1; at < loaded; at++) {
@@ -191,18 +196,18 @@ async function validBatchFollows(
 
 /** Backs up the tail and truncates it, even if the backup fails. Preallocated zeros are not backed up. */
 async function truncateTail(
-  store: StoreParts,
+  store: StoreContext,
   { directory, file, provenOffset }: NewestFile,
   handle: OpenFile,
   { position, offset }: BatchBoundary,
 ): Promise<void> {
-  const bytesEnd = await endOfBytes(handle, position, file.byteSize);
+  const bytesEnd = await endOfNonZeroBytes(handle, position, file.byteSize);
   const isPreallocated = bytesEnd === position && offset >= provenOffset;
   const cutBytes = isPreallocated ? 0 : Math.min(bytesEnd + CUT_ZEROS_MAX, file.byteSize) - position;
   const name = cutFileName(segmentFileName(file.leaderEpoch, file.baseOffset), position);
   let keptAs: string | undefined = name;
   try {
-    if (!isPreallocated) await keepAside(store, join(directory, name), handle, position, cutBytes);
+    if (!isPreallocated) await backUpRange(store, join(directory, name), handle, position, cutBytes);
   } catch (error) {
     keptAs = undefined;
     store.log.error('log.cut-not-kept', { path: join(directory, name), error });
@@ -227,7 +232,7 @@ async function truncateTail(
  * back, only rewriting the pages gets them flushed.
  */
 async function rewrite(
-  store: StoreParts,
+  store: StoreContext,
   path: string,
   handle: OpenFile,
   from: number,
@@ -249,8 +254,8 @@ async function rewrite(
 }
 
 /** Copies a byte range to a new file and flushes it. The caller syncs the directory. */
-export async function keepAside(
-  store: Pick<StoreParts, 'fileSystem'>,
+export async function backUpRange(
+  store: Pick<StoreContext, 'fileSystem'>,
   path: string,
   handle: OpenFile,
   position: number,

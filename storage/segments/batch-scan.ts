@@ -3,7 +3,7 @@
 import type { OpenFile } from '../files/file-system.ts';
 import {
   BATCH_FRAME_BYTES,
-  type BatchVerdict,
+  type BatchStatus,
   batchByteLengthAt,
   looksLikeBatch,
   verifyBatch,
@@ -12,9 +12,9 @@ import {
 import { SCAN_BYTES } from '../limits.ts';
 
 /** `more` means: call `load`, then `step` again. */
-type ScanStep = 'end' | 'more' | BatchVerdict;
+type ScanStep = 'end' | 'more' | BatchStatus;
 
-export class FileEndsEarly extends Error {}
+export class UnexpectedEofError extends Error {}
 
 export class BatchScan {
   /** File position of the current batch. `at` is its position in `bytes`. */
@@ -68,7 +68,7 @@ export class BatchScan {
     this.#loaded = await file.read(this.bytes, 0, length, position);
     this.#bytesPosition = position;
     if (this.#loaded < this.#required) {
-      throw new FileEndsEarly(
+      throw new UnexpectedEofError(
         `unexpected end of file at byte ${position + this.#loaded}; expected ${this.#end} bytes`,
       );
     }

@@ -4,37 +4,37 @@
 // The zeros are written in the background through a separate descriptor: the kernel reports a writeback error once per
 // open file, and the flusher must see it too. Preallocation affects only speed. Unused space is truncated before a
 // roll, on close and by recovery.
-import type { Log } from '../base/environment.ts';
+import type { Logger } from '../base/environment.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import type { OpenFiles } from '../files/open-files.ts';
 import {
-  LOG_ROOM_BYTES_MAX,
-  ROOM_BYTES_MAX,
-  ROOM_COMMIT_BYTES_MAX,
-  ROOM_FILLS_MAX,
-  ROOM_SLICE_BYTES_MAX,
+  PREALLOCATED_BYTES_MAX,
+  PREALLOCATED_LOG_BYTES_MAX,
+  PREALLOCATION_SLICE_BYTES_MAX,
+  PREALLOCATION_WRITE_BYTES_MAX,
+  PREALLOCATIONS_MAX,
 } from '../limits.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { Segment } from './segment.ts';
 
-export interface RoomParts {
+export interface PreallocationContext {
   readonly files: OpenFiles;
   readonly counters: StoreCounters;
-  readonly log: Log;
+  readonly log: Logger;
   /** Segment size at which preallocation starts. `Infinity` disables it. */
-  readonly roomAfterBytes: number;
+  readonly preallocateAfterBytes: number;
   /** Store-wide count of preallocation writes. */
-  readonly fills: { inFlight: number };
-  readonly disk: { readonly hasPlenty: boolean };
+  readonly zeroFills: { inFlight: number };
+  readonly disk: { readonly canPreallocate: boolean };
 }
 
 /** Preallocation is proportional to the segment's size, so that small logs waste little space. */
 const PREALLOCATION_RATIO = 1 / 4;
 
-const ZEROS = Buffer.alloc(ROOM_SLICE_BYTES_MAX);
+const ZEROS = Buffer.alloc(PREALLOCATION_SLICE_BYTES_MAX);
 
-export class SegmentRoom {
-  readonly #store: RoomParts;
+export class Preallocator {
+  readonly #store: PreallocationContext;
   readonly #segment: Segment;
   readonly #segmentBytes: number;
   /** End of the preallocated space, including a write in flight. 0 if there is none. */
@@ -46,14 +46,14 @@ export class SegmentRoom {
   #filling: Promise<void> | undefined;
   #stopped = false;
 
-  constructor(store: RoomParts, segment: Segment, segmentBytes: number) {
+  constructor(store: PreallocationContext, segment: Segment, segmentBytes: number) {
     this.#store = store;
     this.#segment = segment;
     this.#segmentBytes = segmentBytes;
   }
 
   /** Whether the file may be longer than its batches. */
-  get isHeld(): boolean {
+  get isAllocated(): boolean {
     return this.#end > 0;
   }
 
@@ -62,12 +62,12 @@ export class SegmentRoom {
   }
 
   /** A write that ends at `end` must await the result, or zeros could overwrite it. Never rejects. */
-  busyBelow(end: number): Promise<void> | undefined {
+  pendingZeros(end: number): Promise<void> | undefined {
     return end > this.#sliceStart ? this.#filling : undefined;
   }
 
   /** Records that batches now extend to `end`. */
-  passed(end: number): void {
+  advance(end: number): void {
     if (this.#allocatedBytes > 0) this.#setAllocated(Math.max(0, this.#end - end));
     // The batches have used up the preallocated space.
     if (end >= this.#end && this.#filling === undefined) this.#end = 0;
@@ -75,20 +75,20 @@ export class SegmentRoom {
 
   /** Called after a durable write of `length` bytes that ends at `end`. Preallocates another slice if needed. */
   wrote(end: number, length: number): void {
-    this.passed(end);
+    this.advance(end);
     if (this.#stopped || this.#filling !== undefined) return;
-    if (length > ROOM_COMMIT_BYTES_MAX) return;
-    const target = Math.min(Math.ceil(end * PREALLOCATION_RATIO), LOG_ROOM_BYTES_MAX);
-    const slice = Math.min(target, ROOM_SLICE_BYTES_MAX);
+    if (length > PREALLOCATION_WRITE_BYTES_MAX) return;
+    const target = Math.min(Math.ceil(end * PREALLOCATION_RATIO), PREALLOCATED_LOG_BYTES_MAX);
+    const slice = Math.min(target, PREALLOCATION_SLICE_BYTES_MAX);
     if (this.#end - end > target - slice) return;
     const { byteSize } = this.#segment;
     // Bytes below `byteSize` may be in flight. Start one slice further, so that writes rarely wait for zeros.
     const start = this.#end > byteSize ? this.#end : byteSize + slice;
-    const { counters, disk, fills: zeroFills } = this.#store;
+    const { counters, disk, zeroFills } = this.#store;
     // Retried after the next write.
-    if (zeroFills.inFlight >= ROOM_FILLS_MAX) return;
+    if (zeroFills.inFlight >= PREALLOCATIONS_MAX) return;
     if (start + slice > this.#segmentBytes) return;
-    if (counters.roomBytes + slice > ROOM_BYTES_MAX || !disk.hasPlenty) return;
+    if (counters.roomBytes + slice > PREALLOCATED_BYTES_MAX || !disk.canPreallocate) return;
     this.#end = start + slice;
     this.#setAllocated(this.#end - end);
     this.#sliceStart = start;
@@ -114,7 +114,7 @@ export class SegmentRoom {
 
   /** Never rejects. */
   async #fill(start: number, length: number): Promise<void> {
-    const { files, fills: zeroFills, counters, log } = this.#store;
+    const { files, zeroFills, counters, log } = this.#store;
     const { path } = this.#segment;
     zeroFills.inFlight++;
     // Recheck after opening: if the log was abandoned meanwhile, the path may name a new file.

@@ -15,17 +15,17 @@ export interface AgedSegment {
   readonly appendedAtMonotonicMs: number | undefined;
 }
 
-export interface Moment {
+export interface ClockReading {
   readonly wallMs: number;
   readonly monotonicMs: number;
 }
 
-export function momentOf(clock: Clock): Moment {
+export function readClocks(clock: Clock): ClockReading {
   return { wallMs: clock.now(), monotonicMs: clock.monotonic() };
 }
 
 /** Negative if both times are in the future. */
-export function ageMsOf(segment: AgedSegment, now: Moment): number {
+export function ageMsOf(segment: AgedSegment, now: ClockReading): number {
   const sinceAppendMs =
     segment.appendedAtMonotonicMs === undefined
       ? now.wallMs - segment.appendedAtMs
@@ -35,11 +35,11 @@ export function ageMsOf(segment: AgedSegment, now: Moment): number {
     : Math.max(sinceAppendMs, now.wallMs - segment.maxTimestampMs);
 }
 
-export function isAppendedInFuture(segment: AgedSegment, now: Moment): boolean {
+export function isAppendedInFuture(segment: AgedSegment, now: ClockReading): boolean {
   return segment.appendedAtMonotonicMs === undefined && segment.appendedAtMs > now.wallMs;
 }
 
-export function isExpired(segment: AgedSegment, now: Moment, config: LogConfig): boolean {
+export function isExpired(segment: AgedSegment, now: ClockReading, config: LogConfig): boolean {
   return ageMsOf(segment, now) > config.retentionMs;
 }
 

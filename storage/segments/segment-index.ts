@@ -140,19 +140,19 @@ export class SegmentIndex {
   }
 
   /** Adds a batch that compaction has emptied. */
-  noteEmpty(offset: number, position: number): void {
+  addEmptyBatch(offset: number, position: number): void {
     this.#add(offset, position, undefined, NO_TIMESTAMP);
   }
 
   /** Batches must be added in file order. */
-  note(offset: number, position: number, firstTimestampMs: number, maxTimestampMs: number): void {
+  addBatch(offset: number, position: number, firstTimestampMs: number, maxTimestampMs: number): void {
     this.#add(offset, position, firstTimestampMs, maxTimestampMs);
   }
 
   /** Records that the last batch added is a transaction marker. */
-  noteEnd(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
+  addMarker(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
     this.transactions ??= new SegmentTransactions();
-    this.transactions.note(offset, producerId, aborts, control);
+    this.transactions.addMarker(offset, producerId, aborts, control);
   }
 
   #add(offset: number, position: number, firstTimestampMs: number | undefined, maxTimestampMs: number): void {

@@ -47,7 +47,7 @@ export class AbortedRun {
     this.length++;
   }
 
-  cut(length: number): void {
+  truncate(length: number): void {
     this.length = length;
     this.stored = Math.min(this.stored, length);
   }
@@ -128,7 +128,7 @@ export class SegmentTransactions {
     return this.#abortedCount * ABORTED_BYTES;
   }
 
-  note(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
+  addMarker(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
     const { firstOffset, stableOffset } = control;
     this.#stableOffset = Math.max(this.#stableOffset, stableOffset);
     if (!aborts || firstOffset < 0) return;

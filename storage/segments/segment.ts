@@ -45,7 +45,7 @@ export class Segment {
   }
 }
 
-export interface RangePlace {
+export interface RangeLocation {
   readonly segment: Segment;
   readonly position: number;
 }

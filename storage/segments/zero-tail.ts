@@ -3,7 +3,7 @@ import type { OpenFile } from '../files/file-system.ts';
 import { SCAN_BYTES } from '../limits.ts';
 
 /** Returns the position after the last non-zero byte in [from, end), or `from` if there is none. */
-export async function endOfBytes(file: OpenFile, from: number, end: number): Promise<number> {
+export async function endOfNonZeroBytes(file: OpenFile, from: number, end: number): Promise<number> {
   const block = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, Math.max(0, end - from)));
   const zeros = Buffer.alloc(block.length);
   for (let blockEnd = end; blockEnd > from; ) {

@@ -4,7 +4,7 @@
 // Partitions load and unload independently: `gone` → `loading` → `serving` → `gone`.
 
 import { assert } from '../base/assert.ts';
-import type { Clock, Log } from '../base/environment.ts';
+import type { Clock, Logger } from '../base/environment.ts';
 import type { BatchOptions, RecordRange, StatePartitionState } from '../base/log-types.ts';
 import { StorageError, storageErrorOf } from '../errors.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
@@ -37,7 +37,7 @@ export interface StateTableOptions {
   readonly name: string;
   readonly partitions: number;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   /** May retain `key` and `value`. */
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
   onState?(partition: number, state: StatePartitionState): void;

@@ -4,15 +4,15 @@ import type { DirtyRange } from '../cache/tail-cache.ts';
 import { errorCodeOf } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
-import { type RoomParts, SegmentRoom } from '../segments/preallocation.ts';
+import { type PreallocationContext, Preallocator } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
 
-export class CommitFile {
-  readonly #store: RoomParts;
+export class ActiveFile {
+  readonly #store: PreallocationContext;
   readonly #name: string;
   #segment: Segment | undefined;
   #segmentBytes = 0;
-  #preallocator: SegmentRoom | undefined;
+  #preallocator: Preallocator | undefined;
   #writtenBytes = 0;
   #acknowledgedBytes = 0;
   /** At most UNFLUSHED_LOG_BYTES_MAX, or one larger chunk. */
@@ -22,7 +22,7 @@ export class CommitFile {
   #isSynchronous = false;
 
   /** @param name the log's name, for messages */
-  constructor(store: RoomParts, name: string) {
+  constructor(store: PreallocationContext, name: string) {
     this.#store = store;
     this.#name = name;
   }
@@ -40,7 +40,7 @@ export class CommitFile {
   }
 
   /** Enforces the bound on unflushed data that recovery relies on when rewriting the tail. */
-  isDueBefore({ start, end }: DirtyRange): boolean {
+  needsFlushBefore({ start, end }: DirtyRange): boolean {
     return this.#unsyncedBytes > 0 && this.#unsyncedBytes + end - start > UNFLUSHED_LOG_BYTES_MAX;
   }
 
@@ -54,7 +54,7 @@ export class CommitFile {
   }
 
   /** The segment must be flushed and have no preallocated space. */
-  leave(): void {
+  detach(): void {
     this.#segment = undefined;
     this.#preallocator = undefined;
     this.#writtenBytes = 0;
@@ -62,8 +62,8 @@ export class CommitFile {
   }
 
   /** A write of the range must await the result, or zeros could overwrite it. Never rejects. */
-  busyBelow({ chunk, end }: DirtyRange): Promise<void> | undefined {
-    return this.#preallocator?.busyBelow(chunk.filePosition + end);
+  pendingZeros({ chunk, end }: DirtyRange): Promise<void> | undefined {
+    return this.#preallocator?.pendingZeros(chunk.filePosition + end);
   }
 
   /** Writes a range and returns whether it is already durable. Call `wrote` afterwards, in range order. */
@@ -98,20 +98,20 @@ export class CommitFile {
     this.#writtenBytes = chunk.filePosition + end;
     if (isOnDisk) this.#preallocate(end - start);
     else {
-      this.#preallocator?.passed(this.#writtenBytes);
+      this.#preallocator?.advance(this.#writtenBytes);
       this.#unsyncedBytes += end - start;
     }
   }
 
   #preallocate(length: number): void {
     const segment = this.#segment;
-    if (segment === undefined || this.#writtenBytes < this.#store.roomAfterBytes) return;
-    this.#preallocator ??= new SegmentRoom(this.#store, segment, this.#segmentBytes);
+    if (segment === undefined || this.#writtenBytes < this.#store.preallocateAfterBytes) return;
+    this.#preallocator ??= new Preallocator(this.#store, segment, this.#segmentBytes);
     this.#preallocator.wrote(this.#writtenBytes, length);
   }
 
   /** Records that everything written so far has been acknowledged. */
-  told(): void {
+  acknowledge(): void {
     this.#acknowledgedBytes = this.#writtenBytes;
   }
 
@@ -127,8 +127,8 @@ export class CommitFile {
     }
   }
 
-  get isRoomHeld(): boolean {
-    return this.#preallocator?.isHeld === true;
+  get isPreallocated(): boolean {
+    return this.#preallocator?.isAllocated === true;
   }
 
   get isFilling(): boolean {
@@ -140,7 +140,7 @@ export class CommitFile {
     const preallocator = this.#preallocator;
     const segment = this.#segment;
     if (segment === undefined) return;
-    if (preallocator?.isHeld)
+    if (preallocator?.isAllocated)
       await this.#store.files.with(segment.path, (file) => file.truncate(this.#writtenBytes));
     await this.datasync();
     preallocator?.release();
@@ -148,11 +148,11 @@ export class CommitFile {
   }
 
   /** Waits for zeros in flight, indefinitely if the disk hangs. Never rejects. */
-  async stopRoom(): Promise<void> {
+  async stopPreallocation(): Promise<void> {
     await this.#preallocator?.stop();
   }
 
-  releaseRoom(): void {
+  releasePreallocation(): void {
     this.#preallocator?.release();
   }
 
@@ -161,7 +161,7 @@ export class CommitFile {
    * process would otherwise flush it without error and lose it on power failure. If only a write failed, as on a full
    * disk, earlier acknowledged data is kept and flushed. A failed truncation is logged and left to recovery.
    */
-  async takeBack(): Promise<void> {
+  async rollBack(): Promise<void> {
     const segment = this.#segment;
     if (segment === undefined) return;
     const position = this.#datasyncFailed ? segment.flushedBytes : this.#acknowledgedBytes;

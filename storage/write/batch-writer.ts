@@ -16,9 +16,9 @@ import {
 } from '../format/message-pack.ts';
 import {
   markNullValue,
+  patchRecordHead,
   RECORD_FIXED_BYTES_MAX,
   writeRecordHead,
-  writeRecordHeadAgain,
   writeRecordLengths,
 } from '../format/record-frame.ts';
 import { BATCH_BYTES_MAX } from '../limits.ts';
@@ -95,7 +95,7 @@ export class BatchWriter {
     this.#bytes.set(bytes, stagedAt);
     this.#staged = this.#bytes;
     this.#isStaging = true;
-    this.#window.forget();
+    this.#window.reset();
     this.#limit = stagedAt;
     return stagedAt;
   }
@@ -160,7 +160,7 @@ export class BatchWriter {
     const lastAt = this.#batchAt + this.#lastDelta;
     copyWithin.call(this.#bytes, recordAt, lastAt, lastAt + headBytes);
     const offset = this.#baseOffset + this.#recordCount;
-    writeRecordHeadAgain(this.#view, recordAt, offset, timestampMs, headBytes, valueLength);
+    patchRecordHead(this.#view, recordAt, offset, timestampMs, headBytes, valueLength);
     this.#copyValue(source, valueStart, valueEnd, recordAt + headBytes);
     if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
     this.#at = recordAt + need;
@@ -313,21 +313,21 @@ export class BatchWriter {
     this.#limit = chunk.bytes.length;
     this.#staged = chunk.bytes;
     this.#isStaging = false;
-    this.#window.forget();
+    this.#window.reset();
   }
 
   #releaseSources(): void {
     this.lastingSource = undefined;
     this.#lastKey = undefined;
     this.#lastAttributes = null;
-    this.#window.forget();
+    this.#window.reset();
     if (!this.#isStaging) this.#limit = this.#bytes.length;
   }
 
   /** Makes `needBytes` more available. Growth at least doubles the capacity, so that moves are rare. */
   #grow(needBytes: number): void {
     if (!this.#isStaging) {
-      this.#window.forget();
+      this.#window.reset();
       this.#limit = this.#bytes.length;
       if (this.#at + needBytes <= this.#limit) return;
     }

@@ -5,7 +5,7 @@ import type { Clock, Timer } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
 import { UNFLUSHED_BYTES_HIGH, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
-import { CommitGroup, Outcome } from './write-group.ts';
+import { Outcome, WriteGroup } from './write-group.ts';
 
 export interface FlushPolicy {
   readonly flushMessages: number;
@@ -17,19 +17,19 @@ interface FlushTriggerOptions {
   readonly clock: Clock;
   /** Store-wide total. */
   unflushedBytes(): number;
-  memoryIsShort(): boolean;
+  isCacheOverfull(): boolean;
   /** Called when a flush becomes due without a write to trigger it. */
   onDue(): void;
 }
 
 /** The data covered by one flush. */
-export interface Flushed {
+export interface FlushTotals {
   readonly endOffset: number;
   readonly batches: number;
   readonly bytes: number;
 }
 
-export class FlushDial {
+export class FlushTrigger {
   readonly #options: FlushTriggerOptions;
   #policy: FlushPolicy;
   /** Result of the next flush. */
@@ -50,8 +50,8 @@ export class FlushDial {
     this.#policy = options.policy;
   }
 
-  newGroup(): CommitGroup {
-    return new CommitGroup(this.#policy.flushMessages <= 1, this.#outcome);
+  newGroup(): WriteGroup {
+    return new WriteGroup(this.#policy.flushMessages <= 1, this.#outcome);
   }
 
   /** A stricter policy triggers an immediate flush. */
@@ -68,17 +68,17 @@ export class FlushDial {
   }
 
   /** Whether a caller or the timer has forced a flush. */
-  get isAsked(): boolean {
+  get isRequested(): boolean {
     return this.#requested;
   }
 
-  ask(): Promise<StorageError | undefined> {
+  request(): Promise<StorageError | undefined> {
     this.#requested = true;
     return this.#outcome.promise;
   }
 
   /** Whether this write must be followed by a flush. */
-  isDue(group: CommitGroup | undefined, ranges: readonly DirtyRange[]): boolean {
+  isDue(group: WriteGroup | undefined, ranges: readonly DirtyRange[]): boolean {
     if (group?.durable || this.#requested) return true;
     const { flushMessages, flushMs } = this.#policy;
     if (this.#records + (group?.records ?? 0) >= flushMessages || flushMs === 0) return true;
@@ -87,7 +87,7 @@ export class FlushDial {
     return (
       bytes >= UNFLUSHED_LOG_BYTES_MAX ||
       this.#options.unflushedBytes() >= UNFLUSHED_BYTES_HIGH ||
-      this.#options.memoryIsShort()
+      this.#options.isCacheOverfull()
     );
   }
 
@@ -107,7 +107,7 @@ export class FlushDial {
     this.#ranges.push(range);
   }
 
-  wroteGroup(group: CommitGroup, sinceMs: number): void {
+  wroteGroup(group: WriteGroup, sinceMs: number): void {
     if (this.isEmpty) this.#sinceMs = sinceMs;
     this.#endOffset = group.endOffset;
     this.#batches += group.batches;
@@ -122,7 +122,7 @@ export class FlushDial {
   }
 
   /** Returns and resets the totals after a flush. */
-  take(): Flushed {
+  take(): FlushTotals {
     const flushed = { endOffset: this.#endOffset, batches: this.#batches, bytes: this.#bytes };
     this.#batches = 0;
     this.#records = 0;

@@ -1,6 +1,6 @@
 // Defers writes to the end of the event-loop iteration, so that appends from all connections share them.
 
-export class CommitScheduler {
+export class FlushScheduler {
   #waiting: Startable[] = [];
 
   schedule(target: Startable): void {

@@ -9,7 +9,7 @@ interface FlushWatchdogOptions {
   onTimeout(): void;
 }
 
-export class CommitWatchdog {
+export class FlushWatchdog {
   readonly #options: FlushWatchdogOptions;
   #timer: Timer | undefined;
 

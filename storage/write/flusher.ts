@@ -9,16 +9,16 @@ import type { Clock } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import { StorageError, storageErrorOf } from '../errors.ts';
 import { SHARED_BATCH_BYTES_MAX, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
-import type { RoomParts } from '../segments/preallocation.ts';
+import type { PreallocationContext } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
-import { CommitFile } from './active-file.ts';
-import { FlushDial, type Flushed, type FlushPolicy } from './flush-policy.ts';
-import type { CommitScheduler } from './flush-scheduler.ts';
-import { CommitWatchdog } from './flush-watchdog.ts';
-import type { CommitGroup, Outcome, RunningCommit } from './write-group.ts';
+import { ActiveFile } from './active-file.ts';
+import { type FlushPolicy, type FlushTotals, FlushTrigger } from './flush-policy.ts';
+import type { FlushScheduler } from './flush-scheduler.ts';
+import { FlushWatchdog } from './flush-watchdog.ts';
+import type { InFlightWrite, Outcome, WriteGroup } from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
-export interface CommitHost {
+export interface FlusherHost {
   /** Finishes the shared batch, so that the next write includes it. */
   sealShared(): void;
   takeDirty(): DirtyRange[];
@@ -34,37 +34,37 @@ export interface CommitHost {
   segmentClosed(segment: Segment): void;
   bytesFlushed(ranges: readonly DirtyRange[]): void;
   /** Called after `bytesFlushed` and before the flush's promises resolve. */
-  flushed(flushed: Flushed, durationMs: number): void;
+  flushed(flushed: FlushTotals, durationMs: number): void;
   /**
    * Records below the offset may become visible. Called before promises resolve, and after `flushed` for a durable
    * group.
    */
-  committed(endOffset: number): void;
+  acknowledged(endOffset: number): void;
   flushFailed(error: StorageError): void;
   /** Store-wide total. */
   unflushedBytes(): number;
-  memoryIsShort(): boolean;
+  isCacheOverfull(): boolean;
 }
 
-interface FlusherContext extends RoomParts {
-  readonly scheduler: CommitScheduler;
+interface FlusherContext extends PreallocationContext {
+  readonly scheduler: FlushScheduler;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
   /** Minimum pending bytes to start a second concurrent flush. */
-  readonly commitBesideBytes: number;
+  readonly concurrentFlushBytes: number;
 }
 
-export class Committer {
-  readonly #host: CommitHost;
+export class Flusher {
+  readonly #host: FlusherHost;
   readonly #store: FlusherContext;
   readonly #name: string;
-  readonly #trigger: FlushDial;
-  readonly #file: CommitFile;
+  readonly #trigger: FlushTrigger;
+  readonly #file: ActiveFile;
   /** The group that new batches join. */
-  #open: CommitGroup | undefined;
+  #open: WriteGroup | undefined;
   /** The writes in flight, in order. */
-  #first: RunningCommit | undefined;
-  #second: RunningCommit | undefined;
+  #first: InFlightWrite | undefined;
+  #second: InFlightWrite | undefined;
   /** Resolves when the latest write has ended. */
   #ended: Promise<void> | undefined;
   /** Writes with outstanding I/O, including timed-out ones. */
@@ -73,29 +73,29 @@ export class Committer {
   #scheduled = false;
   #failure: StorageError | undefined;
   /** Created on first use. */
-  #watchdog: CommitWatchdog | undefined;
+  #watchdog: FlushWatchdog | undefined;
   /** Set while preallocated space is being truncated, which blocks writes. */
   #trimStartedAtMs: number | undefined;
   #onTrimmed: (() => void) | undefined;
   readonly #idleWaiters: (() => void)[] = [];
   #abandoned = false;
 
-  constructor(host: CommitHost, store: FlusherContext, name: string, policy: FlushPolicy) {
+  constructor(host: FlusherHost, store: FlusherContext, name: string, policy: FlushPolicy) {
     this.#host = host;
     this.#store = store;
     this.#name = name;
-    this.#file = new CommitFile(store, name);
-    this.#trigger = new FlushDial({
+    this.#file = new ActiveFile(store, name);
+    this.#trigger = new FlushTrigger({
       policy,
       clock: store.clock,
       unflushedBytes: () => host.unflushedBytes(),
-      memoryIsShort: () => host.memoryIsShort(),
+      isCacheOverfull: () => host.isCacheOverfull(),
       onDue: () => this.#schedule(),
     });
   }
 
   /** Returns the open group and schedules its write. */
-  join(): CommitGroup {
+  join(): WriteGroup {
     if (this.#open === undefined) {
       this.#open = this.#trigger.newGroup();
       this.#schedule();
@@ -106,7 +106,7 @@ export class Committer {
   }
 
   /** Returns the group that covers `endOffset`, or undefined if that offset is already acknowledged. */
-  covering(endOffset: number): CommitGroup | undefined {
+  covering(endOffset: number): WriteGroup | undefined {
     if (endOffset <= this.#acknowledgedOffset) return undefined;
     const running = [this.#first?.group, this.#second?.group];
     return running.find((group) => group !== undefined && endOffset <= group.endOffset) ?? this.#open;
@@ -124,7 +124,7 @@ export class Committer {
       if (last?.flush !== undefined) return last.flush.promise;
       if (last === undefined && this.#trigger.isEmpty) return Promise.resolve(undefined);
     }
-    const flushed = this.#trigger.ask();
+    const flushed = this.#trigger.request();
     this.#schedule();
     return flushed;
   }
@@ -135,13 +135,13 @@ export class Committer {
     return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
-  get hasRoom(): boolean {
-    return this.#file.isRoomHeld;
+  get isPreallocated(): boolean {
+    return this.#file.isPreallocated;
   }
 
   /** Truncates preallocated space if the flusher is idle. Never rejects. */
-  endRoom(): Promise<void> {
-    if (!this.#file.isRoomHeld || this.#failure !== undefined || !this.#isIdle) return Promise.resolve();
+  trimPreallocation(): Promise<void> {
+    if (!this.#file.isPreallocated || this.#failure !== undefined || !this.#isIdle) return Promise.resolve();
     this.#trimStartedAtMs = this.#store.clock.monotonic();
     this.#watch();
     void this.#trim();
@@ -152,7 +152,7 @@ export class Committer {
 
   async #trim(): Promise<void> {
     try {
-      await this.#file.stopRoom();
+      await this.#file.stopPreallocation();
       if (this.#failure === undefined) await this.#file.end();
     } catch (error) {
       this.#fail(storageErrorOf(error, `truncating ${this.#name}`));
@@ -169,7 +169,7 @@ export class Committer {
     this.#scheduled = false;
     if (this.#failure !== undefined || this.#second !== undefined || this.#trimStartedAtMs !== undefined)
       return;
-    if (this.#open === undefined && (!this.#trigger.isAsked || this.#trigger.isEmpty)) return;
+    if (this.#open === undefined && (!this.#trigger.isRequested || this.#trigger.isEmpty)) return;
     if (this.#first !== undefined && !this.#mayOverlap(this.#first)) return;
     try {
       this.#host.sealShared();
@@ -210,10 +210,10 @@ export class Committer {
   }
 
   /** Closes a fully flushed segment. Returns false if a write is pending or space is still preallocated. */
-  leave(segment: Segment): boolean {
+  closeSegment(segment: Segment): boolean {
     if (this.#failure !== undefined || !this.#isIdle || this.#file.segment !== segment) return false;
-    if (this.#file.isRoomHeld) return false;
-    this.#file.leave();
+    if (this.#file.isPreallocated) return false;
+    this.#file.detach();
     this.#host.segmentClosed(segment);
     this.#store.files.drop(segment.path);
     return true;
@@ -222,14 +222,14 @@ export class Committer {
   /** Called on deletion, so that late completions do not touch new files with the same names. */
   abandon(): void {
     this.#abandoned = true;
-    void this.#file.stopRoom();
+    void this.#file.stopPreallocation();
   }
 
   /** The flusher must be idle or failed. */
   close(): void {
     this.#watchdog?.cancel();
     this.#trigger.close();
-    this.#file.releaseRoom();
+    this.#file.releasePreallocation();
   }
 
   get #isIdle(): boolean {
@@ -249,15 +249,15 @@ export class Committer {
    * Writes may overlap only with O_DSYNC, since one fdatasync would cover both. The second must be large enough to be
    * worthwhile, and the total must not exceed what recovery rewrites.
    */
-  #mayOverlap({ group, byteLength }: RunningCommit): boolean {
+  #mayOverlap({ group, byteLength }: InFlightWrite): boolean {
     const open = this.#open;
     if (open?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
-    if (open.byteLength < this.#store.commitBesideBytes) return false;
+    if (open.byteLength < this.#store.concurrentFlushBytes) return false;
     // The open shared batch is not yet counted in `byteLength`.
     return byteLength + open.byteLength + SHARED_BATCH_BYTES_MAX <= UNFLUSHED_LOG_BYTES_MAX;
   }
 
-  #begin(): RunningCommit {
+  #begin(): InFlightWrite {
     const group = this.#open;
     const ranges = this.#host.takeDirty();
     this.#open = undefined;
@@ -265,7 +265,7 @@ export class Committer {
     const byteLength = ranges.reduce((sum, { start, end }) => sum + end - start, 0);
     const first = this.#first;
     const previous = first === undefined ? undefined : this.#ended;
-    const usesSecondDescriptor = first !== undefined && !first.isBeside;
+    const usesSecondDescriptor = first !== undefined && !first.usesSecondDescriptor;
     const startedAtMs = this.#store.clock.monotonic();
     return {
       group,
@@ -273,30 +273,30 @@ export class Committer {
       byteLength,
       flush,
       startedAtMs,
-      isBeside: usesSecondDescriptor,
-      before: previous,
+      usesSecondDescriptor,
+      previous,
     };
   }
 
-  async #write(write: RunningCommit): Promise<void> {
+  async #write(write: InFlightWrite): Promise<void> {
     const { group, ranges } = write;
     const file = this.#file;
     for (const range of ranges) {
       const segment = range.chunk.segment!; // set with the chunk's first finished batch
       // Create a segment only after all earlier data is on disk.
-      if (segment !== file.segment && write.before !== undefined) await write.before;
+      if (segment !== file.segment && write.previous !== undefined) await write.previous;
       // Stop if the watchdog fired or the previous write failed.
       if (this.#failure !== undefined) return;
       if (segment !== file.segment) await this.#rollTo(segment, group?.durable === true);
       if (this.#failure !== undefined) return;
-      if (file.isDueBefore(range)) await file.datasync();
-      const zeros = file.busyBelow(range);
+      if (file.needsFlushBefore(range)) await file.datasync();
+      const zeros = file.pendingZeros(range);
       if (zeros !== undefined) await zeros;
       // Recheck immediately before writing: after a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
-      const isOnDisk = await file.write(range, group?.durable, write.isBeside);
-      if (write.before !== undefined) await write.before;
-      write.before = undefined;
+      const isOnDisk = await file.write(range, group?.durable, write.usesSecondDescriptor);
+      if (write.previous !== undefined) await write.previous;
+      write.previous = undefined;
       if (this.#failure !== undefined) return;
       file.wrote(range, isOnDisk);
       this.#trigger.wroteRange(range);
@@ -306,10 +306,10 @@ export class Committer {
     if (write.flush !== undefined && file.hasUnsynced) await file.datasync();
   }
 
-  #wrote(group: CommitGroup, startedAtMs: number): void {
+  #wrote(group: WriteGroup, startedAtMs: number): void {
     this.#trigger.wroteGroup(group, startedAtMs);
     if (!group.durable) {
-      this.#file.told();
+      this.#file.acknowledge();
       this.#acknowledge(group);
     }
     group.settleWritten(undefined);
@@ -320,7 +320,7 @@ export class Committer {
     const file = this.#file;
     const previous = file.segment;
     if (previous !== undefined) {
-      await file.stopRoom();
+      await file.stopPreallocation();
       // After a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
       await file.end();
@@ -338,7 +338,7 @@ export class Committer {
     this.#store.files.drop(previous.path);
   }
 
-  #finish(write: RunningCommit): void {
+  #finish(write: InFlightWrite): void {
     // A write that the watchdog has failed stays failed.
     if (this.#failure !== undefined) return;
     if (write.flush === undefined) this.#trigger.startTimer();
@@ -347,13 +347,13 @@ export class Committer {
     this.#first = this.#second;
     this.#second = undefined;
     // Start immediately: the open group has already waited for a whole write, and the disk is idle.
-    if (this.#open !== undefined || this.#trigger.isAsked) this.start();
+    if (this.#open !== undefined || this.#trigger.isRequested) this.start();
     this.#notifyIdle();
   }
 
-  #finishFlush({ group, startedAtMs }: RunningCommit, flush: Outcome): void {
+  #finishFlush({ group, startedAtMs }: InFlightWrite, flush: Outcome): void {
     this.#host.bytesFlushed(this.#trigger.takeRanges());
-    this.#file.told();
+    this.#file.acknowledge();
     this.#host.flushed(this.#trigger.take(), this.#store.clock.monotonic() - startedAtMs);
     if (group?.durable) this.#acknowledge(group);
     flush.settle(undefined);
@@ -364,10 +364,10 @@ export class Committer {
     this.#watchdog.watch();
   }
 
-  #newWatchdog(): CommitWatchdog {
+  #newWatchdog(): FlushWatchdog {
     const { clock, flushTimeoutMs } = this.#store;
     const message = `${this.#name}: flush timed out after ${flushTimeoutMs} ms`;
-    return new CommitWatchdog({
+    return new FlushWatchdog({
       clock,
       timeoutMs: flushTimeoutMs,
       startedAtMs: () => this.#first?.startedAtMs ?? this.#trimStartedAtMs,
@@ -386,7 +386,7 @@ export class Committer {
     this.#first = undefined;
     this.#second = undefined;
     this.#open = undefined;
-    void this.#file.stopRoom();
+    void this.#file.stopPreallocation();
     this.#onTrimmed?.();
     this.#host.flushFailed(error);
     this.#notifyIdle();
@@ -406,13 +406,13 @@ export class Committer {
 
   async #rollBack(): Promise<void> {
     // Zeros in flight would extend the file again after the truncation.
-    await this.#file.stopRoom();
-    if (!this.#abandoned) await this.#file.takeBack();
+    await this.#file.stopPreallocation();
+    if (!this.#abandoned) await this.#file.rollBack();
   }
 
-  #acknowledge({ endOffset }: CommitGroup): void {
+  #acknowledge({ endOffset }: WriteGroup): void {
     this.#acknowledgedOffset = endOffset;
-    this.#host.committed(endOffset);
+    this.#host.acknowledged(endOffset);
   }
 
   #notifyIdle(): void {

@@ -32,7 +32,7 @@ export class SourceWindow {
 
   #move(source: Uint8Array, start: number, chunk: Uint8Array, from: number): number {
     if (source !== this.#source) {
-      this.forget();
+      this.reset();
       this.#source = source;
       return -1;
     }
@@ -48,7 +48,7 @@ export class SourceWindow {
     return at;
   }
 
-  forget(): void {
+  reset(): void {
     this.#source = NONE;
     this.#start = 0;
     this.#end = 0;

@@ -5,21 +5,21 @@ import type { StorageError } from '../errors.ts';
 import type { StoredBatch } from '../producers/producer-state.ts';
 
 /** The promises never reject. */
-export interface Commit {
+export interface WriteProgress {
   readonly written: Promise<StorageError | undefined>;
   readonly flushed: Promise<StorageError | undefined>;
   /** Resolves when the batch may be acknowledged and read: `flushed` if `flushMessages` is 1, otherwise `written`. */
   readonly committed: Promise<StorageError | undefined>;
 }
 
-export interface Append extends Commit {
+export interface Append extends WriteProgress {
   readonly baseOffset: number;
   /** The original batch, if this append was a duplicate and wrote nothing. */
   readonly repeats?: StoredBatch;
 }
 
 /** The batches of one write. Unless the group is `durable`, it may share its flush with others. */
-export class CommitGroup implements Commit {
+export class WriteGroup implements WriteProgress {
   batches = 0;
   records = 0;
   /** Excludes the open shared batch. */
@@ -52,24 +52,24 @@ export class CommitGroup implements Commit {
   }
 }
 
-export interface RunningCommit {
-  readonly group: CommitGroup | undefined;
+export interface InFlightWrite {
+  readonly group: WriteGroup | undefined;
   readonly ranges: readonly DirtyRange[];
   readonly byteLength: number;
   /** Undefined if no flush follows the write. */
   readonly flush: Outcome | undefined;
   readonly startedAtMs: number;
   /** Overlapping writes use different descriptors. */
-  readonly isBeside: boolean;
+  readonly usesSecondDescriptor: boolean;
   /** Resolves when the previous write has ended or failed. */
-  before: Promise<void> | undefined;
+  previous: Promise<void> | undefined;
 }
 
 export class GroupedAppend implements Append {
   readonly baseOffset: number;
-  readonly #group: CommitGroup;
+  readonly #group: WriteGroup;
 
-  constructor(baseOffset: number, group: CommitGroup) {
+  constructor(baseOffset: number, group: WriteGroup) {
     this.baseOffset = baseOffset;
     this.#group = group;
   }
@@ -90,15 +90,15 @@ export class GroupedAppend implements Append {
 const DONE: Promise<undefined> = Promise.resolve(undefined);
 
 /** The result for a duplicate batch, which follows the durability of the original. */
-export class RepeatedAppend implements Append {
+export class DuplicateAppend implements Append {
   readonly repeats: StoredBatch;
-  readonly #group: CommitGroup | undefined;
+  readonly #group: WriteGroup | undefined;
   readonly #flush: () => Promise<StorageError | undefined>;
 
   /** @param group undefined if the original is already acknowledged */
   constructor(
     batch: StoredBatch,
-    group: CommitGroup | undefined,
+    group: WriteGroup | undefined,
     flush: () => Promise<StorageError | undefined>,
   ) {
     this.repeats = batch;

@@ -1,7 +1,7 @@
 // Helpers for the start-up benchmarks.
 import * as initProducerId from '../../protocols/kafka/messages/init-producer-id.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
-import { processCpuSeconds, residentMiB } from './process-figures.ts';
+import { processCpuSeconds, residentMiB } from './process-usage.ts';
 import { RequestClient } from './request-client.ts';
 
 /** A connection handles these requests serially, so many connections are needed to share a flush. */

@@ -58,7 +58,7 @@ class MemoryPartition {
 }
 
 function newChunk(): Chunk {
-  return new Chunk(Buffer.allocUnsafeSlow(CHUNK_BYTES), { forget() {} });
+  return new Chunk(Buffer.allocUnsafeSlow(CHUNK_BYTES), { evict() {} });
 }
 
 /** The subset of Socket that Connection uses. */

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { Child } from '../helpers/child.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
-import { measureIdlePartitions } from './openings.ts';
 import type { Broker, Peer } from './peers.ts';
 import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
-import { peakResidentMiB, processCpuSeconds, residentMiB } from './process-figures.ts';
+import { peakResidentMiB, processCpuSeconds, residentMiB } from './process-usage.ts';
+import { measureIdlePartitions } from './reopen.ts';
 import type { Generator, Load, Result, SeriesPoint } from './scenario.ts';
 import { median } from './statistics.ts';
 

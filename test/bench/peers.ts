@@ -2,8 +2,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
+import { freePort } from '../interop/dedicated-hub.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
-import { freePort } from '../interop/own-hub.ts';
 
 export interface Broker {
   readonly name: string;

@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { startHubProcess, takeOwnEnds, temporaryDirectory } from '../helpers/hub-process.ts';
+import { startHubProcess, takeUnexpectedExits, temporaryDirectory } from '../helpers/hub-process.ts';
 import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
@@ -11,9 +11,9 @@ import { describeMachine } from './machine.ts';
 import { type Broker, Peers } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
+import { measureScenario } from './rounds.ts';
 import { runScale } from './scale/run.ts';
 import { isSuite, SUITES, type SuiteName } from './suites.ts';
-import { measureScenario } from './turns.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|scale …] [options]
   --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
@@ -166,7 +166,7 @@ async function measureRow(
     process.exitCode = 1;
     // A client may see its connection close before the hub's exit event arrives.
     await delay(EXIT_EVENT_DELAY_MS);
-    const reasons = [error instanceof Error ? error.message : `${error}`, ...takeOwnEnds()];
+    const reasons = [error instanceof Error ? error.message : `${error}`, ...takeUnexpectedExits()];
     reportMissing(`${scenario.name}: FAILED: ${reasons.join('\n')}\n`);
     return undefined;
   }

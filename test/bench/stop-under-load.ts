@@ -6,7 +6,7 @@ import { setTimeout } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { CreateTopicsRequest, CreateTopicsResponse } from '../../protocols/kafka/messages/create-topics.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
-import { processCpuSeconds } from './process-figures.ts';
+import { processCpuSeconds } from './process-usage.ts';
 import { RequestClient } from './request-client.ts';
 import { type Counts, newCounts, startConsumer, startMqttClient, startProducer } from './stop-clients.ts';
 

@@ -10,7 +10,7 @@ import { BatchWriter } from '../../storage/write/batch-writer.ts';
 
 const VALUE_BYTES = 100;
 const KEY_BYTES = 10;
-const owner: ChunkOwner = { forget: () => {} };
+const owner: ChunkOwner = { evict: () => {} };
 const pool = new BufferPool(8 * CHUNK_BYTES_MAX);
 
 interface Shape {
@@ -23,7 +23,7 @@ function encode({ records, headers, staged }: Shape, batches: number): { ns: num
   let chunk = new Chunk(pool.take(CHUNK_BYTES_MAX), owner);
   const next = (capacity: number): Chunk => {
     // Reuse the old chunk's buffer, as a store with a full cache does.
-    pool.giveBack(chunk.bytes);
+    pool.release(chunk.bytes);
     chunk = new Chunk(pool.take(Math.max(capacity, CHUNK_BYTES_MAX)), owner);
     return chunk;
   };

@@ -9,7 +9,7 @@ import {
   openThousand,
   reopenAfterCleanStop,
   reopenAfterKill,
-} from './openings.ts';
+} from './reopen.ts';
 
 const GIB = 1024 ** 3;
 const MIB = 1024 * 1024;

@@ -2,7 +2,7 @@
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 import { errorCodeOf } from '../../storage/errors.ts';
-import { Findings, noTotals } from '../../storage/inspect/findings.ts';
+import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
 import {
   type CrashMode,
@@ -118,7 +118,7 @@ class Program {
         const isWrong = severity === 'error' && code !== 'index';
         check(!isWrong, () => `${code}: ${path}, offset ${offset}: ${message}`);
       });
-      await verifyLog(options, findings, noTotals());
+      await verifyLog(options, findings, emptyInspectionTotals());
     }
   }
 
@@ -503,8 +503,8 @@ class Program {
       indexIntervalBytes: 64 + this.#randomInt(1000),
       tailCacheBytes: this.#oneIn(2) ? 0 : 1 << 20,
       checkpointBytes: 500 + this.#randomInt(5000),
-      ...(this.#oneIn(2) ? { commitBesideBytes: 1 } : {}),
-      roomAfterBytes: this.#randomInt(4000),
+      ...(this.#oneIn(2) ? { concurrentFlushBytes: 1 } : {}),
+      preallocateAfterBytes: this.#randomInt(4000),
       diskReserveBytes: 1,
       checkIntervalMs: 0,
       compactionMapBytes: this.#oneIn(3) ? 1 : 1 << 16,

@@ -3,7 +3,7 @@
 
 import type { LogConfig } from '../../storage/log-config.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
-import type { Append, Commit } from '../../storage/write/write-group.ts';
+import type { Append, WriteProgress } from '../../storage/write/write-group.ts';
 import type { RandomSource } from '../helpers/faulty-file-system.ts';
 import {
   append,
@@ -76,7 +76,7 @@ export class TrackedLog {
   async append(records: readonly TestRecord[], shared: boolean): Promise<void> {
     const log = this.log!;
     const model = this.records;
-    const appends: Commit[] = [];
+    const appends: WriteProgress[] = [];
     const { logEndOffset } = log;
     for (const batch of shared ? records.map((record) => [record]) : [records]) {
       appends.push(shared ? log.join((writer) => write(writer, batch[0]!)) : append(log, batch));
@@ -143,7 +143,7 @@ export class TrackedLog {
   }
 
   /** @param end the offset after the last appended record */
-  async #trackAcks(appends: readonly Commit[], end: number): Promise<void> {
+  async #trackAcks(appends: readonly WriteProgress[], end: number): Promise<void> {
     const { log, records } = this;
     const allSucceed = async (promises: readonly Promise<unknown>[]): Promise<boolean> =>
       (await Promise.all(promises)).every((error) => error === undefined);

@@ -18,7 +18,7 @@ import {
   type RandomSource,
 } from '../helpers/faulty-file-system.ts';
 import { MemoryIndex, TestClock, TestLogger } from '../helpers/store-fixture.ts';
-import { type ApiMessages, readAnswer } from '../protocols/kafka/kafka-fixture.ts';
+import { type ApiMessages, readResponse } from '../protocols/kafka/kafka-fixture.ts';
 import { TOPIC_DEFAULTS } from '../src/hub/hub-fixture.ts';
 import { MemoryMetaStore } from './memory-meta-store.ts';
 
@@ -150,18 +150,18 @@ export class TransactionWorld {
     const reader = new WireReader(writer.take().subarray(4));
     readRequestHeader(reader);
     const served = SERVED.find(api.key, version) as Api;
-    const { later, write } = await served.handle(reader, {
+    const { deferred, write } = await served.handle(reader, {
       kafka,
       version,
       clientId: 'test',
-      reached: { host: 'localhost', port: 1 },
+      localEndpoint: { host: 'localhost', port: 1 },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },
-      onHurry: () => () => {},
+      onCancel: () => () => {},
     });
-    const result = await later?.ready;
+    const result = await deferred?.ready;
     if (generation !== this.#generation) return NEVER;
     write(writer, 1, result);
-    return readAnswer(api.response, version, writer.take().subarray(8));
+    return readResponse(api.response, version, writer.take().subarray(8));
   }
 
   /** Yields to the event loop until the condition holds. */

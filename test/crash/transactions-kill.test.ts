@@ -53,7 +53,7 @@ class Worker {
       producerEpoch,
       baseSequence: 0,
     });
-    const response = await client.socket.ask(api.produce, 12, {
+    const response = await client.socket.request(api.produce, 12, {
       transactionalId: this.id,
       acks: -1,
       timeoutMs: 10_000,
@@ -158,7 +158,7 @@ async function compare(
   const expected = [...acknowledged].filter(isCommitted);
   expect(expected.filter((transaction) => !first.includes(transaction))).toEqual([]);
   expect(first.every((transaction) => transaction <= number)).toBe(true);
-  const response = await socket.ask(api.offsetFetch, 8, {
+  const response = await socket.request(api.offsetFetch, 8, {
     groups: [{ groupId: 'g', topics: [{ name: TOPIC, partitionIndexes: [index] }] }],
     requireStable: true,
   });
@@ -174,7 +174,7 @@ async function committedOf(socket: KafkaSocket, partition: number, id: string): 
   const numbers: number[] = [];
   for (let offset = 0; ; ) {
     const request = fetchOf(TOPIC, offset, { partition, isolationLevel: 1 });
-    const { responses } = await socket.ask(api.fetch, 11, request);
+    const { responses } = await socket.request(api.fetch, 11, request);
     const { errorCode, lastStableOffset, highWatermark, records, abortedTransactions } =
       responses[0]!.partitions[0]!;
     expect([errorCode, lastStableOffset]).toEqual([0, highWatermark]);

@@ -2,8 +2,8 @@
 // rejections.
 import type {
   Access,
+  AppendRejected,
   Clock,
-  Followed,
   Hub,
   Partition,
   Published,
@@ -12,9 +12,9 @@ import type {
   RecordRange,
   RecordsDeleted,
   RecordWriter,
-  Refused,
   StateTable,
   StateTableOptions,
+  TailerHandle,
   Timer,
   TimestampedOffset,
   TopicChangeKind,
@@ -70,8 +70,8 @@ export class FakeClock implements Clock {
 }
 
 interface Pending {
-  readonly promise: Promise<Published | Refused>;
-  settle(result: Published | Refused): void;
+  readonly promise: Promise<Published | AppendRejected>;
+  settle(result: Published | AppendRejected): void;
 }
 
 export class FakePartition implements Partition {
@@ -87,7 +87,7 @@ export class FakePartition implements Partition {
   markedEnd = 0;
   readonly compactionCount = 0;
   /** If set, every publish is rejected with this result. */
-  rejection: Refused | undefined;
+  rejection: AppendRejected | undefined;
   reads = 0;
   unreadable = false;
   /** Delays only the next read. */
@@ -137,7 +137,7 @@ export class FakePartition implements Partition {
     throw new Error('not implemented in FakeHub');
   }
 
-  publish(fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
+  publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
     if (this.rejection) return Promise.resolve(this.rejection);
     const offset = this.#batches.length;
     const encoded = encodeBatch(offset, (writer) => {
@@ -161,7 +161,7 @@ export class FakePartition implements Partition {
   }
 
   /** Discards and rejects all pending records. */
-  fail(refused: Refused): void {
+  fail(refused: AppendRejected): void {
     const pending = this.#pending;
     this.#pending = undefined;
     this.#batches.length = this.highWatermark;
@@ -260,7 +260,7 @@ export class FakeHub implements Hub {
     return partitionOfKey(key, partitions);
   }
 
-  publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | Refused> {
+  publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
     return asFake(partition).publish(fill);
   }
 
@@ -273,12 +273,12 @@ export class FakeHub implements Hub {
       readonly headers?: readonly (readonly [string | Buffer, string | Buffer | undefined])[];
       readonly timestampMs?: number;
     },
-  ): Promise<Published | Refused> {
+  ): Promise<Published | AppendRejected> {
     const partition = this.topics.getOrCreate(topic).partitions[0] as FakePartition;
     return partition.publish((writer) => writeRecord(writer, this.clock.now(), record));
   }
 
-  follow(partition: Partition, options: FollowOptions): Followed {
+  follow(partition: Partition, options: FollowOptions): TailerHandle {
     return follow(asFake(partition), options);
   }
 
@@ -420,8 +420,8 @@ function asFake(partition: Partition): FakePartition {
 }
 
 function newPending(): Pending {
-  let settle: (result: Published | Refused) => void = () => undefined;
-  const promise = new Promise<Published | Refused>((resolve) => {
+  let settle: (result: Published | AppendRejected) => void = () => undefined;
+  const promise = new Promise<Published | AppendRejected>((resolve) => {
     settle = resolve;
   });
   return { promise, settle };
@@ -429,7 +429,7 @@ function newPending(): Pending {
 
 function encodeBatch(offset: number, fill: (writer: RecordWriter) => void): Buffer {
   const newChunk = (bytes: number) =>
-    new Chunk(Buffer.alloc(Math.max(bytes, 4096)), { forget: () => undefined });
+    new Chunk(Buffer.alloc(Math.max(bytes, 4096)), { evict: () => undefined });
   const chunk = newChunk(0);
   const writer = new BatchWriter(chunk, newChunk);
   writer.begin(chunk, offset, 0, {});
@@ -463,7 +463,7 @@ function writeRecord(writer: RecordWriter, nowMs: number, record: Parameters<Fak
 }
 
 /** Tails a partition one range at a time, like the real hub. */
-function follow(partition: FakePartition, options: FollowOptions): Followed {
+function follow(partition: FakePartition, options: FollowOptions): TailerHandle {
   let offset = options.fromOffset ?? partition.highWatermark;
   let running = false;
   let closed = false;

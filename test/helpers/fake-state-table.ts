@@ -1,6 +1,6 @@
 // In-memory state tables for front-end tests. Records survive reopening, and tests can delay or reject writes.
 import type {
-  Refused,
+  AppendRejected,
   StatePartitionState,
   StateRecord,
   StateTable,
@@ -16,7 +16,7 @@ const SCAN_RECORDS = 16;
 export class FakeStateLog {
   readonly partitions: StateRecord[][] = Array.from({ length: PARTITIONS }, () => []);
   /** If set, every write is rejected with this result. */
-  rejection: Refused | undefined;
+  rejection: AppendRejected | undefined;
   /** If set, writes wait for this promise. */
   barrier: Promise<void> | undefined;
   /** Number of read calls. */
@@ -68,8 +68,8 @@ export function openFakeStateTable(
     write: async (partition, records) => {
       if (records.length === 0) return undefined;
       // Assign offsets in call order, before any await.
-      const { rejection: refusal, barrier: gate } = log;
-      if (refusal !== undefined) return refusal;
+      const { rejection, barrier: gate } = log;
+      if (rejection !== undefined) return rejection;
       const written = log.partitions[partition] as StateRecord[];
       const baseOffset = written.length;
       const copies = records.map(({ key, value }) => ({

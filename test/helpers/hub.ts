@@ -1,6 +1,6 @@
 // Runs a complete hub in the test process, with every front end and the admin API on ephemeral ports.
 import { join } from 'node:path';
-import type { Log } from '../../protocols/port/index.ts';
+import type { Logger } from '../../protocols/port/index.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { readConfig } from '../../src/config/load.ts';
@@ -47,7 +47,7 @@ export async function startHub(directory: string, extraToml = ''): Promise<TestH
   };
 }
 
-function recordingLogger(logged: string[]): Log {
+function recordingLogger(logged: string[]): Logger {
   const atLevel =
     (level: string) =>
     (event: string, fields: object = {}): void =>

@@ -18,7 +18,7 @@ export async function runLog(
     out: (text) => {
       output.out += text;
     },
-    outMuch: async (text) => {
+    write: async (text) => {
       output.out += text;
       return output.out.split('\n').length <= linesMax;
     },

@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Clock, Log } from '../../storage/base/environment.ts';
+import type { Clock, Logger } from '../../storage/base/environment.ts';
 import type { BatchOptions, RecordRange } from '../../storage/base/log-types.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import type { IndexDatabase, IndexRow } from '../../storage/indexes/database.ts';
@@ -32,7 +32,7 @@ export interface LogEvent {
 }
 
 /** A logger that records its events. */
-export class TestLogger implements Log {
+export class TestLogger implements Logger {
   readonly events: LogEvent[] = [];
 
   debug(event: string, fields?: object): void {

@@ -7,9 +7,9 @@ import { Child } from '../helpers/child.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { readValues } from './committed-view.ts';
+import { type DedicatedHub, withDedicatedHub } from './dedicated-hub.ts';
 import { goProgram } from './go-clients.ts';
 import { kafkaTool } from './kafka-tools.ts';
-import { type DedicatedHub, withDedicatedHub } from './own-hub.ts';
 
 const TOPICS = 'org.apache.kafka.tools.TopicCommand';
 

@@ -7,8 +7,8 @@ import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { readValues } from './committed-view.ts';
 import { numberedLines, propertiesFile, workerProperties } from './connect.ts';
+import { type DedicatedHub, freePort, withDedicatedHub } from './dedicated-hub.ts';
 import { startJava } from './java.ts';
-import { type DedicatedHub, freePort, withDedicatedHub } from './own-hub.ts';
 
 const DISTRIBUTED = 'org.apache.kafka.connect.cli.ConnectDistributed';
 const LINES = 4_000;

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import type { Child } from '../helpers/child.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
+import { freePort, withDedicatedHub } from './dedicated-hub.ts';
 import { startJava } from './java.ts';
-import { freePort, withDedicatedHub } from './own-hub.ts';
 
 const STANDALONE = 'org.apache.kafka.connect.cli.ConnectStandalone';
 

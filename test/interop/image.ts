@@ -6,7 +6,7 @@ import { isAbsolute, join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import type { InteropCase } from './case.ts';
-import { freePort } from './own-hub.ts';
+import { freePort } from './dedicated-hub.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
 const STEP_MS = 300_000;

@@ -4,8 +4,8 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from './dedicated-hub.ts';
 import { cacheDirectory, type JarSet, javaArguments, prepareJars } from './java.ts';
-import { freePort } from './own-hub.ts';
 
 const jars: JarSet = {
   pom: join(import.meta.dirname, 'kafka-broker', 'pom.xml'),

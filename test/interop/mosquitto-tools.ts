@@ -1,7 +1,7 @@
 // Runs the steps of mqtt-clients.ts with mosquitto_pub and mosquitto_sub.
 import { deepEqual } from 'node:assert/strict';
 import { Child, run } from '../helpers/child.ts';
-import type { ReportedMessage } from './said-message.ts';
+import type { ReportedMessage } from './reported-message.ts';
 
 /** QoS, RETAIN, topic, and payload in hexadecimal. */
 const SHORT_FORMAT = 'message %q %r %t %x';

@@ -12,7 +12,7 @@ import { goProgram } from './go-clients.ts';
 import { startMqttJava } from './java.ts';
 import { runMosquittoTools } from './mosquitto-tools.ts';
 import { startPythonWithMqtt } from './python.ts';
-import type { ReportedMessage } from './said-message.ts';
+import type { ReportedMessage } from './reported-message.ts';
 
 const clients = join(import.meta.dirname, 'clients');
 

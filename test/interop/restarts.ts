@@ -4,9 +4,9 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import type { Child } from '../helpers/child.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
+import { type DedicatedHub, withDedicatedHub } from './dedicated-hub.ts';
 import { startJava } from './java.ts';
 import { kafkaTool, startKafkaTool } from './kafka-tools.ts';
-import { type DedicatedHub, withDedicatedHub } from './own-hub.ts';
 
 const TOPICS = 'org.apache.kafka.tools.TopicCommand';
 const VERIFIABLE_PRODUCER = 'org.apache.kafka.tools.VerifiableProducer';

@@ -6,8 +6,8 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { readRecords } from './committed-view.ts';
+import { withDedicatedHub } from './dedicated-hub.ts';
 import { startJava } from './java.ts';
-import { withDedicatedHub } from './own-hub.ts';
 
 const LINES = 300;
 const WORDS = ['log', 'topic', 'record', 'offset', 'segment', 'batch', 'hub'];

@@ -3,14 +3,14 @@ import { expect, it } from 'vitest';
 import { parseReplayStart } from '../../protocols/mqtt/replay.ts';
 import { parseResetTarget } from '../../src/admin/groups/reset-target.ts';
 import { parseTimeQuery } from '../../src/admin/http/time-query.ts';
-import { parseRecordPlace } from '../../src/admin/records/position.ts';
+import { parseReadPosition } from '../../src/admin/records/position.ts';
 import { parseRange } from '../../src/cli/messages/range.ts';
 
 const NOW_MS = Date.UTC(2026, 8, 2);
 
 const adminReadings = (text: string) => [
   parseTimeQuery(text, NOW_MS),
-  parseRecordPlace(text, NOW_MS),
+  parseReadPosition(text, NOW_MS),
   parseResetTarget(text, NOW_MS),
   parseResetTarget(`time:${text}`, NOW_MS),
 ];

@@ -21,7 +21,7 @@ export async function runCommand(line: string, directory: string, expectedExitCo
     out: (text) => {
       stdout += text;
     },
-    outMuch: async (text) => {
+    write: async (text) => {
       stdout += text;
       return true;
     },

@@ -48,7 +48,7 @@ async function isCommand([command = '', ...argv]: readonly string[]): Promise<bo
     out: (text) => {
       help += text;
     },
-    outMuch: async () => true,
+    write: async () => true,
     err: () => undefined,
     environment: {},
     workingDirectory: root,

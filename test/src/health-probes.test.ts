@@ -10,7 +10,7 @@ it('passes the Kubernetes and Docker probes below the disk reserve, and fails /h
   const health = (...options: string[]) =>
     runCommandLine(['health', '--admin', admin.url, ...options], {
       out: () => undefined,
-      outMuch: async () => true,
+      write: async () => true,
       err: () => undefined,
       environment: {},
       workingDirectory: '/',

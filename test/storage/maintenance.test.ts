@@ -373,7 +373,7 @@ describe('maintenance cycles', () => {
     for (let cycle = 1; cycle <= 3; cycle++) {
       void maintenance.run();
       while (logs[0]!.cycles < cycle) await new Promise((resolve) => setImmediate(resolve));
-      while (!maintenance.isBetweenRounds) await new Promise((resolve) => setImmediate(resolve));
+      while (!maintenance.isBetweenCycles) await new Promise((resolve) => setImmediate(resolve));
     }
     expect(compactions).toBe(1);
     finish();

@@ -171,7 +171,7 @@ describe('the index', () => {
               entries.push({ offset, position, maxTimestampBeforeMs: max });
               lastPosition = position;
             }
-            index.note(offset, position, batch.timestampMs, batch.timestampMs);
+            index.addBatch(offset, position, batch.timestampMs, batch.timestampMs);
             offset += batch.records;
             position += batch.bytes;
             max = Math.max(max, batch.timestampMs);

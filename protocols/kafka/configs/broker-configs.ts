@@ -218,7 +218,8 @@ function advertisedAddress(call: Call, listener: ListenerView): string {
   const { cluster } = call.kafka.hub;
   const isCurrentListener = listener.name === call.principal.listener;
   const address =
-    cluster.endpoint(cluster.nodeId, listener.name) ?? (isCurrentListener ? call.reached : { ...listener });
+    cluster.endpoint(cluster.nodeId, listener.name) ??
+    (isCurrentListener ? call.localEndpoint : { ...listener });
   return `${bracketed(address.host)}:${address.port}`;
 }
 

@@ -3,8 +3,8 @@
 import type { TopicConfigChange } from '../../port/index.ts';
 import { allows, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
-import { nodeFault, RESOURCE_TYPES, type ResourceFault, topicFault } from './resources.ts';
+import { reportInternalError } from '../internal-errors.ts';
+import { checkBrokerResource, checkTopicResource, RESOURCE_TYPES, type ResourceError } from './resources.ts';
 
 interface Resource {
   readonly resourceType: number;
@@ -12,7 +12,7 @@ interface Resource {
   readonly configs: readonly { readonly name: string; readonly value: string | null }[];
 }
 
-export interface ResourceAnswer {
+export interface AlterResourceResult {
   readonly errorCode: ErrorCode;
   readonly errorMessage: string | null;
   readonly resourceType: number;
@@ -24,11 +24,11 @@ export async function alterResources<R extends Resource>(
   call: Call,
   resources: readonly R[],
   options: {
-    readonly changesOf: (resource: R) => readonly TopicConfigChange[] | ResourceFault;
+    readonly changesOf: (resource: R) => readonly TopicConfigChange[] | ResourceError;
     readonly others: 'kept' | 'reset';
     readonly validateOnly: boolean;
   },
-): Promise<ResourceAnswer[]> {
+): Promise<AlterResourceResult[]> {
   const counts = new Map<string, number>();
   for (const resource of resources) counts.set(keyOf(resource), (counts.get(keyOf(resource)) ?? 0) + 1);
   return Promise.all(
@@ -56,7 +56,7 @@ async function alterResource<R extends Resource>(
   call: Call,
   resource: R,
   options: Parameters<typeof alterResources<R>>[2],
-): Promise<ResourceFault | undefined> {
+): Promise<ResourceError | undefined> {
   const { resourceType, resourceName } = resource;
   const rejection = checkResource(call, resource);
   if (rejection !== undefined) return rejection;
@@ -74,19 +74,19 @@ async function alterResource<R extends Resource>(
     return { code: TOPIC_ERROR_CODES[error.error], message: error.message };
   } catch (error) {
     return {
-      code: unexpected(hub, `configuring ${resourceName}`, error),
+      code: reportInternalError(hub, `configuring ${resourceName}`, error),
       message: 'Unexpected server error. See the broker log.',
     };
   }
 }
 
 /** Checks that the resource exists and that the client may alter it. */
-function checkResource(call: Call, { resourceType, resourceName }: Resource): ResourceFault | undefined {
+function checkResource(call: Call, { resourceType, resourceName }: Resource): ResourceError | undefined {
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
       return resourceName === ''
         ? invalid('Default configs are not supported for topic resources.')
-        : topicFault(call, resourceName, 'alter');
+        : checkTopicResource(call, resourceName, 'alter');
     case RESOURCE_TYPES.broker:
     case RESOURCE_TYPES.brokerLogger:
     case RESOURCE_TYPES.clientMetrics:
@@ -96,7 +96,7 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
       }
       // An empty name means the cluster-wide default.
       if (resourceType === RESOURCE_TYPES.clientMetrics || resourceName === '') return undefined;
-      return nodeFault(call, resourceName);
+      return checkBrokerResource(call, resourceName);
     case RESOURCE_TYPES.group:
       if (allows(call, 'alter', 'group', resourceName)) return undefined;
       return {
@@ -109,7 +109,7 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
 }
 
 /** Deleting a non-topic config succeeds as a no-op, because Kafka's reassignment tool does that for every broker. */
-function checkReadOnly(changes: readonly TopicConfigChange[]): ResourceFault | undefined {
+function checkReadOnly(changes: readonly TopicConfigChange[]): ResourceError | undefined {
   const names = changes.filter(({ operation }) => operation !== 'delete').map(({ name }) => name);
   if (names.length === 0) return undefined;
   return invalid(
@@ -117,6 +117,6 @@ function checkReadOnly(changes: readonly TopicConfigChange[]): ResourceFault | u
   );
 }
 
-export function invalid(message: string): ResourceFault {
+export function invalid(message: string): ResourceError {
   return { code: ERROR_CODES.INVALID_REQUEST, message };
 }

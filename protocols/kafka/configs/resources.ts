@@ -24,17 +24,17 @@ export const CONFIG_TYPES = {
   list: 7,
 } as const satisfies Record<TopicConfigEntry['type'], number>;
 
-export interface ResourceFault {
+export interface ResourceError {
   readonly code: ErrorCode;
   readonly message: string;
 }
 
 /** Checks that the topic exists and that the client may perform the operation. */
-export function topicFault(
+export function checkTopicResource(
   call: Call,
   name: string,
   operation: 'describe' | 'alter',
-): ResourceFault | undefined {
+): ResourceError | undefined {
   const { topics } = call.kafka.hub;
   if (!allows(call, operation, 'topic', name)) {
     const message = `Not authorized to ${operation} topic '${name}'.`;
@@ -47,7 +47,7 @@ export function topicFault(
 }
 
 /** Checks that a broker resource name is this node's id. */
-export function nodeFault(call: Call, name: string): ResourceFault | undefined {
+export function checkBrokerResource(call: Call, name: string): ResourceError | undefined {
   const { nodeId } = call.kafka.hub.cluster;
   if (name === String(nodeId)) return undefined;
   const message = /^[+-]?\d+$/.test(name)

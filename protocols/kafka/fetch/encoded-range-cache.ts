@@ -7,7 +7,7 @@
 // An entry is valid only for the Partition object, leader epoch and compaction count that its records were read under.
 // Retention and DeleteRecords need no invalidation: takeEncoded checks the log start offset before each lookup.
 import type { AbortedTransaction, Clock, Partition, Timer, Visibility } from '../../port/index.ts';
-import { type LastingBytes, LastingPool } from '../wire/ref-counted-bytes.ts';
+import { type RefCountedBytes, RefCountedPool } from '../wire/ref-counted-bytes.ts';
 
 /**
  * Total cache size, excluding evicted ranges still held by responses. Consumers of one partition drift apart: ten of
@@ -32,7 +32,7 @@ const RUN_MIN = 2;
 /** Changes whenever the records at existing offsets may have changed. Captured before the records are read. */
 type LogVersion = Pick<Partition, 'leaderEpoch' | 'compactionCount'>;
 
-export interface EncodedStretch extends LogVersion {
+export interface EncodedRange extends LogVersion {
   readonly firstOffset: number;
   readonly nextOffset: number;
   /** Borrowed from the encoder, unless this is a `CachedRange`. */
@@ -43,37 +43,37 @@ export interface EncodedStretch extends LogVersion {
 }
 
 /** An encoded range whose bytes remain valid until `ref` is released. */
-export interface LastingStretch extends EncodedStretch {
-  readonly lasting: LastingBytes;
+export interface CachedRange extends EncodedRange {
+  readonly ref: RefCountedBytes;
 }
 
 /** Cache state for one partition and isolation level. */
 interface PartitionCache {
-  readonly kept: Map<number, Entry>;
+  readonly entries: Map<number, Entry>;
   /** Ring buffer of recent fetch offsets. */
-  readonly beginnings: number[];
+  readonly recentOffsets: number[];
   oldest: number;
   /** Insertions still allowed before the next hit. */
-  mayKeep: number;
+  insertionsLeft: number;
   /** Ring buffer of the end offsets of full responses. `runs` holds the number of consecutive responses before each. */
   readonly ends: number[];
   readonly runs: number[];
   oldestEnd: number;
   /** Start offsets of prefetches in progress. */
-  readonly ahead: Set<number>;
+  readonly prefetching: Set<number>;
 }
 
 interface Entry {
-  readonly readers: PartitionCache;
-  readonly stretch: LastingStretch;
-  readonly keptAtMs: number;
+  readonly cache: PartitionCache;
+  readonly range: CachedRange;
+  readonly cachedAtMs: number;
   /** Prefetched for a single consumer and not yet used. */
-  isAhead: boolean;
+  isPrefetched: boolean;
   older: Entry | undefined;
   newer: Entry | undefined;
 }
 
-export class EncodedStretches {
+export class EncodedRangeCache {
   readonly #clock: Pick<Clock, 'monotonic' | 'setTimer'>;
   readonly bytesMax: number;
   readonly #onResize: (bytes: number) => void;
@@ -86,7 +86,7 @@ export class EncodedStretches {
   #newest: Entry | undefined;
   #bytes = 0;
   #prefetchBytes = 0;
-  readonly #pool = new LastingPool(SPARE_BYTES_MAX);
+  readonly #pool = new RefCountedPool(SPARE_BYTES_MAX);
   #sweep: Timer | undefined;
 
   /** @param onResize receives each change in the cache size, in bytes */
@@ -113,16 +113,16 @@ export class EncodedStretches {
     partition: Partition,
     upTo: Visibility,
     { offset, end, bytesMax }: { readonly offset: number; readonly end: number; readonly bytesMax: number },
-  ): LastingStretch | undefined {
+  ): CachedRange | undefined {
     const cache = this.#partitions.get(partition)?.[upTo];
-    const entry = cache?.kept.get(offset);
+    const entry = cache?.entries.get(offset);
     if (cache === undefined || entry === undefined || !this.#isValid(entry, partition)) return undefined;
-    const { stretch: range } = entry;
+    const { range } = entry;
     if (range.nextOffset > end || range.bytes.length > bytesMax) return undefined;
-    range.lasting.hold();
-    if (!entry.isAhead) cache.mayKeep = UNUSED_ENTRIES_MAX;
+    range.ref.retain();
+    if (!entry.isPrefetched) cache.insertionsLeft = UNUSED_ENTRIES_MAX;
     else {
-      entry.isAhead = false;
+      entry.isPrefetched = false;
       this.#prefetchBytes -= range.bytes.length;
       if (!isShared(cache, offset)) this.#evict(entry);
     }
@@ -133,20 +133,20 @@ export class EncodedStretches {
    * Caches a range if other consumers are likely to fetch it and no larger range starts at the same offset.
    * @returns the cached copy, which the caller must release, or undefined if it was not cached
    */
-  offer(partition: Partition, upTo: Visibility, range: EncodedStretch): LastingStretch | undefined {
+  offer(partition: Partition, upTo: Visibility, range: EncodedRange): CachedRange | undefined {
     const { firstOffset, bytes } = range;
     const { length } = bytes;
     if (length < RANGE_BYTES_MIN || length > Math.min(RANGE_BYTES_MAX, this.bytesMax)) return undefined;
     const cache = this.#cacheOf(partition, upTo);
     if (!isShared(cache, firstOffset) || !isSameVersion(range, partition)) return undefined;
-    const previous = cache.kept.get(firstOffset);
+    const previous = cache.entries.get(firstOffset);
     if (previous !== undefined) {
-      if (previous.stretch.bytes.length >= length && this.#isValid(previous, partition)) return undefined;
+      if (previous.range.bytes.length >= length && this.#isValid(previous, partition)) return undefined;
       this.#evict(previous);
     }
-    cache.mayKeep--;
+    cache.insertionsLeft--;
     const cached = this.#copyOf(range);
-    cached.lasting.hold();
+    cached.ref.retain();
     this.#insert(cache, cached, false);
     return cached;
   }
@@ -174,53 +174,53 @@ export class EncodedStretches {
    * Reserves capacity for a prefetch. Returns false if there is none, or if the range is already cached or being
    * prefetched. Otherwise the caller must call {@link endPrefetch}.
    */
-  beginAhead(partition: Partition, upTo: Visibility, offset: number, bytesMax: number): boolean {
+  beginPrefetch(partition: Partition, upTo: Visibility, offset: number, bytesMax: number): boolean {
     this.#evictOldest();
     const cache = this.#cacheOf(partition, upTo);
-    const entry = cache.kept.get(offset);
-    const exists = cache.ahead.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
+    const entry = cache.entries.get(offset);
+    const exists = cache.prefetching.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
     if (exists || this.#prefetchBytes + bytesMax > Math.min(PREFETCH_BYTES_MAX, this.bytesMax)) return false;
     if (entry !== undefined) this.#evict(entry);
-    cache.ahead.add(offset);
+    cache.prefetching.add(offset);
     this.#prefetchBytes += bytesMax;
     return true;
   }
 
-  endAhead(
+  endPrefetch(
     partition: Partition,
     upTo: Visibility,
     { offset, bytesMax }: { readonly offset: number; readonly bytesMax: number },
-    range: EncodedStretch | undefined,
+    range: EncodedRange | undefined,
   ): void {
     this.#prefetchBytes -= bytesMax;
     const cache = this.#cacheOf(partition, upTo);
-    cache.ahead.delete(offset);
+    cache.prefetching.delete(offset);
     if (range === undefined || !isSameVersion(range, partition)) return;
     const { firstOffset, bytes } = range;
-    if (bytes.length < RANGE_BYTES_MIN || bytes.length > bytesMax || cache.kept.has(firstOffset)) return;
+    if (bytes.length < RANGE_BYTES_MIN || bytes.length > bytesMax || cache.entries.has(firstOffset)) return;
     // With several consumers, the range is cached for all of them.
-    const isPrefetched = cache.mayKeep === 0;
-    if (!isPrefetched) cache.mayKeep--;
+    const isPrefetched = cache.insertionsLeft === 0;
+    if (!isPrefetched) cache.insertionsLeft--;
     this.#insert(cache, this.#copyOf(range), isPrefetched);
   }
 
-  #copyOf(range: EncodedStretch): LastingStretch {
+  #copyOf(range: EncodedRange): CachedRange {
     const ref = this.#pool.copy(range.bytes);
-    return { ...range, bytes: ref.bytes, lasting: ref };
+    return { ...range, bytes: ref.bytes, ref };
   }
 
-  #insert(cache: PartitionCache, range: LastingStretch, isPrefetched: boolean): void {
+  #insert(cache: PartitionCache, range: CachedRange, isPrefetched: boolean): void {
     const { length } = range.bytes;
     const cachedAtMs = this.#clock.monotonic();
     const entry: Entry = {
-      readers: cache,
-      stretch: range,
-      keptAtMs: cachedAtMs,
-      isAhead: isPrefetched,
+      cache,
+      range,
+      cachedAtMs,
+      isPrefetched,
       older: this.#newest,
       newer: undefined,
     };
-    cache.kept.set(range.firstOffset, entry);
+    cache.entries.set(range.firstOffset, entry);
     if (this.#newest === undefined) this.#oldest = entry;
     else this.#newest.newer = entry;
     this.#newest = entry;
@@ -248,23 +248,23 @@ export class EncodedStretches {
       this.#partitions.set(partition, known);
     }
     known[upTo] ??= {
-      kept: new Map(),
-      beginnings: [],
+      entries: new Map(),
+      recentOffsets: [],
       oldest: 0,
-      mayKeep: 0,
+      insertionsLeft: 0,
       ends: [],
       runs: [],
       oldestEnd: 0,
-      ahead: new Set(),
+      prefetching: new Set(),
     };
     return known[upTo];
   }
 
   #isValid(entry: Entry, partition: Partition): boolean {
-    return isSameVersion(entry.stretch, partition) && !this.#isExpired(entry);
+    return isSameVersion(entry.range, partition) && !this.#isExpired(entry);
   }
 
-  #isExpired({ keptAtMs: cachedAtMs }: Entry): boolean {
+  #isExpired({ cachedAtMs }: Entry): boolean {
     return this.#clock.monotonic() - cachedAtMs > AGE_MAX_MS;
   }
 
@@ -273,8 +273,8 @@ export class EncodedStretches {
       this.#evict(this.#oldest);
   }
 
-  #evict({ readers: cache, stretch: range, isAhead: isPrefetched, older, newer }: Entry): void {
-    cache.kept.delete(range.firstOffset);
+  #evict({ cache, range, isPrefetched, older, newer }: Entry): void {
+    cache.entries.delete(range.firstOffset);
     if (isPrefetched) this.#prefetchBytes -= range.bytes.length;
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
@@ -282,7 +282,7 @@ export class EncodedStretches {
     else newer.older = older;
     this.#bytes -= range.bytes.length;
     this.#onResize(-range.bytes.length);
-    range.lasting.letGo();
+    range.ref.release();
   }
 }
 
@@ -292,12 +292,12 @@ function isSameVersion(a: LogVersion, b: LogVersion): boolean {
 
 /** Records a fetch at `offset`, and returns whether the partition appears to have several consumers. */
 function isShared(cache: PartitionCache, offset: number): boolean {
-  const { beginnings: recentOffsets } = cache;
-  if (recentOffsets.includes(offset)) cache.mayKeep = UNUSED_ENTRIES_MAX;
+  const { recentOffsets } = cache;
+  if (recentOffsets.includes(offset)) cache.insertionsLeft = UNUSED_ENTRIES_MAX;
   else if (recentOffsets.length < RECENT_OFFSETS_MAX) recentOffsets.push(offset);
   else {
     recentOffsets[cache.oldest] = offset;
     cache.oldest = (cache.oldest + 1) % RECENT_OFFSETS_MAX;
   }
-  return cache.mayKeep > 0;
+  return cache.insertionsLeft > 0;
 }

@@ -4,14 +4,14 @@ import type { AbortedTransaction, Hub, RecordCursor } from '../../port/index.ts'
 import type { BatchEncoder } from '../records/batch-encoder.ts';
 import { PRODUCER_ID_AT } from '../records/record-batch.ts';
 import { type EncodeOptions, encodeBatches } from '../records/record-mapping.ts';
-import type { EncodedStretch, EncodedStretches } from './encoded-range-cache.ts';
+import type { EncodedRange, EncodedRangeCache } from './encoded-range-cache.ts';
 import type { FetchItem } from './reading.ts';
 
 export interface FetchContext {
   readonly hub: Hub;
   /** Shared by all connections. Do not await between encoding and writing the response. */
   readonly encoder: BatchEncoder;
-  readonly stretches: EncodedStretches;
+  readonly rangeCache: EncodedRangeCache;
   readonly cursor: RecordCursor;
 }
 
@@ -20,7 +20,7 @@ export function encodeRanges(
   { encoder, cursor }: Pick<FetchContext, 'encoder' | 'cursor'>,
   { ranges, encodedUpTo, leaderEpoch, compactionCount }: FetchItem,
   limits: Pick<EncodeOptions, 'bytesMax' | 'atLeastOne'>,
-): EncodedStretch {
+): EncodedRange {
   const start = encoder.length;
   const aborted: AbortedTransaction[] = [];
   let records = 0;

@@ -4,17 +4,17 @@
 
 import type { Partition, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
-import type { EncodedStretch } from './encoded-range-cache.ts';
+import { reportInternalError } from '../internal-errors.ts';
+import type { EncodedRange } from './encoded-range-cache.ts';
 import { encodeRanges, type FetchContext } from './encoding.ts';
 import { mayHaveMore } from './readable-end.ts';
-import { type FetchItem, type FetchReading, letGo, readItem } from './reading.ts';
+import { type FetchItem, type FetchReading, readItem, releaseItem } from './reading.ts';
 
 /** Smaller responses are cheap enough to encode on demand. */
 const BYTES_MIN = 64 * 1024;
 const BYTES_MAX = 1024 * 1024;
 
-export interface NextStretch {
+export interface PrefetchTarget {
   readonly partition: Partition;
   readonly upTo: Visibility;
   readonly offset: number;
@@ -27,8 +27,8 @@ export interface NextStretch {
  * Predicts the consumer's next fetch, if possible. Call it for every response.
  * @param byteLength this partition's bytes in the response
  */
-export function nextStretch(
-  { stretches: rangeCache }: FetchContext,
+export function predictNextFetch(
+  { rangeCache }: FetchContext,
   item: FetchItem,
   upTo: Visibility,
   {
@@ -36,7 +36,7 @@ export function nextStretch(
     byteLength,
     bytesMax,
   }: { readonly offset: number; readonly byteLength: number; readonly bytesMax: number },
-): NextStretch | undefined {
+): PrefetchTarget | undefined {
   const { partition, request } = item;
   // A single oversized record may exceed the limit in a response, but not in the cache.
   if (byteLength < BYTES_MIN || byteLength > bytesMax) return undefined;
@@ -46,13 +46,13 @@ export function nextStretch(
 }
 
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
-export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promise<void> {
-  const { stretches: rangeCache, encoder, cursor, hub } = kafka;
+export async function prefetch(kafka: FetchContext, next: PrefetchTarget): Promise<void> {
+  const { rangeCache, encoder, cursor, hub } = kafka;
   const { partition, upTo, offset, bytesMax } = next;
   const isWanted = !partition.deleted && mayHaveMore(partition, offset, upTo);
-  if (!isWanted || !rangeCache.beginAhead(partition, upTo, offset, bytesMax)) return;
+  if (!isWanted || !rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) return;
   const item = itemOf(next);
-  let encoded: EncodedStretch | undefined;
+  let encoded: EncodedRange | undefined;
   try {
     const reading: FetchReading = {
       items: [item],
@@ -60,7 +60,7 @@ export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promi
       bytesMax,
       isById: false,
       cursor,
-      stretches: rangeCache,
+      rangeCache,
     };
     await readItem(reading, item, bytesMax, false);
     if (item.ranges.length > 0) {
@@ -68,13 +68,13 @@ export async function encodeAhead(kafka: FetchContext, next: NextStretch): Promi
       encoded = encodeRanges(kafka, item, { bytesMax, atLeastOne: true });
     }
   } catch (error) {
-    unexpected(hub, `prefetching ${partition.topic}-${partition.partition}`, error);
+    reportInternalError(hub, `prefetching ${partition.topic}-${partition.partition}`, error);
   }
-  letGo(item);
-  rangeCache.endAhead(partition, upTo, { offset, bytesMax }, encoded);
+  releaseItem(item);
+  rangeCache.endPrefetch(partition, upTo, { offset, bytesMax }, encoded);
 }
 
-function itemOf({ item, offset, bytesMax }: NextStretch): FetchItem {
+function itemOf({ item, offset, bytesMax }: PrefetchTarget): FetchItem {
   return {
     ...item,
     request: { ...item.request, fetchOffset: offset, partitionMaxBytes: bytesMax },

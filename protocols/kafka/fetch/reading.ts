@@ -6,21 +6,21 @@ import type { Partition, RecordCursor, RecordRange, Visibility } from '../../por
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { hasRecordFrom, SKIP_BYTES } from '../records/empty-range.ts';
 import { SPLIT_BYTES_MIN } from '../records/record-mapping.ts';
-import type { EncodedStretches, LastingStretch } from './encoded-range-cache.ts';
+import type { CachedRange, EncodedRangeCache } from './encoded-range-cache.ts';
 import { mayHaveMore, readableUpTo } from './readable-end.ts';
 import type { FetchedPartition } from './session.ts';
 
 /** A partition of a Fetch request and the data read from it. */
 export interface FetchItem extends FetchedPartition {
   /** The originating entry. In a fetch session, a later request may have replaced its `request`. */
-  readonly asked: FetchedPartition;
+  readonly source: FetchedPartition;
   /** Undefined if the lookup failed with `errorCode`. */
   readonly partition: Partition | undefined;
   errorCode: ErrorCode;
   /** Set if the consumer has read past the end of its last leader epoch. No records are returned then. */
   diverging: { readonly epoch: number; readonly endOffset: number } | undefined;
   /** Consecutive cached ranges starting at the fetch offset. The item holds a reference to each. */
-  encoded: LastingStretch[];
+  encoded: CachedRange[];
   /** End of `encoded`, and the first offset that needs encoding. */
   encodedUpTo: number;
   /** Consecutive stored ranges. The first contains at least one record to return. */
@@ -39,7 +39,7 @@ export interface FetchReading {
   /** Topics are named by id. */
   readonly isById: boolean;
   readonly cursor: RecordCursor;
-  readonly stretches: EncodedStretches;
+  readonly rangeCache: EncodedRangeCache;
 }
 
 /** Limit on cached ranges per partition, since each is a separate chunk of the socket write. */
@@ -49,7 +49,7 @@ const CACHED_RANGES_MAX = 32;
 export async function readItems(fetch: FetchReading): Promise<number> {
   let bytes = 0;
   for (const item of fetch.items) {
-    letGo(item);
+    releaseItem(item);
     if (item.errorCode === ERROR_CODES.NONE && item.diverging === undefined && !isAtEnd(item, fetch.upTo))
       bytes += await readItem(fetch, item, fetch.bytesMax - bytes, bytes > 0);
   }
@@ -84,7 +84,7 @@ export async function readItem(
     const range = await partition.read({ offset, maxBytes: readBytes, upTo: fetch.upTo });
     if (range.refused !== undefined) {
       item.errorCode = READ_ERROR_CODES[range.refused];
-      letGo(item);
+      releaseItem(item);
       return 0;
     }
     const rangeBytes = range.end - range.start;
@@ -110,7 +110,7 @@ export async function readItem(
 
 /** Appends cached ranges to the item, starting at `encodedUpTo`. Returns the bytes added. */
 export function takeEncoded(
-  { stretches: rangeCache, upTo }: FetchReading,
+  { rangeCache, upTo }: FetchReading,
   item: FetchItem,
   partition: Partition,
   bytesMax: number,
@@ -133,13 +133,13 @@ export function takeEncoded(
  * @param atLeastOne the response has no records yet
  * @returns the remaining bytes
  */
-export function dropUnfit(item: FetchItem, bytesMax: number, atLeastOne: boolean): number {
+export function trimToLimit(item: FetchItem, bytesMax: number, atLeastOne: boolean): number {
   let bytes = 0;
   for (const [index, range] of item.encoded.entries()) {
     if (bytes + range.bytes.length > bytesMax && !(atLeastOne && index === 0)) {
-      for (const excess of item.encoded.splice(index)) excess.lasting.letGo();
+      for (const excess of item.encoded.splice(index)) excess.ref.release();
       item.encodedUpTo = range.firstOffset;
-      letRangesGo(item);
+      releaseRanges(item);
       break;
     }
     bytes += range.bytes.length;
@@ -153,14 +153,14 @@ function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
 }
 
 /** Releases the item's buffers. Call it once the encoder has copied what it needs. */
-export function letGo(item: FetchItem): void {
-  for (const { lasting: ref } of item.encoded) ref.letGo();
+export function releaseItem(item: FetchItem): void {
+  for (const { ref } of item.encoded) ref.release();
   item.encoded = [];
   item.encodedUpTo = item.request.fetchOffset;
-  letRangesGo(item);
+  releaseRanges(item);
 }
 
-export function letRangesGo(item: FetchItem): void {
+export function releaseRanges(item: FetchItem): void {
   for (const range of item.ranges) range.release?.();
   item.ranges = [];
   item.emptyUpTo = -1;

@@ -16,7 +16,7 @@ export interface FetchedTopic {
   readonly topic: string;
   readonly topicId: string;
   /** The name that the session resolved `topicId` to. */
-  readonly knownAs?: string | undefined;
+  readonly resolvedName?: string | undefined;
 }
 
 export interface FetchedPartition {
@@ -39,7 +39,7 @@ interface CachedPartition extends FetchedPartition {
 }
 
 interface CachedTopic extends FetchedTopic {
-  knownAs: string | undefined;
+  resolvedName: string | undefined;
   readonly partitions: Map<number, CachedPartition>;
 }
 
@@ -53,7 +53,7 @@ export interface SessionListener {
 
 export class FetchSession {
   readonly id: number;
-  readonly namesById: boolean;
+  readonly usesTopicIds: boolean;
   /** The address of the client that opened it. */
   readonly client: string;
   readonly createdMs: number;
@@ -72,7 +72,7 @@ export class FetchSession {
 
   constructor(id: number, usesTopicIds: boolean, client: string, upTo: Visibility, nowMs: number) {
     this.id = id;
-    this.namesById = usesTopicIds;
+    this.usesTopicIds = usesTopicIds;
     this.client = client;
     this.#upTo = upTo;
     this.createdMs = nowMs;
@@ -93,11 +93,16 @@ export class FetchSession {
     return [...this.#due];
   }
 
-  fetch({ topic, request }: FetchedPartition): void {
+  upsert({ topic, request }: FetchedPartition): void {
     const key = this.#keyOf(topic);
     let cachedTopic = this.#topics.get(key);
     if (cachedTopic === undefined) {
-      cachedTopic = { topic: topic.topic, topicId: topic.topicId, knownAs: undefined, partitions: new Map() };
+      cachedTopic = {
+        topic: topic.topic,
+        topicId: topic.topicId,
+        resolvedName: undefined,
+        partitions: new Map(),
+      };
       this.#topics.set(key, cachedTopic);
       this.byteLength += topicBytes(topic);
     }
@@ -148,7 +153,7 @@ export class FetchSession {
   }
 
   /** Records a partition's result, and returns whether an incremental response must include it. */
-  tell(
+  recordResult(
     { topic, request }: FetchedPartition,
     partition: Partition | undefined,
     result: PartitionResult,
@@ -156,7 +161,7 @@ export class FetchSession {
     const cachedTopic = this.#topics.get(this.#keyOf(topic));
     const cached = cachedTopic?.partitions.get(request.partition);
     if (cachedTopic === undefined || cached === undefined) return true;
-    cachedTopic.knownAs ??= partition?.topic;
+    cachedTopic.resolvedName ??= partition?.topic;
     const hasRecords = (result.records?.length ?? 0) > 0;
     const isError = result.errorCode !== ERROR_CODES.NONE;
     const logStartOffset = result.logStartOffset ?? -1;
@@ -215,7 +220,7 @@ export class FetchSession {
   }
 
   #keyOf({ topic, topicId }: FetchedTopic): string {
-    return this.namesById ? topicId : topic;
+    return this.usesTopicIds ? topicId : topic;
   }
 }
 

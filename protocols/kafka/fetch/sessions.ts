@@ -88,7 +88,7 @@ export class FetchSessions {
     const session = this.#sessions.get(sessionId);
     if (session === undefined) return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     if (session.epoch !== sessionEpoch) return rejected(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
-    if (session.namesById !== usesTopicIds) return rejected(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
+    if (session.usesTopicIds !== usesTopicIds) return rejected(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
     return this.#resume(session, request);
   }
 
@@ -96,7 +96,7 @@ export class FetchSessions {
     session.endWait();
     const bytesBefore = session.byteLength;
     for (const topic of request.topics) {
-      for (const partition of topic.partitions) session.fetch({ topic, request: partition });
+      for (const partition of topic.partitions) session.upsert({ topic, request: partition });
     }
     for (const topic of request.forgottenTopicsData) {
       for (const partition of topic.partitions) session.forget(topic, partition);
@@ -104,7 +104,7 @@ export class FetchSessions {
     this.#count(session, 0, session.byteLength - bytesBefore);
     if (session.size === 0) {
       this.#close(session);
-      return { kind: 'full', fetched: fetchedOf(request, session.namesById), opensSession: false };
+      return { kind: 'full', fetched: fetchedOf(request, session.usesTopicIds), opensSession: false };
     }
     const addressUsage = this.#usageByAddress.get(session.client) ?? NO_USAGE;
     if (
@@ -132,7 +132,7 @@ export class FetchSessions {
     if (fetched.length === 0) return undefined;
     const nowMs = this.#clock.monotonic();
     const session = new FetchSession(this.#newId(), usesTopicIds, client, upTo, nowMs);
-    for (const partition of fetched) session.fetch(partition);
+    for (const partition of fetched) session.upsert(partition);
     for (;;) {
       const isAddressFull = !hasCapacity(
         this.#usageByAddress.get(client) ?? NO_USAGE,

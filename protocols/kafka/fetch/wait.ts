@@ -7,7 +7,7 @@ import type { FetchedPartition, FetchSession } from './session.ts';
 
 export interface Watched {
   readonly partition: Partition;
-  readonly asked: FetchedPartition;
+  readonly source: FetchedPartition;
   readonly fetchOffset: number;
   countedUpTo: number;
 }
@@ -62,7 +62,7 @@ class ByteWatch {
     this.#onEnough = onEnough;
     this.#missingBytes = wait.missingBytes;
     this.#session = wait.session;
-    this.#watched = new Map(wait.watched.map((entry) => [entry.asked, entry]));
+    this.#watched = new Map(wait.watched.map((entry) => [entry.source, entry]));
   }
 
   start(): void {
@@ -76,7 +76,7 @@ class ByteWatch {
       if (this.#isClosed) return;
       if (session === undefined)
         this.#unsubscribes.push(watched.partition.onAdvance(() => this.#onAdvance(watched)));
-      else session.watch(watched.asked, watched.partition);
+      else session.watch(watched.source, watched.partition);
       // The partition may have advanced while others were being read.
       this.#onAdvance(watched);
     }
@@ -86,7 +86,7 @@ class ByteWatch {
     const known = this.#watched.get(source);
     if (known !== undefined) return known;
     const { fetchOffset } = source.request;
-    const watched: Watched = { partition, asked: source, fetchOffset, countedUpTo: fetchOffset };
+    const watched: Watched = { partition, source, fetchOffset, countedUpTo: fetchOffset };
     this.#watched.set(source, watched);
     return watched;
   }

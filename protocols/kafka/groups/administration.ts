@@ -61,7 +61,7 @@ export class GroupAdministration {
     const records: StateRecord[] = offsetTombstones(entry);
     if (entry.consumer !== undefined) {
       const code = await this.#coordinator.consumers.erase(entry, records);
-      this.#coordinator.forgetIfUnused(entry);
+      this.#coordinator.removeIfUnused(entry);
       return code;
     }
     // An in-flight group record needs a tombstone too.
@@ -106,7 +106,7 @@ export class GroupAdministration {
 
   async #write(entry: GroupEntry, records: readonly StateRecord[]): Promise<ErrorCode> {
     const written = await this.#coordinator.store.write(entry, records);
-    this.#coordinator.forgetIfUnused(entry);
+    this.#coordinator.removeIfUnused(entry);
     return written;
   }
 }

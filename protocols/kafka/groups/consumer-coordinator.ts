@@ -4,21 +4,21 @@
 import type { Hub, StateRecord, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
 import { createGroup, type Group, type JoinRequest } from './classic/group.ts';
-import type { Leaver, MemberClaim } from './classic/membership.ts';
+import type { LeavingMember, MemberIdentity } from './classic/membership.ts';
 import type { SyncRequest } from './classic/sync.ts';
 import { heartbeatClassic, joinClassic, leaveClassic, syncClassic } from './consumer/classic-members.ts';
 import {
   applyRecord,
   type ConsumerGroup,
   createConsumerGroup,
-  isClassicAgain,
+  shouldDowngrade,
   tombstonesOf,
 } from './consumer/consumer-group.ts';
 import {
-  type HeartbeatAnswer,
+  checkHeartbeat,
   type HeartbeatRequest,
+  type HeartbeatResult,
   heartbeat,
-  heartbeatFault,
 } from './consumer/heartbeat.ts';
 import { type LeaveRequest, leave, regexesResolved, startSessions, timerFired } from './consumer/members.ts';
 import { downgraded, upgrade, upgradeProblem } from './consumer/migration.ts';
@@ -27,12 +27,12 @@ import {
   type ConsumerSettings,
   type ConsumerTimer,
   type ConsumerTimerKind,
-  type ConsumerTurn,
-  type Fault,
-  fault,
+  type ConsumerTransition,
+  type GroupFailure,
+  groupFailure,
   write,
 } from './consumer/transition.ts';
-import type { GroupRecord, JoinAnswer, SyncAnswer } from './effects.ts';
+import type { GroupRecord, JoinResult, SyncResult } from './effects.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
 import { RecordQueue } from './record-queue.ts';
 import { RegexResolver } from './regex-resolver.ts';
@@ -40,12 +40,12 @@ import { encodeGroup } from './state-records.ts';
 import { HubTopics } from './topic-image.ts';
 
 /** Operations delegated to the classic group coordinator. */
-export interface ClassicSide {
+export interface ClassicCoordinator {
   availability(groupId: string): ErrorCode;
   /** Returns undefined if the group limit is reached. */
   create(groupId: string, client: string): GroupEntry | undefined;
   /** Checks a member's size against the memory limits. */
-  memberFault(memberBytes: number): ErrorCode;
+  checkMemberSize(memberBytes: number): ErrorCode;
   /** Makes waiting members rejoin, and cancels the group's timers. */
   release(entry: GroupEntry): void;
   /** Takes over a downgraded group and starts a rebalance. */
@@ -62,13 +62,13 @@ export class ConsumerCoordinator {
   readonly #hub: Hub;
   readonly #settings: ConsumerSettings;
   readonly #store: GroupStore;
-  readonly #classic: ClassicSide;
+  readonly #classic: ClassicCoordinator;
   readonly #queue: RecordQueue;
   readonly #topics: HubTopics;
   readonly #resolver: RegexResolver;
   readonly #timers = new Map<GroupEntry, Map<string, Timer>>();
 
-  constructor(hub: Hub, settings: ConsumerSettings, store: GroupStore, classic: ClassicSide) {
+  constructor(hub: Hub, settings: ConsumerSettings, store: GroupStore, classic: ClassicCoordinator) {
     this.#hub = hub;
     this.#settings = settings;
     this.#store = store;
@@ -79,7 +79,7 @@ export class ConsumerCoordinator {
   }
 
   /** Handles ConsumerGroupHeartbeat from an existing or joining member. */
-  async heartbeat(groupId: string, request: HeartbeatRequest): Promise<HeartbeatAnswer | Fault> {
+  async heartbeat(groupId: string, request: HeartbeatRequest): Promise<HeartbeatResult | GroupFailure> {
     const matchedTopics = await this.#matchedTopics(groupId, request.topicRegex);
     if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
     const rejection = this.#checkAdmission(groupId, request);
@@ -88,7 +88,7 @@ export class ConsumerCoordinator {
     if (known === undefined && request.memberEpoch !== 0) return noSuchGroup(groupId);
     const entry = known ?? this.#classic.create(groupId, request.clientHost);
     if (entry === undefined)
-      return fault('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
+      return groupFailure('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
     const extra: Extra = { records: [], undo: [] };
     const ctx = this.#newContext();
     const problem = entry.consumer === undefined ? this.#upgrade(entry, request, ctx, extra) : undefined;
@@ -99,32 +99,32 @@ export class ConsumerCoordinator {
   }
 
   /** Membership errors take precedence over an invalid regex. */
-  #checkMembership(groupId: string, request: HeartbeatRequest): Fault | undefined {
+  #checkMembership(groupId: string, request: HeartbeatRequest): GroupFailure | undefined {
     const group = this.#store.get(groupId)?.consumer;
-    return group === undefined ? undefined : heartbeatFault(group, request, this.#newContext());
+    return group === undefined ? undefined : checkHeartbeat(group, request, this.#newContext());
   }
 
-  #checkAdmission(groupId: string, request: HeartbeatRequest): Fault | undefined {
+  #checkAdmission(groupId: string, request: HeartbeatRequest): GroupFailure | undefined {
     const errorCode = this.#classic.availability(groupId);
     if (errorCode !== ERROR_CODES.NONE) return { errorCode, errorMessage: '' };
     // An unchanged subscription needs no more memory.
     const memberBytes = bytesOf(request);
-    const rejection = memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.memberFault(memberBytes);
+    const rejection = memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.checkMemberSize(memberBytes);
     if (rejection === ERROR_CODES.NONE) return undefined;
     return { errorCode: rejection, errorMessage: 'The subscription exceeds the group memory limit.' };
   }
 
-  async #matchedTopics(groupId: string, regex: string | null): Promise<readonly string[] | Fault> {
+  async #matchedTopics(groupId: string, regex: string | null): Promise<readonly string[] | GroupFailure> {
     if (regex === null || regex === '' || this.#store.get(groupId)?.consumer?.regexes.has(regex)) return [];
     const versionBefore = this.#topics.version;
     const matched = await this.#resolver.match(regex);
     if (matched.problem !== undefined)
-      return fault('INVALID_REGULAR_EXPRESSION', `The regular expression ${matched.problem}.`);
+      return groupFailure('INVALID_REGULAR_EXPRESSION', `The regular expression ${matched.problem}.`);
     // Retry if topics changed meanwhile: the group does not have the regex yet, so it missed the notification.
     return versionBefore === this.#topics.version ? matched.topics : this.#matchedTopics(groupId, regex);
   }
 
-  async leave(groupId: string, request: LeaveRequest): Promise<LeaveRequest | Fault> {
+  async leave(groupId: string, request: LeaveRequest): Promise<LeaveRequest | GroupFailure> {
     const errorCode = this.#classic.availability(groupId);
     if (errorCode !== ERROR_CODES.NONE) return { errorCode, errorMessage: '' };
     const entry = this.#store.get(groupId);
@@ -138,8 +138,8 @@ export class ConsumerCoordinator {
   async joinClassic(
     entry: GroupEntry,
     request: JoinRequest,
-    rejoin: (memberId: string) => Promise<JoinAnswer>,
-  ): Promise<JoinAnswer> {
+    rejoin: (memberId: string) => Promise<JoinResult>,
+  ): Promise<JoinResult> {
     const group = this.#groupOf(entry);
     const ctx = this.#newContext();
     const result = joinClassic(group, request, ctx);
@@ -149,7 +149,7 @@ export class ConsumerCoordinator {
     return isClassicNow ? rejoin(result.memberId) : result;
   }
 
-  async syncClassic(entry: GroupEntry, request: SyncRequest): Promise<SyncAnswer> {
+  async syncClassic(entry: GroupEntry, request: SyncRequest): Promise<SyncResult> {
     const group = this.#groupOf(entry);
     const ctx = this.#newContext();
     const result = syncClassic(group, request, ctx);
@@ -158,7 +158,7 @@ export class ConsumerCoordinator {
   }
 
   /** Does not wait for the write, because the response exposes none of the state that may have changed. */
-  heartbeatClassic(entry: GroupEntry, identity: MemberClaim): ErrorCode {
+  heartbeatClassic(entry: GroupEntry, identity: MemberIdentity): ErrorCode {
     const group = this.#groupOf(entry);
     const ctx = this.#newContext();
     const code = heartbeatClassic(group, identity, ctx);
@@ -166,7 +166,7 @@ export class ConsumerCoordinator {
     return code;
   }
 
-  leaveClassic(entry: GroupEntry, leavers: readonly Leaver[]): readonly ErrorCode[] {
+  leaveClassic(entry: GroupEntry, leavers: readonly LeavingMember[]): readonly ErrorCode[] {
     const group = this.#groupOf(entry);
     const ctx = this.#newContext();
     const codes = leaveClassic(group, leavers, ctx);
@@ -185,24 +185,24 @@ export class ConsumerCoordinator {
   }
 
   /** Activates a loaded group: starts sessions, and resolves regexes again because topics may have changed. */
-  serve(entry: GroupEntry, group: ConsumerGroup): void {
+  activate(entry: GroupEntry, group: ConsumerGroup): void {
     const ctx = this.#newContext();
     startSessions(group, ctx);
     void this.#commit(entry, group, ctx);
     for (const regex of group.regexes.keys()) void this.#refreshRegex(entry, group, regex, undefined);
   }
 
-  disown(entry: GroupEntry): void {
+  cancelTimers(entry: GroupEntry): void {
     for (const timer of this.#timers.get(entry)?.values() ?? []) timer.cancel();
     this.#timers.delete(entry);
   }
 
   close(): void {
-    for (const entry of [...this.#timers.keys()]) this.disown(entry);
+    for (const entry of [...this.#timers.keys()]) this.cancelTimers(entry);
     this.#topics.close();
   }
 
-  #newContext(): ConsumerTurn {
+  #newContext(): ConsumerTransition {
     return {
       nowMs: this.#hub.clock.now(),
       settings: this.#settings,
@@ -221,18 +221,23 @@ export class ConsumerCoordinator {
   async #finish<Result extends object>(
     entry: GroupEntry,
     group: ConsumerGroup,
-    ctx: ConsumerTurn,
-    result: Result | Fault,
+    ctx: ConsumerTransition,
+    result: Result | GroupFailure,
     extra?: Extra,
-  ): Promise<Result | Fault> {
+  ): Promise<Result | GroupFailure> {
     const code = await this.#commit(entry, group, ctx, extra);
     if (code === ERROR_CODES.NONE) return result;
     return { errorCode: code, errorMessage: `The group's state could not be written: ${errorName(code)}.` };
   }
 
-  #commit(entry: GroupEntry, group: ConsumerGroup, ctx: ConsumerTurn, extra?: Extra): Promise<ErrorCode> {
+  #commit(
+    entry: GroupEntry,
+    group: ConsumerGroup,
+    ctx: ConsumerTransition,
+    extra?: Extra,
+  ): Promise<ErrorCode> {
     const more = extra ?? { records: [], undo: [] };
-    if (entry.consumer === group && ctx.records.length > 0 && isClassicAgain(group))
+    if (entry.consumer === group && ctx.records.length > 0 && shouldDowngrade(group))
       this.#downgrade(entry, group, ctx, more);
     if (entry.consumer === group) this.#setTimers(entry, ctx.timers);
     const records = ctx.records.map((record) => encodeConsumerRecord(entry.groupId, record));
@@ -242,7 +247,12 @@ export class ConsumerCoordinator {
     return this.#queue.write(entry, [...more.records, ...records], [...more.undo, ...undo]);
   }
 
-  #upgrade(entry: GroupEntry, request: HeartbeatRequest, ctx: ConsumerTurn, extra: Extra): Fault | undefined {
+  #upgrade(
+    entry: GroupEntry,
+    request: HeartbeatRequest,
+    ctx: ConsumerTransition,
+    extra: Extra,
+  ): GroupFailure | undefined {
     const from = entry.group;
     const problem = upgradeProblem(from, this.#settings.membersMax - 1);
     if (request.memberEpoch !== 0 || problem !== undefined)
@@ -261,10 +271,10 @@ export class ConsumerCoordinator {
   }
 
   /** Converts the group to the classic protocol after its last consumer-protocol member has left. */
-  #downgrade(entry: GroupEntry, group: ConsumerGroup, ctx: ConsumerTurn, extra: Extra): void {
+  #downgrade(entry: GroupEntry, group: ConsumerGroup, ctx: ConsumerTransition, extra: Extra): void {
     const record = downgraded(group, this.#topics, ctx.nowMs);
     for (const tombstone of tombstonesOf(group)) write(group, ctx, tombstone);
-    this.disown(entry);
+    this.cancelTimers(entry);
     entry.consumer = undefined;
     extra.records.push(encodeGroup(entry.groupId, record));
     extra.undo.push(() => this.#restore(entry, group));
@@ -278,7 +288,7 @@ export class ConsumerCoordinator {
   }
 
   #restoreClassic(entry: GroupEntry, group: Group): void {
-    this.disown(entry);
+    this.cancelTimers(entry);
     entry.consumer = undefined;
     entry.group = group;
   }
@@ -356,8 +366,8 @@ function bytesOf({ topicNames, topicRegex }: HeartbeatRequest): number {
   return bytes;
 }
 
-function noSuchGroup(groupId: string): Fault {
-  return fault('GROUP_ID_NOT_FOUND', `Consumer group ${groupId} not found.`);
+function noSuchGroup(groupId: string): GroupFailure {
+  return groupFailure('GROUP_ID_NOT_FOUND', `Consumer group ${groupId} not found.`);
 }
 
 const TOPIC_NAME_BYTES = 32;

@@ -2,11 +2,11 @@
 // records) with no await between a transition and its effects.
 
 import type { Hub, Timer } from '../../port/index.ts';
-import { ClientShares } from '../address-quota.ts';
+import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { createGroup, type Group, heldBytesOf, type JoinRequest, protocolBytesOf } from './classic/group.ts';
 import { joinGroup } from './classic/join.ts';
-import { heartbeat, type Leaver, leaveGroup, type MemberClaim } from './classic/membership.ts';
+import { heartbeat, type LeavingMember, leaveGroup, type MemberIdentity } from './classic/membership.ts';
 import {
   joinTimerFired,
   memberTimerFired,
@@ -16,8 +16,8 @@ import {
 } from './classic/rebalance.ts';
 import {
   applyGroupRecord,
-  groupNotRecorded,
-  groupRecorded,
+  onGroupWriteFailed,
+  onGroupWritten,
   type SyncRequest,
   syncGroup,
 } from './classic/sync.ts';
@@ -26,13 +26,13 @@ import { ConsumerCoordinator } from './consumer-coordinator.ts';
 import {
   type Effect,
   type GroupSettings,
-  type JoinAnswer,
+  type JoinResult,
   type RecordPurpose,
-  refuseJoin,
-  refuseSync,
-  type SyncAnswer,
+  rejectJoin,
+  rejectSync,
+  type SyncResult,
   type TimerKey,
-  type Turn,
+  type Transition,
 } from './effects.ts';
 import { type GroupEntry, GroupStore, isUsed } from './group-store.ts';
 import { encodeGroup } from './state-records.ts';
@@ -56,10 +56,10 @@ export class GroupCoordinator {
   readonly #settings: CoordinatorSettings;
   readonly #store: GroupStore;
   readonly #consumers: ConsumerCoordinator;
-  readonly #quota: ClientShares;
+  readonly #quota: AddressQuota;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
-  readonly #joins = new Map<number, (result: JoinAnswer) => void>();
-  readonly #syncs = new Map<number, (result: SyncAnswer) => void>();
+  readonly #joins = new Map<number, (result: JoinResult) => void>();
+  readonly #syncs = new Map<number, (result: SyncResult) => void>();
   #lastTicket = 0;
   #heldBytes = 0;
   #isDraining = false;
@@ -67,7 +67,7 @@ export class GroupCoordinator {
   private constructor(hub: Hub, settings: CoordinatorSettings) {
     this.#hub = hub;
     this.#settings = settings;
-    this.#quota = new ClientShares(() => settings.groupsPerClientMax);
+    this.#quota = new AddressQuota(() => settings.groupsPerClientMax);
     this.#store = new GroupStore(hub, {
       serving: (entry) => this.#activate(entry),
       dropped: (entry) => this.#drop(entry),
@@ -75,7 +75,7 @@ export class GroupCoordinator {
     this.#consumers = new ConsumerCoordinator(hub, settings.consumer, this.#store, {
       availability: (groupId) => this.availability(groupId),
       create: (groupId, client) => this.create(groupId, client),
-      memberFault: (memberBytes) => this.#checkMemberSize(memberBytes),
+      checkMemberSize: (memberBytes) => this.#checkMemberSize(memberBytes),
       release: (entry) => this.#release(entry, ERROR_CODES.REBALANCE_IN_PROGRESS),
       adopt: (entry, record) => {
         entry.group = createGroup(entry.groupId, hub.clock.now());
@@ -102,11 +102,11 @@ export class GroupCoordinator {
     return `${prefix.slice(0, 200)}-${this.#hub.random.uuid()}`;
   }
 
-  join(groupId: string, request: JoinRequest): Promise<JoinAnswer> {
+  join(groupId: string, request: JoinRequest): Promise<JoinResult> {
     return new Promise((resolve) => {
       const fail = (code: ErrorCode): void => {
         const ctx = this.#newContext();
-        refuseJoin(ctx, this.#ticket(this.#joins, resolve), code, request.memberId);
+        rejectJoin(ctx, this.#ticket(this.#joins, resolve), code, request.memberId);
         this.#runEffects(undefined, ctx.effects);
       };
       const error = this.#checkJoin(groupId, request);
@@ -146,7 +146,7 @@ export class GroupCoordinator {
       : ERROR_CODES.NONE;
   }
 
-  sync(groupId: string, request: SyncRequest): Promise<SyncAnswer> {
+  sync(groupId: string, request: SyncRequest): Promise<SyncResult> {
     return new Promise((resolve) => {
       const error = this.#checkSync(groupId, request);
       const entry = this.#store.get(groupId);
@@ -160,7 +160,7 @@ export class GroupCoordinator {
       }
       const ctx = this.#newContext();
       const code = error === ERROR_CODES.NONE ? ERROR_CODES.UNKNOWN_MEMBER_ID : error;
-      refuseSync(ctx, this.#ticket(this.#syncs, resolve), code);
+      rejectSync(ctx, this.#ticket(this.#syncs, resolve), code);
       this.#runEffects(undefined, ctx.effects);
     });
   }
@@ -175,7 +175,7 @@ export class GroupCoordinator {
       : ERROR_CODES.NONE;
   }
 
-  heartbeat(groupId: string, identity: MemberClaim): ErrorCode {
+  heartbeat(groupId: string, identity: MemberIdentity): ErrorCode {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const entry = this.#store.get(groupId);
@@ -185,7 +185,7 @@ export class GroupCoordinator {
   }
 
   /** Returns a top-level error, or one code per member. */
-  leave(groupId: string, leavers: readonly Leaver[]): ErrorCode | readonly ErrorCode[] {
+  leave(groupId: string, leavers: readonly LeavingMember[]): ErrorCode | readonly ErrorCode[] {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const entry = this.#store.get(groupId);
@@ -207,7 +207,7 @@ export class GroupCoordinator {
   /** Returns undefined if the broker-wide or per-address group limit is reached. */
   create(groupId: string, client: string): GroupEntry | undefined {
     const { groupsMax } = this.#settings;
-    if (this.#store.size < groupsMax && this.#quota.hasRoom(client)) {
+    if (this.#store.size < groupsMax && this.#quota.hasCapacity(client)) {
       const entry = this.#store.create(groupId);
       this.#quota.add(entry, client);
       return entry;
@@ -217,7 +217,7 @@ export class GroupCoordinator {
   }
 
   /** Runs a state transition and its effects. */
-  act<Result>(entry: GroupEntry, decide: (group: Group, ctx: Turn) => Result): Result {
+  transition<Result>(entry: GroupEntry, decide: (group: Group, ctx: Transition) => Result): Result {
     return this.#transition(entry, (ctx) => decide(entry.group, ctx));
   }
 
@@ -225,8 +225,8 @@ export class GroupCoordinator {
   drain(): void {
     this.#isDraining = true;
     const ctx = this.#newContext();
-    for (const ticket of this.#joins.keys()) refuseJoin(ctx, ticket, ERROR_CODES.NOT_COORDINATOR, '');
-    for (const ticket of this.#syncs.keys()) refuseSync(ctx, ticket, ERROR_CODES.NOT_COORDINATOR);
+    for (const ticket of this.#joins.keys()) rejectJoin(ctx, ticket, ERROR_CODES.NOT_COORDINATOR, '');
+    for (const ticket of this.#syncs.keys()) rejectSync(ctx, ticket, ERROR_CODES.NOT_COORDINATOR);
     this.#runEffects(undefined, ctx.effects);
     this.close();
   }
@@ -237,7 +237,7 @@ export class GroupCoordinator {
     this.#consumers.close();
   }
 
-  #newContext(): Turn {
+  #newContext(): Transition {
     return { nowMs: this.#hub.clock.now(), settings: this.#settings, effects: [] };
   }
 
@@ -247,11 +247,11 @@ export class GroupCoordinator {
     return ticket;
   }
 
-  #transition<Result>(entry: GroupEntry, decide: (ctx: Turn) => Result): Result {
+  #transition<Result>(entry: GroupEntry, decide: (ctx: Transition) => Result): Result {
     const ctx = this.#newContext();
     const result = decide(ctx);
     this.#runEffects(entry, ctx.effects);
-    this.forgetIfUnused(entry);
+    this.removeIfUnused(entry);
     return result;
   }
 
@@ -264,19 +264,19 @@ export class GroupCoordinator {
   }
 
   /** Removes a group that has no members and no persisted state. */
-  forgetIfUnused(entry: GroupEntry): void {
-    if (!isUsed(entry) && this.#store.get(entry.groupId) === entry) this.#store.forget(entry);
+  removeIfUnused(entry: GroupEntry): void {
+    if (!isUsed(entry) && this.#store.get(entry.groupId) === entry) this.#store.remove(entry);
   }
 
   #runEffects(entry: GroupEntry | undefined, effects: readonly Effect[]): void {
     for (const effect of effects) {
       switch (effect.kind) {
         case 'join-result':
-          this.#joins.get(effect.ticket)?.(effect.answer);
+          this.#joins.get(effect.ticket)?.(effect.result);
           this.#joins.delete(effect.ticket);
           break;
         case 'sync-result':
-          this.#syncs.get(effect.ticket)?.(effect.answer);
+          this.#syncs.get(effect.ticket)?.(effect.result);
           this.#syncs.delete(effect.ticket);
           break;
         case 'set-timer':
@@ -296,7 +296,7 @@ export class GroupCoordinator {
 
   async #record(
     entry: GroupEntry,
-    record: Parameters<typeof groupRecorded>[1],
+    record: Parameters<typeof onGroupWritten>[1],
     purpose: RecordPurpose,
   ): Promise<void> {
     const { group } = entry;
@@ -306,8 +306,8 @@ export class GroupCoordinator {
     // The group may have migrated to the other protocol during the write.
     if (this.#store.get(group.groupId) !== entry || entry.group !== group || this.#isDraining) return;
     this.#transition(entry, (ctx) => {
-      if (code === ERROR_CODES.NONE) groupRecorded(group, record, purpose, ctx);
-      else groupNotRecorded(group, record, purpose, code, ctx);
+      if (code === ERROR_CODES.NONE) onGroupWritten(group, record, purpose, ctx);
+      else onGroupWriteFailed(group, record, purpose, code, ctx);
     });
     this.#updateHeldBytes(entry);
   }
@@ -332,7 +332,7 @@ export class GroupCoordinator {
 
   /** Gives every member a full session timeout after a restart. */
   #activate(entry: GroupEntry): void {
-    if (entry.consumer !== undefined) this.#consumers.serve(entry, entry.consumer);
+    if (entry.consumer !== undefined) this.#consumers.activate(entry, entry.consumer);
     this.#transition(entry, (ctx) => {
       for (const member of entry.group.members.values()) startSession(member, ctx);
     });
@@ -343,7 +343,7 @@ export class GroupCoordinator {
     this.#heldBytes -= entry.heldBytes;
     entry.heldBytes = 0;
     this.#quota.remove(entry);
-    this.#consumers.disown(entry);
+    this.#consumers.cancelTimers(entry);
     this.#release(entry, ERROR_CODES.NOT_COORDINATOR);
     entry.group.state = 'dead';
   }
@@ -354,12 +354,12 @@ export class GroupCoordinator {
     this.#timers.delete(entry);
     const ctx = this.#newContext();
     const { group } = entry;
-    for (const { ticket } of group.replacements.values()) refuseJoin(ctx, ticket, code, '');
+    for (const { ticket } of group.replacements.values()) rejectJoin(ctx, ticket, code, '');
     group.replacements.clear();
     for (const member of group.members.values()) {
       const { joinTicket, syncTicket, memberId } = member;
-      if (joinTicket !== undefined) refuseJoin(ctx, joinTicket, code, memberId);
-      if (syncTicket !== undefined) refuseSync(ctx, syncTicket, code);
+      if (joinTicket !== undefined) rejectJoin(ctx, joinTicket, code, memberId);
+      if (syncTicket !== undefined) rejectSync(ctx, syncTicket, code);
       member.joinTicket = undefined;
       member.syncTicket = undefined;
     }
@@ -367,7 +367,7 @@ export class GroupCoordinator {
   }
 }
 
-function timerFired(group: Group, key: TimerKey, ctx: Turn): void {
+function timerFired(group: Group, key: TimerKey, ctx: Transition): void {
   if (key === 'join') joinTimerFired(group, ctx);
   else if (key === 'sync') syncTimerFired(group, ctx);
   else memberTimerFired(group, key.slice(MEMBER_TIMER_PREFIX.length), ctx);

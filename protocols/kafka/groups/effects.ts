@@ -15,7 +15,7 @@ export interface GroupSettings {
 /** How long a new member may wait for its first join. Clients time out sooner (KIP-394). */
 export const NEW_MEMBER_JOIN_TIMEOUT_MS = 300_000;
 
-export interface JoinAnswer {
+export interface JoinResult {
   readonly errorCode: ErrorCode;
   readonly memberId: string;
   readonly generation: number;
@@ -33,7 +33,7 @@ export interface JoinedMember {
   readonly metadata: Buffer;
 }
 
-export interface SyncAnswer {
+export interface SyncResult {
   readonly errorCode: ErrorCode;
   readonly protocolType: string | null;
   readonly protocolName: string | null;
@@ -65,8 +65,8 @@ export interface RecordedMember {
 export type TimerKey = 'join' | 'sync' | `member ${string}`;
 
 export type Effect =
-  | { readonly kind: 'join-result'; readonly ticket: number; readonly answer: JoinAnswer }
-  | { readonly kind: 'sync-result'; readonly ticket: number; readonly answer: SyncAnswer }
+  | { readonly kind: 'join-result'; readonly ticket: number; readonly result: JoinResult }
+  | { readonly kind: 'sync-result'; readonly ticket: number; readonly result: SyncResult }
   /** Replaces a timer of the same key. */
   | { readonly kind: 'set-timer'; readonly key: TimerKey; readonly delayMs: number }
   | { readonly kind: 'clear-timer'; readonly key: TimerKey }
@@ -79,7 +79,7 @@ export type RecordPurpose =
   | { readonly kind: 'static-member'; readonly groupInstanceId: string; readonly memberId: string };
 
 /** The inputs and collected effects of one state transition. */
-export interface Turn {
+export interface Transition {
   readonly nowMs: number;
   readonly settings: GroupSettings;
   readonly effects: Effect[];
@@ -89,7 +89,7 @@ export function memberTimer(memberId: string): TimerKey {
   return `member ${memberId}`;
 }
 
-export function failedJoin(errorCode: ErrorCode, memberId: string): JoinAnswer {
+export function failedJoin(errorCode: ErrorCode, memberId: string): JoinResult {
   return {
     errorCode,
     memberId,
@@ -102,12 +102,12 @@ export function failedJoin(errorCode: ErrorCode, memberId: string): JoinAnswer {
   };
 }
 
-export function refuseJoin(ctx: Turn, ticket: number, errorCode: ErrorCode, memberId: string): void {
-  ctx.effects.push({ kind: 'join-result', ticket, answer: failedJoin(errorCode, memberId) });
+export function rejectJoin(ctx: Transition, ticket: number, errorCode: ErrorCode, memberId: string): void {
+  ctx.effects.push({ kind: 'join-result', ticket, result: failedJoin(errorCode, memberId) });
 }
 
 /** The JoinGroup result for the current generation. Only the leader receives the member list. */
-export function currentRound(group: Group, memberId: string, withMembers: boolean): JoinAnswer {
+export function currentJoinResult(group: Group, memberId: string, withMembers: boolean): JoinResult {
   return {
     errorCode: ERROR_CODES.NONE,
     memberId,
@@ -128,14 +128,14 @@ function membersForLeader(group: Group): JoinedMember[] {
   }));
 }
 
-export function refuseSync(ctx: Turn, ticket: number, errorCode: ErrorCode): void {
-  const result: SyncAnswer = {
+export function rejectSync(ctx: Transition, ticket: number, errorCode: ErrorCode): void {
+  const result: SyncResult = {
     errorCode,
     protocolType: null,
     protocolName: null,
     assignment: Buffer.alloc(0),
   };
-  ctx.effects.push({ kind: 'sync-result', ticket, answer: result });
+  ctx.effects.push({ kind: 'sync-result', ticket, result });
 }
 
 /** Builds the group's record. Members missing from `assignments` keep their current assignment. */

@@ -1,11 +1,11 @@
 // Group operations for the admin API. An assignment that cannot be decoded is shown as empty.
 
 import type {
-  GroupDirectory,
+  GroupAdmin,
   GroupError,
   GroupMemberView,
   GroupOffset,
-  GroupPlace,
+  GroupTopicPartition,
   GroupView,
   Topics,
 } from '../../port/index.ts';
@@ -19,14 +19,14 @@ import type { GroupEntry, GroupStore } from './group-store.ts';
 import { CONSUMER_PROTOCOL_TYPE } from './group-types.ts';
 import type { GroupOffsets } from './offsets.ts';
 
-export interface GroupDirectoryParts {
+export interface GroupAdminContext {
   readonly store: GroupStore;
   readonly offsets: GroupOffsets;
   readonly administration: GroupAdministration;
   readonly topics: Topics;
 }
 
-export function groupDirectory(context: GroupDirectoryParts): GroupDirectory {
+export function createGroupAdmin(context: GroupAdminContext): GroupAdmin {
   const { store, offsets, administration, topics } = context;
   return {
     list: () => [...store.entries()].map((entry) => viewOf(entry, topics)),
@@ -47,9 +47,9 @@ export function groupDirectory(context: GroupDirectoryParts): GroupDirectory {
 
 /** Commits as a standalone consumer. The group must be empty, because members would not notice the change. */
 async function commitOffsets(
-  { store, offsets }: GroupDirectoryParts,
+  { store, offsets }: GroupAdminContext,
   groupId: string,
-  items: readonly (GroupPlace & { readonly offset: number })[],
+  items: readonly (GroupTopicPartition & { readonly offset: number })[],
 ): Promise<undefined | GroupError> {
   const entry = store.get(groupId);
   if (entry !== undefined && hasMembers(entry)) return groupError(ERROR_CODES.NON_EMPTY_GROUP, groupId);

@@ -34,7 +34,7 @@ export interface GroupEntry {
   /** The entry must not be removed while this is above zero. */
   recordsInFlight: number;
   /** Address of the client that created the group; undefined if it was loaded at startup. */
-  madeBy: string | undefined;
+  createdBy: string | undefined;
   /** Member memory currently charged to the group. */
   heldBytes: number;
   readonly statePartition: number;
@@ -43,10 +43,10 @@ export interface GroupEntry {
   readonly pending: Map<number, Map<string, Map<number, PendingOffset>>>;
   pendingCount: number;
   /** Commits appended but not yet applied. They precede any record appended now. */
-  readonly committing: Set<readonly CommitUnderWay[]>;
+  readonly committing: Set<readonly InFlightCommit[]>;
 }
 
-export interface CommitUnderWay {
+export interface InFlightCommit {
   readonly topic: string;
   readonly partition: number;
   /** For a transactional offset, the log offset of the original TxnOffsetCommit record. */
@@ -146,7 +146,7 @@ export class GroupStore {
   }
 
   /** Removes an entry from memory without writing tombstones. */
-  forget(entry: GroupEntry): void {
+  remove(entry: GroupEntry): void {
     this.#entries.delete(entry.groupId);
     for (const partitions of entry.offsets.values())
       for (const committed of partitions.values()) this.#offsetBytes -= bytesOf(committed);
@@ -189,7 +189,7 @@ export class GroupStore {
       consumer: undefined,
       group: createGroup(groupId, this.#hub.clock.now()),
       recordsInFlight: 0,
-      madeBy: undefined,
+      createdBy: undefined,
       heldBytes: 0,
       statePartition,
       offsets: new Map(),
@@ -221,7 +221,7 @@ export class GroupStore {
     if (value === null) {
       if (entry === undefined) return;
       applyGroupTombstone(entry.group, this.#hub.clock.now());
-      if (!isUsed(entry)) this.forget(entry);
+      if (!isUsed(entry)) this.remove(entry);
       return;
     }
     const record = decodeGroup(value);
@@ -246,7 +246,7 @@ export class GroupStore {
     if (record.kind === 'epoch' && record.value === null) {
       if (known === undefined) return;
       known.consumer = undefined;
-      if (!isUsed(known)) this.forget(known);
+      if (!isUsed(known)) this.remove(known);
       return;
     }
     // Ignore a tombstone whose group was compacted away.
@@ -291,7 +291,7 @@ export class GroupStore {
     const entry = known ?? this.#createAt(key.groupId, statePartition);
     this.#setPending(entry, key, pending);
     // During replay, no caller removes the unused entry.
-    if (pending === undefined && this.#table === undefined && !isUsed(entry)) this.forget(entry);
+    if (pending === undefined && this.#table === undefined && !isUsed(entry)) this.remove(entry);
   }
 
   #setPending(
@@ -327,7 +327,7 @@ export class GroupStore {
   #onPartitionState(partition: number, state: StatePartitionState): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
-      if (state === 'gone') this.forget(entry);
+      if (state === 'gone') this.remove(entry);
       else if (state === 'serving' && this.#table !== undefined) this.#listener.serving(entry);
     }
   }

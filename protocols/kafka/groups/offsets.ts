@@ -4,8 +4,8 @@
 import type { Hub, Timer, TopicView } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
-import { checkCommit, type MemberClaim } from './classic/membership.ts';
-import { commitFault, EPOCH_VERSION_MIN, fetchFault } from './consumer/members.ts';
+import { checkCommit, type MemberIdentity } from './classic/membership.ts';
+import { checkMemberCommit, checkOffsetFetch, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import type { GroupEntry } from './group-store.ts';
 import { type CommittedOffset, encodeGroup, encodeOffset, type OffsetToRecord } from './state-records.ts';
@@ -20,7 +20,7 @@ export interface OffsetSettings {
   readonly retentionCheckMs: number;
 }
 
-export interface CommitClaim extends MemberClaim {
+export interface Committer extends MemberIdentity {
   /** The request's API version. */
   readonly version: number;
   /** A group created by the commit counts towards this address's quota. */
@@ -28,7 +28,7 @@ export interface CommitClaim extends MemberClaim {
 }
 
 /** Offsets per batch. Applying one chunk blocks the event loop for a few milliseconds. */
-export const PORTION_ITEMS = 1_000;
+export const COMMIT_CHUNK_ITEMS = 1_000;
 
 export interface CommitItem {
   readonly topic: string;
@@ -61,7 +61,7 @@ export class GroupOffsets {
   }
 
   /** Returns one code per item; items fail independently. As in Kafka, unknown partitions are rejected first. */
-  async commit(groupId: string, identity: CommitClaim, items: readonly CommitItem[]): Promise<ErrorCode[]> {
+  async commit(groupId: string, identity: Committer, items: readonly CommitItem[]): Promise<ErrorCode[]> {
     const existing = items.filter((item) => this.exists(item));
     const codes = existing.length === 0 ? [] : await this.#commitExisting(groupId, identity, existing);
     if (existing.length === items.length) return codes;
@@ -75,7 +75,7 @@ export class GroupOffsets {
 
   async #commitExisting(
     groupId: string,
-    identity: CommitClaim,
+    identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
@@ -97,32 +97,32 @@ export class GroupOffsets {
       return await this.#commitTo(entry, identity, items);
     } finally {
       entry.recordsInFlight--;
-      this.#coordinator.forgetIfUnused(entry);
+      this.#coordinator.removeIfUnused(entry);
     }
   }
 
   /** Commits in chunks, yielding to the event loop and revalidating the member for each one. */
   async #commitTo(
     entry: GroupEntry,
-    identity: CommitClaim,
+    identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const written: Promise<ErrorCode[]>[] = [];
-    for (let start = 0; start === 0 || start < items.length; start += PORTION_ITEMS) {
+    for (let start = 0; start === 0 || start < items.length; start += COMMIT_CHUNK_ITEMS) {
       if (start > 0) await new Promise((resolve) => setImmediate(resolve));
-      written.push(this.#commitChunk(entry, identity, items.slice(start, start + PORTION_ITEMS)));
+      written.push(this.#commitChunk(entry, identity, items.slice(start, start + COMMIT_CHUNK_ITEMS)));
     }
     return (await Promise.all(written)).flat();
   }
 
   async #commitChunk(
     entry: GroupEntry,
-    identity: CommitClaim,
+    identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const error = this.#checkMember(entry, identity, items);
     if (error !== ERROR_CODES.NONE) return items.map(() => error);
-    const codes = items.map((item) => this.itemFault(entry, item));
+    const codes = items.map((item) => this.checkItem(entry, item));
     const accepted = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
     const records = accepted.map((item) =>
       encodeOffset({ ...item, groupId: entry.groupId }, this.offsetOf(item)),
@@ -134,18 +134,18 @@ export class GroupOffsets {
     return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
   }
 
-  #checkMember(entry: GroupEntry, identity: CommitClaim, items: readonly CommitItem[]): ErrorCode {
+  #checkMember(entry: GroupEntry, identity: Committer, items: readonly CommitItem[]): ErrorCode {
     const { memberId, generation } = identity;
     if (entry.consumer === undefined)
-      return this.#coordinator.act(entry, (group, ctx) => checkCommit(group, identity, ctx));
+      return this.#coordinator.transition(entry, (group, ctx) => checkCommit(group, identity, ctx));
     const partitions = items.map(({ topic, partition }) => ({
       topicId: this.#hub.topics.get(topic)?.topicId ?? ZERO_UUID,
       partition,
     }));
-    return commitFault(entry.consumer, { memberId, epoch: generation }, identity.version, partitions);
+    return checkMemberCommit(entry.consumer, { memberId, epoch: generation }, identity.version, partitions);
   }
 
-  itemFault({ offsets }: GroupEntry, item: CommitItem): ErrorCode {
+  checkItem({ offsets }: GroupEntry, item: CommitItem): ErrorCode {
     const { topic, partition, metadata } = item;
     // The topic may have been deleted during an earlier chunk.
     if (!this.exists(item)) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
@@ -159,10 +159,10 @@ export class GroupOffsets {
   }
 
   /** Validates the member id and epoch of OffsetFetch v9+. Non-members send neither. */
-  fetchFault(groupId: string, memberId: string | null, epoch: number): ErrorCode {
+  checkFetch(groupId: string, memberId: string | null, epoch: number): ErrorCode {
     const group = this.#coordinator.store.get(groupId)?.consumer;
     if (group === undefined || (memberId === null && epoch < 0)) return ERROR_CODES.NONE;
-    return fetchFault(group, { memberId: memberId ?? '', epoch });
+    return checkOffsetFetch(group, { memberId: memberId ?? '', epoch });
   }
 
   offsetOf({ topic, offset, leaderEpoch, metadata }: CommitItem): OffsetToRecord {
@@ -173,20 +173,20 @@ export class GroupOffsets {
   /** Ignores an offset that belongs to a deleted topic of the same name. */
   committed(groupId: string, topic: string, partition: number): CommittedOffset | undefined {
     const committed = this.#coordinator.store.get(groupId)?.offsets.get(topic)?.get(partition);
-    return committed !== undefined && this.isOfTopicNow(topic, committed) ? committed : undefined;
+    return committed !== undefined && this.matchesTopicId(topic, committed) ? committed : undefined;
   }
 
   /** topic → partition → offset, of topics that exist. */
   all(groupId: string): Map<string, Map<number, CommittedOffset>> {
     const found = new Map<string, Map<number, CommittedOffset>>();
     for (const [topic, partitions] of this.#coordinator.store.get(groupId)?.offsets ?? []) {
-      const current = [...partitions].filter(([, committed]) => this.isOfTopicNow(topic, committed));
+      const current = [...partitions].filter(([, committed]) => this.matchesTopicId(topic, committed));
       if (current.length > 0) found.set(topic, new Map(current));
     }
     return found;
   }
 
-  isOfTopicNow(topic: string, committed: CommittedOffset): boolean {
+  matchesTopicId(topic: string, committed: CommittedOffset): boolean {
     const view = this.#hub.topics.get(topic);
     return view !== undefined && (committed.topicId === ZERO_UUID || committed.topicId === view.topicId);
   }
@@ -206,7 +206,7 @@ export class GroupOffsets {
     const records = partitions.map((partition) => encodeOffset({ groupId, topic, partition }, null));
     // If the write fails, the offsets of a deleted topic stay hidden and expire later.
     await this.#coordinator.store.write(entry, records);
-    this.#coordinator.forgetIfUnused(entry);
+    this.#coordinator.removeIfUnused(entry);
   }
 
   #scheduleExpiry(): void {
@@ -238,7 +238,7 @@ export class GroupOffsets {
     if (this.#coordinator.store.get(groupId) !== entry || hasMembers(entry) || offsets.size > 0) return;
     if (consumer !== undefined) await this.#coordinator.consumers.erase(entry);
     else if (group.isRecorded) await this.#coordinator.store.write(entry, [encodeGroup(groupId, null)]);
-    this.#coordinator.forgetIfUnused(entry);
+    this.#coordinator.removeIfUnused(entry);
   }
 }
 

@@ -22,7 +22,7 @@ class Batch {
     this.#settle(code);
   }
 
-  takeBack(): void {
+  rollBack(): void {
     for (const undo of this.undo.reverse()) undo();
   }
 }
@@ -73,8 +73,8 @@ export class RecordQueue {
       const { next } = queue;
       queue.next = undefined;
       if (code !== ERROR_CODES.NONE) {
-        next?.takeBack();
-        writing.takeBack();
+        next?.rollBack();
+        writing.rollBack();
         this.#queues.delete(entry);
         entry.recordsInFlight--;
         this.#onRollback(entry);

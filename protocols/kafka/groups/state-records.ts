@@ -128,7 +128,7 @@ export function encodeOffset(key: OffsetKeyFields, committed: OffsetToRecord | n
 }
 
 /** Encodes a pending offset as committed, preserving its original log offset. */
-export function encodeOffsetOfTransaction(key: OffsetKeyFields, pending: CommittedOffset): StateRecord {
+export function encodeTransactionalOffset(key: OffsetKeyFields, pending: CommittedOffset): StateRecord {
   const { key: encoded } = encodeOffset(key, null);
   return { key: encoded, value: encodeOffsetValue(pending, { commitOffset: pending.recordOffset }) };
 }

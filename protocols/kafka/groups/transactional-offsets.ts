@@ -4,23 +4,23 @@
 import type { StateRecord, TransactionEnd } from '../../port/index.ts';
 import { OFFSETS_TOPIC } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { OffsetsOfTransactions } from '../transactions/markers.ts';
-import type { ProducerClaim, TopicPartition } from '../transactions/transaction.ts';
+import type { OffsetMarkerTarget } from '../transactions/markers.ts';
+import type { TopicPartition, TransactionalProducer } from '../transactions/transaction.ts';
 import {
   OFFSET_COMMIT_VERSIONS,
   type TransactionVerification,
   writerCode,
 } from '../transactions/verification.ts';
-import { transactionalCommitFault } from './classic/membership.ts';
-import { commitFault, EPOCH_VERSION_MIN } from './consumer/members.ts';
+import { checkTransactionalCommit } from './classic/membership.ts';
+import { checkMemberCommit, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
-import type { CommitUnderWay, GroupEntry } from './group-store.ts';
-import { type CommitClaim, type CommitItem, type GroupOffsets, PORTION_ITEMS } from './offsets.ts';
-import { encodeOffsetOfTransaction, encodePendingOffset, type PendingOffset } from './state-records.ts';
+import type { GroupEntry, InFlightCommit } from './group-store.ts';
+import { COMMIT_CHUNK_ITEMS, type CommitItem, type Committer, type GroupOffsets } from './offsets.ts';
+import { encodePendingOffset, encodeTransactionalOffset, type PendingOffset } from './state-records.ts';
 
 export interface PendingOffsetLimits {
-  readonly ofTransactionMax: number;
-  readonly ofGroupMax: number;
+  readonly perTransactionMax: number;
+  readonly perGroupMax: number;
 }
 
 export interface PendingOffsetCounters {
@@ -28,7 +28,7 @@ export interface PendingOffsetCounters {
   offsetsRejected: number;
 }
 
-interface VerifiedProducer extends ProducerClaim {
+interface VerifiedProducer extends TransactionalProducer {
   readonly coordinatorEpoch: number;
 }
 
@@ -41,7 +41,7 @@ interface Writing {
 const CHUNK_BYTES = 1024 * 1024;
 const NO_WRITES: readonly Promise<unknown>[] = [];
 
-export class TransactionalOffsets implements OffsetsOfTransactions {
+export class TransactionalOffsets implements OffsetMarkerTarget {
   readonly topic = OFFSETS_TOPIC;
   readonly counters: PendingOffsetCounters = { offsetsRejected: 0 };
   readonly #coordinator: GroupCoordinator;
@@ -58,9 +58,9 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
 
   /** Returns one code per item. Adds the group to the transaction if the request version implies it (KIP-890). */
   async commit(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     groupId: string,
-    identity: CommitClaim,
+    identity: Committer,
     items: readonly CommitItem[],
     verification: TransactionVerification,
   ): Promise<ErrorCode[]> {
@@ -80,19 +80,19 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
   }
 
   /** The offsets partition that joins a transaction on behalf of the group. */
-  placeOf(groupId: string): TopicPartition {
+  offsetsPartitionOf(groupId: string): TopicPartition {
     return { topic: OFFSETS_TOPIC, partition: this.#coordinator.store.partitionOf(groupId) };
   }
 
   async #verify(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     groupId: string,
     version: number,
     verification: TransactionVerification,
   ): Promise<ErrorCode> {
-    const partition = this.placeOf(groupId);
+    const partition = this.offsetsPartitionOf(groupId);
     const code =
-      version >= OFFSET_COMMIT_VERSIONS.adds
+      version >= OFFSET_COMMIT_VERSIONS.implicitAddSince
         ? await verification.add(producer, [partition], 2, [groupId])
         : ((await verification.verify(producer, [partition]))[0] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
     return writerCode(code, version, OFFSET_COMMIT_VERSIONS, ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
@@ -100,15 +100,15 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
 
   /** Writes in chunks. The transaction may end between chunks, so each one is verified. */
   async #writeChunks(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     groupId: string,
-    identity: CommitClaim,
+    identity: Committer,
     items: readonly CommitItem[],
     verification: TransactionVerification,
   ): Promise<ErrorCode[]> {
     const codes: ErrorCode[] = [];
-    for (let start = 0; start < items.length; start += PORTION_ITEMS) {
-      const chunk = items.slice(start, start + PORTION_ITEMS);
+    for (let start = 0; start < items.length; start += COMMIT_CHUNK_ITEMS) {
+      const chunk = items.slice(start, start + COMMIT_CHUNK_ITEMS);
       const availability = this.#coordinator.availability(groupId);
       const errorCode =
         availability === ERROR_CODES.NONE
@@ -128,7 +128,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
   async #write(
     producer: VerifiedProducer,
     groupId: string,
-    identity: CommitClaim,
+    identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
@@ -141,7 +141,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     const isFull = this.#isFull(entry, producerId, items);
     const codes = items.map((item) => {
       if (error !== ERROR_CODES.NONE) return error;
-      return isFull(item) ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE : this.#offsets.itemFault(entry, item);
+      return isFull(item) ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE : this.#offsets.checkItem(entry, item);
     });
     const records = items
       .filter((_item, index) => codes[index] === ERROR_CODES.NONE)
@@ -159,7 +159,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     producerId: number,
     items: readonly CommitItem[],
   ): (item: CommitItem) => boolean {
-    const { ofTransactionMax: perTransactionMax, ofGroupMax: perGroupMax } = this.#limits;
+    const { perTransactionMax, perGroupMax } = this.#limits;
     const { store } = this.#coordinator;
     const own = entry.pending.get(producerId);
     const isNew = ({ topic, partition }: CommitItem): boolean => own?.get(topic)?.has(partition) !== true;
@@ -172,12 +172,12 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     return isNew;
   }
 
-  #checkMember(entry: GroupEntry, identity: CommitClaim): ErrorCode {
-    if (entry.consumer === undefined) return transactionalCommitFault(entry.group, identity);
+  #checkMember(entry: GroupEntry, identity: Committer): ErrorCode {
+    if (entry.consumer === undefined) return checkTransactionalCommit(entry.group, identity);
     const { memberId, groupInstanceId, generation } = identity;
     if (generation < 0 && memberId === '' && groupInstanceId === null) return ERROR_CODES.NONE;
     // Producers understand only generation errors.
-    const code = commitFault(entry.consumer, { memberId, epoch: generation }, EPOCH_VERSION_MIN, []);
+    const code = checkMemberCommit(entry.consumer, { memberId, epoch: generation }, EPOCH_VERSION_MIN, []);
     return code === ERROR_CODES.STALE_MEMBER_EPOCH ? ERROR_CODES.ILLEGAL_GENERATION : code;
   }
 
@@ -206,29 +206,29 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     const records: StateRecord[] = [];
     const touched = new Map<
       GroupEntry,
-      { readonly counted: CommitUnderWay[]; readonly before: CommitOrder }
+      { readonly commits: InFlightCommit[]; readonly latestCommit: CommitOrder }
     >();
     let recordBytes = 0;
     for (const { entry, topic, partition, pending } of pendingOf(entries, producerId)) {
-      const { counted: commits, before: latestCommit } = touched.get(entry) ?? {
-        counted: [],
-        before: commitOrderOf(entry),
+      const { commits, latestCommit } = touched.get(entry) ?? {
+        commits: [],
+        latestCommit: commitOrderOf(entry),
       };
-      touched.set(entry, { counted: commits, before: latestCommit });
+      touched.set(entry, { commits, latestCommit });
       const key = { groupId: entry.groupId, topic, partition };
       const isNewest = latestCommit(topic, partition) < pending.recordOffset;
-      if (outcome === 'commit' && isNewest && this.#offsets.isOfTopicNow(topic, pending)) {
-        records.push(encodeOffsetOfTransaction(key, pending));
+      if (outcome === 'commit' && isNewest && this.#offsets.matchesTopicId(topic, pending)) {
+        records.push(encodeTransactionalOffset(key, pending));
         commits.push({ topic, partition, recordOffset: pending.recordOffset });
         recordBytes += lastRecordBytes(records);
       }
       records.push(encodePendingOffset({ ...key, producerId }, null));
       recordBytes += lastRecordBytes(records);
-      if (records.length >= 2 * PORTION_ITEMS || recordBytes >= CHUNK_BYTES) break;
+      if (records.length >= 2 * COMMIT_CHUNK_ITEMS || recordBytes >= CHUNK_BYTES) break;
     }
-    for (const [entry, { counted: commits }] of touched) entry.committing.add(commits);
+    for (const [entry, { commits }] of touched) entry.committing.add(commits);
     const code = await this.#writeAll(producerId, [...touched.keys()], records);
-    for (const [entry, { counted: commits }] of touched) entry.committing.delete(commits);
+    for (const [entry, { commits }] of touched) entry.committing.delete(commits);
     return code;
   }
 
@@ -260,7 +260,7 @@ export class TransactionalOffsets implements OffsetsOfTransactions {
     if (writing.promises.size === 0) this.#writing.delete(producerId);
     for (const entry of entries) {
       entry.recordsInFlight--;
-      this.#coordinator.forgetIfUnused(entry);
+      this.#coordinator.removeIfUnused(entry);
     }
     return code;
   }

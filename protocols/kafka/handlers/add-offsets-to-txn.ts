@@ -21,7 +21,9 @@ export const addOffsetsToTxn = defineApi({
       return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
     if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
     const { transactions, transactionalOffsets } = call.kafka;
-    const code = await transactions.add(request, [transactionalOffsets.placeOf(groupId)], 0, [groupId]);
+    const code = await transactions.add(request, [transactionalOffsets.offsetsPartitionOf(groupId)], 0, [
+      groupId,
+    ]);
     return { errorCode: clientFenceCode(code, call.version, FENCED_VERSION_MIN) };
   },
 });

@@ -5,7 +5,7 @@ import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { AddPartitionsToTxnRequest, AddPartitionsToTxnResponse } from '../messages/add-partitions-to-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
-import type { ProducerClaim, TopicPartition } from '../transactions/transaction.ts';
+import type { TopicPartition, TransactionalProducer } from '../transactions/transaction.ts';
 
 const FENCED_VERSION_MIN = 2;
 const BATCHED_VERSION_MIN = 4;
@@ -50,7 +50,11 @@ async function resultsOf(call: Call, transaction: Transaction): Promise<TopicRes
   return resultsFrom(topics, (index) => codes[index] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
-async function addPartitions(call: Call, identity: ProducerClaim, topics: Topics): Promise<TopicResult[]> {
+async function addPartitions(
+  call: Call,
+  identity: TransactionalProducer,
+  topics: Topics,
+): Promise<TopicResult[]> {
   if (!allows(call, 'write', 'transactional-id', identity.transactionalId))
     return resultsFrom(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const partitions = flatten(topics);

@@ -6,7 +6,7 @@ import {
   AlterPartitionReassignmentsRequest,
   AlterPartitionReassignmentsResponse,
 } from '../messages/alter-partition-reassignments.ts';
-import { asksTooMuch, TOO_MUCH_ASKED } from '../requests/partition-limit.ts';
+import { exceedsPartitionLimit, TOO_MANY_PARTITIONS } from '../requests/partition-limit.ts';
 
 type PartitionRequest = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
 type PartitionResult = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
@@ -23,8 +23,8 @@ export const alterPartitionReassignments = defineApi({
       const errorMessage = 'Cluster authorization failed.';
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, responses: [] };
     }
-    if (asksTooMuch(request.topics.map(({ partitions }) => partitions.length)))
-      return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MUCH_ASKED, responses: [] };
+    if (exceedsPartitionLimit(request.topics.map(({ partitions }) => partitions.length)))
+      return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MANY_PARTITIONS, responses: [] };
     const responses = request.topics.map(({ name, partitions }) => ({
       name,
       partitions: partitions.map((partition) => reassign(call, name, partition)),

@@ -1,7 +1,7 @@
 // ApiVersions. An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the API list, so that the
 // client can retry (KIP-511). The response header is always version 0.
 
-import { type Api, type Call, defineApi, type KafkaContext, type WrittenOutcome } from '../api.ts';
+import { type Api, type Call, defineApi, type KafkaContext, type WritableOutcome } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ApiVersionsRequest, ApiVersionsResponse } from '../messages/api-versions.ts';
 import { writeResponseFrame } from '../wire/headers.ts';
@@ -24,13 +24,13 @@ export const apiVersions = defineApi({
       return { errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] };
     return respond(call.kafka, call.version, ERROR_CODES.NONE);
   },
-  answerUnserved: handleUnsupportedVersion,
+  handleUnsupportedVersion,
 });
 
-function handleUnsupportedVersion({ kafka }: Call): WrittenOutcome {
+function handleUnsupportedVersion({ kafka }: Call): WritableOutcome {
   const response = respond(kafka, 0, ERROR_CODES.UNSUPPORTED_VERSION);
   return {
-    later: undefined,
+    deferred: undefined,
     write(writer, correlationId) {
       writeResponseFrame(writer, correlationId, ApiVersionsResponse, 0, response);
       return undefined;

@@ -6,7 +6,7 @@ import { ERROR_CODES } from '../error-codes.ts';
 import { ASSIGNORS } from '../groups/consumer/assignors.ts';
 import type { Assignment } from '../groups/consumer/consumer-group.ts';
 import type { HeartbeatRequest } from '../groups/consumer/heartbeat.ts';
-import { type Fault, fault } from '../groups/consumer/transition.ts';
+import { type GroupFailure, groupFailure } from '../groups/consumer/transition.ts';
 import {
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse,
@@ -26,9 +26,10 @@ export const consumerGroupHeartbeat = defineApi({
   async handle(request, call): Promise<ConsumerGroupHeartbeatResponse> {
     const { groupId, memberId, memberEpoch, instanceId } = request;
     if (!allows(call, 'read', 'group', groupId))
-      return failure(fault('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
+      return failure(groupFailure('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
     const hidden = request.subscribedTopicNames?.some((name) => !allows(call, 'describe', 'topic', name));
-    if (hidden === true) return failure(fault('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
+    if (hidden === true)
+      return failure(groupFailure('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
     const problem = checkRequest(request, call.version);
     if (problem !== undefined) return failure(problem);
     const { consumers } = call.kafka.groups;
@@ -49,7 +50,7 @@ export const consumerGroupHeartbeat = defineApi({
   },
 });
 
-function checkRequest(request: ConsumerGroupHeartbeatRequest, version: number): Fault | undefined {
+function checkRequest(request: ConsumerGroupHeartbeatRequest, version: number): GroupFailure | undefined {
   const { groupId, memberId, memberEpoch, instanceId, rackId, serverAssignor } = request;
   if (groupId === '') return invalid('GroupId cannot be empty.');
   if (instanceId === '') return invalid('InstanceId cannot be empty.');
@@ -62,7 +63,7 @@ function checkRequest(request: ConsumerGroupHeartbeatRequest, version: number): 
   if (problem !== undefined) return problem;
   if (serverAssignor !== null && memberEpoch > LEAVE_EPOCH && !ASSIGNORS.has(serverAssignor)) {
     const names = [...ASSIGNORS.keys()].join(', ');
-    return fault(
+    return groupFailure(
       'UNSUPPORTED_ASSIGNOR',
       `ServerAssignor ${serverAssignor} is not supported. Supported assignors: ${names}.`,
     );
@@ -70,7 +71,7 @@ function checkRequest(request: ConsumerGroupHeartbeatRequest, version: number): 
   return undefined;
 }
 
-function checkJoin(request: ConsumerGroupHeartbeatRequest): Fault | undefined {
+function checkJoin(request: ConsumerGroupHeartbeatRequest): GroupFailure | undefined {
   if (request.rebalanceTimeoutMs < 0) return invalid('RebalanceTimeoutMs must be given when joining.');
   if (request.topicPartitions?.length !== 0) return invalid('TopicPartitions must be empty when joining.');
   if (request.subscribedTopicNames === null && request.subscribedTopicRegex === null)
@@ -78,8 +79,8 @@ function checkJoin(request: ConsumerGroupHeartbeatRequest): Fault | undefined {
   return undefined;
 }
 
-function invalid(errorMessage: string): Fault {
-  return fault('INVALID_REQUEST', errorMessage);
+function invalid(errorMessage: string): GroupFailure {
+  return groupFailure('INVALID_REQUEST', errorMessage);
 }
 
 function heartbeatOf(request: ConsumerGroupHeartbeatRequest, call: Call): HeartbeatRequest {
@@ -109,6 +110,6 @@ function listOf(assignment: Assignment) {
   return [...assignment].map(([topicId, partitions]) => ({ topicId, partitions }));
 }
 
-function failure({ errorCode, errorMessage }: Fault): ConsumerGroupHeartbeatResponse {
+function failure({ errorCode, errorMessage }: GroupFailure): ConsumerGroupHeartbeatResponse {
   return { errorCode, errorMessage, memberEpoch: 0, heartbeatIntervalMs: 0 };
 }

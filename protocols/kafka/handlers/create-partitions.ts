@@ -4,7 +4,7 @@ import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
+import { reportInternalError } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';
 
 type TopicRequest = CreatePartitionsRequest['topics'][number];
@@ -58,7 +58,7 @@ async function extendTopic(
     );
     return resultOf(topic, error);
   } catch (error) {
-    return failure(topic, unexpected(hub, `CreatePartitions of ${name}`, error), null);
+    return failure(topic, reportInternalError(hub, `CreatePartitions of ${name}`, error), null);
   }
 }
 

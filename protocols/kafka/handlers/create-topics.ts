@@ -6,7 +6,7 @@ import type { TopicError, TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { CONFIG_SOURCES } from '../configs/resources.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
+import { reportInternalError } from '../internal-errors.ts';
 import { CreateTopicsRequest, CreateTopicsResponse } from '../messages/create-topics.ts';
 
 type TopicRequest = CreateTopicsRequest['topics'][number];
@@ -75,7 +75,7 @@ async function createTopic(
     );
     return resultOf(call, topic, created);
   } catch (error) {
-    return failure(topic, unexpected(hub, `CreateTopics of ${topic.name}`, error), null);
+    return failure(topic, reportInternalError(hub, `CreateTopics of ${topic.name}`, error), null);
   }
 }
 

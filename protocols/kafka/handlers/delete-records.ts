@@ -5,7 +5,7 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
+import { reportInternalError } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';
 
 const HIGH_WATERMARK = -1;
@@ -66,7 +66,10 @@ async function deleteInPartition(
     if (deleted.refused !== undefined) return failure(partitionIndex, READ_ERROR_CODES[deleted.refused]);
     return { partitionIndex, lowWatermark: deleted.logStartOffset, errorCode: ERROR_CODES.NONE };
   } catch (error) {
-    return failure(partitionIndex, unexpected(hub, `DeleteRecords of ${topic}-${partitionIndex}`, error));
+    return failure(
+      partitionIndex,
+      reportInternalError(hub, `DeleteRecords of ${topic}-${partitionIndex}`, error),
+    );
   }
 }
 

@@ -4,7 +4,7 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicView } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
+import { reportInternalError } from '../internal-errors.ts';
 import { DeleteTopicsRequest, DeleteTopicsResponse } from '../messages/delete-topics.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
@@ -86,7 +86,7 @@ async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicR
     if (failed !== undefined) return failure(ref, TOPIC_ERROR_CODES[failed.error], failed.message);
     return { name: view.name, topicId: view.topicId, errorCode: ERROR_CODES.NONE };
   } catch (error) {
-    return failure(ref, unexpected(hub, `DeleteTopics of ${view.name}`, error), null);
+    return failure(ref, reportInternalError(hub, `DeleteTopics of ${view.name}`, error), null);
   }
 }
 

@@ -13,10 +13,10 @@ import {
 import {
   CONFIG_SOURCES,
   CONFIG_TYPES,
-  nodeFault,
+  checkBrokerResource,
+  checkTopicResource,
   RESOURCE_TYPES,
-  type ResourceFault,
-  topicFault,
+  type ResourceError,
 } from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeConfigsRequest, DescribeConfigsResponse } from '../messages/describe-configs.ts';
@@ -80,25 +80,28 @@ function describeResource(
 
 function failure(
   { resourceType, resourceName }: ResourceRequest,
-  { code, message }: ResourceFault,
+  { code, message }: ResourceError,
 ): ResourceResult {
   return { errorCode: code, errorMessage: message, resourceType, resourceName, configs: [] };
 }
 
-function configsOf(call: Call, resourceType: number, name: string): readonly ConfigResult[] | ResourceFault {
+function configsOf(call: Call, resourceType: number, name: string): readonly ConfigResult[] | ResourceError {
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
       return (
-        topicFault(call, name, 'describe') ??
+        checkTopicResource(call, name, 'describe') ??
         (call.kafka.hub.topics.describeConfig(name) ?? []).map(topicConfigResult)
       );
     case RESOURCE_TYPES.broker:
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
       if (name === '') return [];
-      return nodeFault(call, name) ?? brokerConfigs(call).map((config) => brokerConfigResult(config, true));
+      return (
+        checkBrokerResource(call, name) ??
+        brokerConfigs(call).map((config) => brokerConfigResult(config, true))
+      );
     case RESOURCE_TYPES.brokerLogger:
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
-      return nodeFault(call, name) ?? [];
+      return checkBrokerResource(call, name) ?? [];
     case RESOURCE_TYPES.clientMetrics:
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
       return name === '' ? unnamed('Client metrics subscription') : [];
@@ -115,13 +118,13 @@ function mayDescribeCluster(call: Call): boolean {
   return allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId);
 }
 
-function notAllowed(resource: string, kind: 'group' | 'cluster' = 'cluster'): ResourceFault {
+function notAllowed(resource: string, kind: 'group' | 'cluster' = 'cluster'): ResourceError {
   const code =
     kind === 'group' ? ERROR_CODES.GROUP_AUTHORIZATION_FAILED : ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED;
   return { code, message: `Not authorized to describe ${resource}.` };
 }
 
-function unnamed(resource: string): ResourceFault {
+function unnamed(resource: string): ResourceError {
   return { code: ERROR_CODES.INVALID_REQUEST, message: `${resource} name must not be empty.` };
 }
 

@@ -9,7 +9,7 @@ import {
   DescribeTopicPartitionsResponse,
 } from '../messages/describe-topic-partitions.ts';
 import { OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
-import { partitionAnswer } from '../requests/partition-metadata.ts';
+import { partitionMetadata } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
 /** Kafka's `max.request.partition.size.limit`. */
@@ -87,7 +87,7 @@ function describeTopic(
     topicId: topic.topicId,
     isInternal: topic.internal,
     partitions: topic.partitions.slice(from, to).map((partition) => ({
-      ...partitionAnswer(cluster, partition),
+      ...partitionMetadata(cluster, partition),
       eligibleLeaderReplicas: [],
       lastKnownElr: [],
       offlineReplicas: [],

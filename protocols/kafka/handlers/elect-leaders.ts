@@ -4,7 +4,7 @@
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ElectLeadersRequest, ElectLeadersResponse } from '../messages/elect-leaders.ts';
-import { asksTooMuch } from '../requests/partition-limit.ts';
+import { exceedsPartitionLimit } from '../requests/partition-limit.ts';
 
 const PREFERRED = 0;
 const UNCLEAN = 1;
@@ -25,7 +25,10 @@ export const electLeaders = defineApi({
   response: ElectLeadersResponse,
   handle(request, call): ElectLeadersResponse {
     const { electionType, topicPartitions } = request;
-    if (topicPartitions !== null && asksTooMuch(topicPartitions.map(({ partitions }) => partitions.length)))
+    if (
+      topicPartitions !== null &&
+      exceedsPartitionLimit(topicPartitions.map(({ partitions }) => partitions.length))
+    )
       return {
         ...(call.version >= 1 ? { errorCode: ERROR_CODES.INVALID_REQUEST } : {}),
         replicaElectionResults: [],

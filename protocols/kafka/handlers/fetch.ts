@@ -6,27 +6,27 @@
 // hints (KIP-951). Replica fetches and rack-aware reads are not supported.
 
 import type { AbortedTransaction, Partition } from '../../port/index.ts';
-import { allows, type Call, defineApi, Later } from '../api.ts';
+import { allows, type Call, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
-import { encodeAhead, type NextStretch, nextStretch } from '../fetch/prefetch.ts';
+import { type PrefetchTarget, predictNextFetch, prefetch } from '../fetch/prefetch.ts';
 import {
-  dropUnfit,
   type FetchItem,
   type FetchReading,
-  letGo,
-  letRangesGo,
   readItems,
+  releaseItem,
+  releaseRanges,
   takeEncoded,
+  trimToLimit,
 } from '../fetch/reading.ts';
 import type { FetchedPartition, FetchSession } from '../fetch/session.ts';
 import type { FetchPlan } from '../fetch/sessions.ts';
 import { type Watched, waitForBytes } from '../fetch/wait.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
-import { encodeEmptyStretch } from '../records/empty-range.ts';
-import { leaderEpochFault } from '../requests/leader-epoch.ts';
+import { encodeEmptyRange } from '../records/empty-range.ts';
+import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
 import { brokers } from '../requests/nodes.ts';
-import { RecordPieces } from '../wire/record-chunks.ts';
+import { RecordChunks } from '../wire/record-chunks.ts';
 
 const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
@@ -53,7 +53,7 @@ interface Fetch extends FetchReading {
   /** In an incremental fetch, only the partitions that are due. */
   items: readonly FetchItem[];
   /** Ranges to prefetch after the response is sent. */
-  readonly next: NextStretch[];
+  readonly next: PrefetchTarget[];
 }
 
 export const fetch = defineApi({
@@ -66,7 +66,7 @@ export const fetch = defineApi({
   handle: handleFetch,
 });
 
-function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<FetchResponse> {
+function handleFetch(request: FetchRequest, call: Call): FetchResponse | DeferredResponse<FetchResponse> {
   const isValid = ISOLATION_LEVELS.has(request.isolationLevel);
   if (!isValid && call.version >= REQUEST_ERROR_SINCE_VERSION)
     return { errorCode: ERROR_CODES.INVALID_REQUEST, responses: [] };
@@ -77,7 +77,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<F
   const fetched = context.kind === 'full' ? context.fetched : context.session.due(upTo);
   const items = itemsOf(fetched, request, call);
   if (!isValid) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
-  const { cursor, stretches: rangeCache } = call.kafka;
+  const { cursor, rangeCache } = call.kafka;
   const isById = usesTopicIds(call);
   const fetch: Fetch = {
     request,
@@ -87,14 +87,14 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Later<F
     bytesMax,
     items,
     cursor,
-    stretches: rangeCache,
+    rangeCache,
     isById,
     next: [],
   };
   const onSent = (): void => {
-    for (const next of fetch.next) void encodeAhead(call.kafka, next);
+    for (const next of fetch.next) void prefetch(call.kafka, next);
   };
-  return Later.of(runFetch(fetch), () => respond(fetch), { afterwards: onSent });
+  return DeferredResponse.of(runFetch(fetch), () => respond(fetch), { onSent });
 }
 
 /** Reads the partitions, waiting for `minBytes` if necessary. */
@@ -113,14 +113,14 @@ async function runFetch(fetch: Fetch): Promise<void> {
   if (mayWait && bytes < minBytes) {
     const watched = items.map(watchedOf);
     // Do not pin buffers during the wait.
-    for (const item of items) letGo(item);
+    for (const item of items) releaseItem(item);
     const missingBytes = minBytes - bytes;
     const { hub, timings } = call.kafka;
     const wait = { watched, session, missingBytes, maxWaitMs, upTo };
     const outcome = await waitForBytes(hub, {
       ...wait,
       histogram: timings.fetchWait,
-      onCancel: call.onHurry,
+      onCancel: call.onCancel,
     });
     if (outcome === 'gone') return;
     if (session !== undefined) fetch.items = itemsOf(session.due(upTo), request, call);
@@ -131,7 +131,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
 /** Adds partitions that advanced during the read. */
 function addDue(fetch: Fetch, session: FetchSession): void {
   const { items, request, call } = fetch;
-  const known = new Set(items.map(({ asked: source }) => source));
+  const known = new Set(items.map(({ source }) => source));
   const more = session.due(fetch.upTo).filter((source) => !known.has(source));
   if (more.length > 0) fetch.items = [...items, ...itemsOf(more, request, call)];
 }
@@ -152,7 +152,7 @@ function itemOf(source: FetchedPartition, { replicaId, replicaState }: FetchRequ
   const name = usesTopicIds(call) ? call.kafka.hub.topics.getById(topic.topicId)?.name : topic.topic;
   const partition = name === undefined ? undefined : call.kafka.hub.topics.partition(name, request.partition);
   const item: FetchItem = {
-    asked: source,
+    source,
     topic,
     request,
     partition,
@@ -169,7 +169,7 @@ function itemOf(source: FetchedPartition, { replicaId, replicaState }: FetchRequ
   else if (!allows(call, 'read', 'topic', name)) item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   else if (partition === undefined) item.errorCode = ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   else {
-    item.errorCode = leaderEpochFault(partition, request.currentLeaderEpoch);
+    item.errorCode = checkLeaderEpoch(partition, request.currentLeaderEpoch);
     if (item.errorCode !== ERROR_CODES.NONE) return item;
     if (Math.max(replicaId, replicaState.replicaId) >= 0)
       item.errorCode = replicaFetchError(request.currentLeaderEpoch);
@@ -179,7 +179,7 @@ function itemOf(source: FetchedPartition, { replicaId, replicaState }: FetchRequ
 }
 
 /** Distinguishes a topic that was recreated during the session from an unknown one. */
-function unknownIdError({ knownAs: resolvedName }: FetchItem['topic'], call: Call): ErrorCode {
+function unknownIdError({ resolvedName }: FetchItem['topic'], call: Call): ErrorCode {
   const isRecreated = resolvedName !== undefined && call.kafka.hub.topics.get(resolvedName) !== undefined;
   return isRecreated ? ERROR_CODES.INCONSISTENT_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_ID;
 }
@@ -207,10 +207,10 @@ function usesTopicIds(call: Call): boolean {
 function watchedOf(item: FetchItem): Watched {
   // Only items without an error wait, and those have a partition.
   const partition = item.partition as Partition;
-  const { asked: source, request } = item;
+  const { source, request } = item;
   return {
     partition,
-    asked: source,
+    source,
     fetchOffset: request.fetchOffset,
     countedUpTo: item.ranges.at(-1)?.nextOffset ?? Math.max(item.emptyUpTo, item.encodedUpTo),
   };
@@ -224,7 +224,7 @@ function respond(fetch: Fetch): FetchResponse {
     context.kind === 'incremental' &&
     !call.kafka.fetchSessions.isCurrent(context.session, request.sessionEpoch)
   ) {
-    for (const item of fetch.items) letGo(item);
+    for (const item of fetch.items) releaseItem(item);
     return { errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, responses: [] };
   }
   const session = sessionOf(fetch);
@@ -235,7 +235,7 @@ function respond(fetch: Fetch): FetchResponse {
   for (const item of fetch.items) {
     const result = resultOf(fetch, item, encodedBytes);
     encodedBytes += result.records?.length ?? 0;
-    const mustInclude = session === undefined || session.tell(item, item.partition, result);
+    const mustInclude = session === undefined || session.recordResult(item, item.partition, result);
     if (!mustInclude && context.kind === 'incremental') continue;
     if (item.topic !== topic)
       responses.push({ topic: item.topic.topic, topicId: item.topic.topicId, partitions: [] });
@@ -286,19 +286,19 @@ function encodeItem(
   const { encoder, counters } = fetch.call.kafka;
   const start = encoder.length;
   if (item.ranges.length === 0 && item.emptyUpTo > item.encodedUpTo)
-    encodeEmptyStretch(encoder, item.encodedUpTo, item.emptyUpTo);
+    encodeEmptyRange(encoder, item.encodedUpTo, item.emptyUpTo);
   const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax - encodedBytes);
-  let ownBytes = dropUnfit(item, bytesMax, encodedBytes === 0);
+  let ownBytes = trimToLimit(item, bytesMax, encodedBytes === 0);
   if (item.ranges.length > 0) {
     // Another fetch may have cached these records since they were read.
     const bytes = takeEncoded(fetch, item, partition, bytesMax - ownBytes);
     ownBytes += bytes;
-    if (bytes > 0 && 2 * ownBytes > bytesMax) letRangesGo(item);
+    if (bytes > 0 && 2 * ownBytes > bytesMax) releaseRanges(item);
   }
   const atLeastOne = encodedBytes + ownBytes === 0;
   const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - ownBytes, atLeastOne });
   planPrefetch(fetch, item, { offset: encoded.nextOffset, byteLength: ownBytes + encoded.bytes.length });
-  const inserted = fetch.stretches.offer(partition, fetch.upTo, encoded);
+  const inserted = fetch.rangeCache.offer(partition, fetch.upTo, encoded);
   const cached = inserted === undefined ? item.encoded : [...item.encoded, inserted];
   const uncached = inserted === undefined ? encoder.slice(start) : NO_RECORDS;
   const aborted: AbortedTransaction[] = [];
@@ -307,13 +307,13 @@ function encodeItem(
     addAborted(aborted, range.aborted, range.nextOffset);
   }
   listContinuedAbortFirst(aborted, (item.encoded[0] ?? encoded).bytes, item.request.fetchOffset);
-  const chunks = new RecordPieces(
-    cached.map((range) => range.lasting),
+  const chunks = new RecordChunks(
+    cached.map((range) => range.ref),
     uncached,
   );
   // Ownership of the cached ranges passes to the response.
   item.encoded = [];
-  letGo(item);
+  releaseItem(item);
   return {
     records: chunks,
     abortedTransactions: fetch.upTo === 'lastStable' ? aborted : null,
@@ -326,7 +326,7 @@ function planPrefetch(
   end: { readonly offset: number; readonly byteLength: number },
 ): void {
   const limits = { bytesMax: Math.min(item.request.partitionMaxBytes, bytesMax) };
-  const found = nextStretch(call.kafka, item, upTo, { ...end, ...limits });
+  const found = predictNextFetch(call.kafka, item, upTo, { ...end, ...limits });
   if (found !== undefined) next.push(found);
 }
 

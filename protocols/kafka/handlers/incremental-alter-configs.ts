@@ -3,7 +3,7 @@
 import type { TopicConfigChange } from '../../port/index.ts';
 import { defineApi } from '../api.ts';
 import { alterResources, invalid } from '../configs/changes.ts';
-import type { ResourceFault } from '../configs/resources.ts';
+import type { ResourceError } from '../configs/resources.ts';
 import {
   IncrementalAlterConfigsRequest,
   IncrementalAlterConfigsResponse,
@@ -28,7 +28,7 @@ export const incrementalAlterConfigs = defineApi({
   },
 });
 
-function changesOf({ configs }: ResourceRequest): readonly TopicConfigChange[] | ResourceFault {
+function changesOf({ configs }: ResourceRequest): readonly TopicConfigChange[] | ResourceError {
   const changes: TopicConfigChange[] = [];
   for (const { name, configOperation, value } of configs) {
     const operation = OPERATIONS[configOperation];

@@ -4,7 +4,7 @@
 
 import { allows, type Call, clientHostOf, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
+import { reportInternalError } from '../internal-errors.ts';
 import { InitProducerIdRequest, InitProducerIdResponse } from '../messages/init-producer-id.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
 
@@ -42,7 +42,7 @@ async function idempotentProducer({ kafka }: Call): Promise<InitProducerIdRespon
     const producerId = await kafka.hub.cluster.allocateProducerId();
     return { errorCode: ERROR_CODES.NONE, producerId, producerEpoch: 0 };
   } catch (error) {
-    return failure(unexpected(kafka.hub, 'InitProducerId', error));
+    return failure(reportInternalError(kafka.hub, 'InitProducerId', error));
   }
 }
 

@@ -1,10 +1,10 @@
 // JoinGroup. The response is deferred until the join phase ends. Version 4 adds MEMBER_ID_REQUIRED (KIP-394), 5 static
 // members (KIP-345), 7 the protocol type (KIP-559) and 9 `skipAssignment` (KIP-814).
 
-import { allows, type Call, clientHostOf, defineApi, Later } from '../api.ts';
+import { allows, type Call, clientHostOf, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { JoinRequest } from '../groups/classic/group.ts';
-import type { JoinAnswer } from '../groups/effects.ts';
+import type { JoinResult } from '../groups/effects.ts';
 import { JoinGroupRequest, JoinGroupResponse } from '../messages/join-group.ts';
 
 const KNOWN_MEMBER_VERSION_MIN = 4;
@@ -18,13 +18,13 @@ export const joinGroup = defineApi({
   max: 9,
   request: JoinGroupRequest,
   response: JoinGroupResponse,
-  handle(request, call): JoinGroupResponse | Later<JoinGroupResponse> {
+  handle(request, call): JoinGroupResponse | DeferredResponse<JoinGroupResponse> {
     const { groupId, memberId } = request;
     if (groupId === '') return failure(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
     if (!allows(call, 'read', 'group', groupId))
       return failure(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
     const result = call.kafka.groups.join(groupId, joinRequestOf(request, call));
-    return Later.of(result, (joined) => responseOf(call, joined));
+    return DeferredResponse.of(result, (joined) => responseOf(call, joined));
   },
 });
 
@@ -48,7 +48,7 @@ function joinRequestOf(request: JoinGroupRequest, call: Call): JoinRequest {
   };
 }
 
-function responseOf(call: Call, result: JoinAnswer): JoinGroupResponse {
+function responseOf(call: Call, result: JoinResult): JoinGroupResponse {
   const { errorCode, memberId, members, protocolType, skipAssignment } = result;
   return {
     errorCode,

@@ -3,7 +3,7 @@
 
 import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { Leaver } from '../groups/classic/membership.ts';
+import type { LeavingMember } from '../groups/classic/membership.ts';
 import { LeaveGroupRequest, LeaveGroupResponse } from '../messages/leave-group.ts';
 
 const MEMBERS_VERSION_MIN = 3;
@@ -20,7 +20,7 @@ export const leaveGroup = defineApi({
     if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
     if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
     const isList = call.version >= MEMBERS_VERSION_MIN;
-    const leavers: readonly Leaver[] = isList
+    const leavers: readonly LeavingMember[] = isList
       ? request.members
       : [{ memberId: request.memberId, groupInstanceId: null }];
     const codes = call.kafka.groups.leave(groupId, leavers);
@@ -33,7 +33,7 @@ export const leaveGroup = defineApi({
 });
 
 function membersOf(
-  leavers: readonly Leaver[],
+  leavers: readonly LeavingMember[],
   codes: readonly ErrorCode[],
 ): NonNullable<LeaveGroupResponse['members']> {
   return leavers.map(({ memberId, groupInstanceId }, index) => ({

@@ -5,9 +5,9 @@ import type { Partition, Visibility } from '../../port/index.ts';
 import { allows, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { readableUpTo } from '../fetch/readable-end.ts';
-import { unexpected } from '../internal-errors.ts';
+import { reportInternalError } from '../internal-errors.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../messages/list-offsets.ts';
-import { leaderEpochFault } from '../requests/leader-epoch.ts';
+import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
 
 const LATEST = -1;
 const EARLIEST = -2;
@@ -80,12 +80,15 @@ async function listPartition(
     return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = hub.topics.partition(topic, request.partitionIndex);
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  const problem = leaderEpochFault(partition, request.currentLeaderEpoch);
+  const problem = checkLeaderEpoch(partition, request.currentLeaderEpoch);
   if (problem !== ERROR_CODES.NONE) return failure(request, problem);
   try {
     return await lookUp(call, partition, request, upTo);
   } catch (error) {
-    return failure(request, unexpected(hub, `ListOffsets of ${topic}-${request.partitionIndex}`, error));
+    return failure(
+      request,
+      reportInternalError(hub, `ListOffsets of ${topic}-${request.partitionIndex}`, error),
+    );
   }
 }
 

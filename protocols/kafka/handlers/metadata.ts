@@ -8,7 +8,7 @@ import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.t
 import { MetadataRequest, MetadataResponse } from '../messages/metadata.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
 import { brokers } from '../requests/nodes.ts';
-import { partitionAnswer } from '../requests/partition-metadata.ts';
+import { partitionMetadata } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
 const BY_ID_VERSION_MIN = 12;
@@ -106,7 +106,7 @@ function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): 
     name: topic.name,
     topicId: topic.topicId,
     isInternal: topic.internal,
-    partitions: topic.partitions.map((partition) => partitionAnswer(cluster, partition)),
+    partitions: topic.partitions.map((partition) => partitionMetadata(cluster, partition)),
     topicAuthorizedOperations: request.includeTopicAuthorizedOperations
       ? topicOperations(call, topic.name)
       : OPERATIONS_UNKNOWN,

@@ -2,11 +2,11 @@
 // and then see them. Version 6 adds the leader epoch (KIP-320) and 9 the member epoch (KIP-848). `retentionTimeMs` is
 // ignored in favour of the broker setting (KIP-211).
 
-import { allows, defineApi, Later, type Outcome } from '../api.ts';
+import { allows, DeferredResponse, defineApi, type Outcome } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
-import { PORTION_ITEMS } from '../groups/offsets.ts';
+import { COMMIT_CHUNK_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
-import { commitOffsets, refuseCommit } from '../requests/offset-commits.ts';
+import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
 
 /** Estimated memory per partition while the commit is in flight, excluding metadata. */
 const ITEM_BYTES = 512;
@@ -22,18 +22,18 @@ export const offsetCommit = defineApi({
   handle(request, call): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
     const { groupId } = request;
     if (!allows(call, 'read', 'group', groupId))
-      return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+      return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const committed = commitOffsets(request, call, (identity, items) =>
       call.kafka.offsets.commit(groupId, identity, items),
     );
     const items = request.topics.flatMap(({ partitions }) => partitions);
     // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
-    if (items.length > PORTION_ITEMS) return committed;
+    if (items.length > COMMIT_CHUNK_ITEMS) return committed;
     const metadataBytes = items.reduce(
       (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
       0,
     );
     const heldBytes = items.length * ITEM_BYTES + metadataBytes;
-    return Later.of(committed, (response) => response, { heldBytes });
+    return DeferredResponse.of(committed, (response) => response, { heldBytes });
   },
 });

@@ -83,7 +83,7 @@ function checkGroup(call: Call, groupId: string, { memberId, memberEpoch }: Requ
   if (!allows(call, 'describe', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
   const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return availability;
-  return offsets.fetchFault(groupId, memberId, memberEpoch);
+  return offsets.checkFetch(groupId, memberId, memberEpoch);
 }
 
 function fetchTopic(

@@ -8,7 +8,7 @@ import {
   OffsetForLeaderEpochRequest,
   OffsetForLeaderEpochResponse,
 } from '../messages/offset-for-leader-epoch.ts';
-import { leaderEpochFault } from '../requests/leader-epoch.ts';
+import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
 
 type PartitionRequest = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
 type PartitionResult = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
@@ -36,7 +36,7 @@ function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): Part
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (call.kafka.hub.cluster.leaderOf(topic, request.partition) < 0)
     return failure(request, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
-  const error = leaderEpochFault(partition, request.currentLeaderEpoch);
+  const error = checkLeaderEpoch(partition, request.currentLeaderEpoch);
   if (error !== ERROR_CODES.NONE) return failure(request, error);
   return {
     errorCode: ERROR_CODES.NONE,

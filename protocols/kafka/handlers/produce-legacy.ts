@@ -1,7 +1,7 @@
 // Produce versions 0–2 (message sets from before Kafka 0.11) always fail with UNSUPPORTED_VERSION. They are advertised
 // only because librdkafka's feature detection requires them.
 
-import { defineApi, HANG_UP } from '../api.ts';
+import { CLOSE_CONNECTION, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { array, int16, int32, int64, records, string } from '../wire/fields.ts';
 import { message } from '../wire/message.ts';
@@ -41,11 +41,11 @@ export const legacyProduce = defineApi({
   name: 'Produce',
   min: 0,
   max: 2,
-  isRefused: true,
+  isAdvertisedOnly: true,
   request: LegacyProduceRequest,
   response: LegacyProduceResponse,
   handle: ({ acks, topicData }) => {
-    if (acks === 0) return HANG_UP;
+    if (acks === 0) return CLOSE_CONNECTION;
     const errorCode = ERROR_CODES.UNSUPPORTED_VERSION;
     return {
       responses: topicData.map(({ name, partitionData }) => ({

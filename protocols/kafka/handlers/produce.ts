@@ -12,21 +12,21 @@ import assert from 'node:assert/strict';
 import type {
   Acks,
   Appended,
+  AppendRejected,
   Partition,
   Published,
-  Refused,
   TopicConfig,
   TopicView,
 } from '../../port/index.ts';
 import {
   allows,
   type Call,
+  CLOSE_CONNECTION,
+  DeferredResponse,
   defineApi,
-  HANG_UP,
-  Later,
-  NO_ANSWER,
+  NO_RESPONSE,
+  type NoResponse,
   type Outcome,
-  type Silence,
 } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { recordsCode } from '../internal-errors.ts';
@@ -64,14 +64,14 @@ const IDS_SINCE_VERSION = 13;
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
 type PartitionResult = ProduceResponse['responses'][number]['partitionResponses'][number];
 
-type Acknowledgement = Published | Refused;
+type Acknowledgement = Published | AppendRejected;
 
 /** One partition of the request. Processing sets either `result` (an error) or `appended`. */
 interface Item {
   /** Undefined for an unknown topic id. */
   readonly topic: string | undefined;
   readonly data: PartitionData;
-  answer: PartitionResult | undefined;
+  result: PartitionResult | undefined;
   appended: Appended | undefined;
   logAppendTimeMs: number;
   /** Index into `Produce.acknowledgements`. */
@@ -128,7 +128,7 @@ function handleProduce(
   }
   const acks = ACKS.get(request.acks);
   const work: Produce = { request, call, items, acks, acknowledgements: [], settling: [], appendedBytes: 0 };
-  const added = call.version >= PRODUCE_VERSIONS.adds ? addToTransaction(work) : undefined;
+  const added = call.version >= PRODUCE_VERSIONS.implicitAddSince ? addToTransaction(work) : undefined;
   const processed = added === undefined ? processItems(work, 0) : added.then(() => processItems(work, 0));
   return processed === undefined ? outcomeOf(work) : processed.then(() => outcomeOf(work));
 }
@@ -157,7 +157,7 @@ function addToTransaction(work: Produce): Promise<unknown> | undefined {
     const partitions = group.map(({ partition: { topic, partition } }) => ({ topic, partition }));
     const code = await transactions.add({ transactionalId, ...producer }, partitions, 2);
     if (code !== ERROR_CODES.NONE)
-      for (const { item } of group) item.answer = notInTransaction(work, item, code);
+      for (const { item } of group) item.result = notInTransaction(work, item, code);
   };
   const others = additions.filter((addition) => !isFirstProducer(addition));
   return Promise.all([
@@ -181,7 +181,7 @@ async function appendVerified(checked: CheckedItem, section: Buffer): Promise<vo
   const [code] = await work.call.kafka.transactions.verify(identity, [partition]);
   // Append synchronously after verification, so that no marker can come in between.
   if (code === ERROR_CODES.NONE) append(checked, section);
-  else item.answer = notInTransaction(work, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
+  else item.result = notInTransaction(work, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
 function notInTransaction({ call }: Produce, item: Item, code: ErrorCode): PartitionResult {
@@ -195,7 +195,7 @@ function itemOf(topic: string | undefined, data: PartitionData): Item {
   return {
     topic,
     data,
-    answer: undefined,
+    result: undefined,
     appended: undefined,
     logAppendTimeMs: -1,
     acknowledgement: -1,
@@ -213,12 +213,12 @@ function processItems(work: Produce, from: number): Promise<void> | undefined {
 
 function processItem(work: Produce, item: Item): Promise<void> | undefined {
   const { hub, settings } = work.call.kafka;
-  if (item.answer !== undefined) return undefined;
+  if (item.result !== undefined) return undefined;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
   const partition = topic?.partitions[item.data.index];
   const problem = checkItem(work, item, topic, partition);
   if (problem !== ERROR_CODES.NONE || topic === undefined || partition === undefined) {
-    item.answer = failure(item, problem, null);
+    item.result = failure(item, problem, null);
     return undefined;
   }
   try {
@@ -274,7 +274,7 @@ function append({ work, item, config, partition, batch }: CheckedItem, section: 
   const options = batchOptionsOf(batch, section, work.acks ?? 'flushed', isLogAppendTime);
   const appended = partition.append(options, (writer) => writeRecords(writer, batch, section, writeOptions));
   if (appended.refused !== undefined) {
-    item.answer = failure(item, APPEND_ERROR_CODES[appended.refused], appended.message);
+    item.result = failure(item, APPEND_ERROR_CODES[appended.refused], appended.message);
     return;
   }
   const { counters } = work.call.kafka;
@@ -327,14 +327,14 @@ function outcomeOf(work: Produce): Outcome<ProduceResponse> {
   const settled = settling.length > 1 ? Promise.all(settling) : settling[0];
   const options = { settled, heldBytes: appendedBytes };
   return acknowledgements.length === 1
-    ? Later.of(first, (only) => respond(work, [only]), options)
-    : Later.of(Promise.all(acknowledgements), (all) => respond(work, all), options);
+    ? DeferredResponse.of(first, (only) => respond(work, [only]), options)
+    : DeferredResponse.of(Promise.all(acknowledgements), (all) => respond(work, all), options);
 }
 
-function respond(work: Produce, acknowledgements: readonly Acknowledgement[]): ProduceResponse | Silence {
+function respond(work: Produce, acknowledgements: readonly Acknowledgement[]): ProduceResponse | NoResponse {
   const results = work.items.map((item) => resultOf(item, acknowledgements));
   if (work.request.acks === 0)
-    return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? HANG_UP : NO_ANSWER;
+    return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? CLOSE_CONNECTION : NO_RESPONSE;
   let next = 0;
   const responses: ProduceResponse['responses'][number][] = [];
   for (const { name, topicId, partitionData } of work.request.topicData) {
@@ -346,7 +346,7 @@ function respond(work: Produce, acknowledgements: readonly Acknowledgement[]): P
 }
 
 function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): PartitionResult {
-  const { appended, answer: result, logAppendTimeMs } = item;
+  const { appended, result, logAppendTimeMs } = item;
   if (result !== undefined) return result;
   const acknowledgement = acknowledgements[item.acknowledgement];
   assert(appended !== undefined && acknowledgement !== undefined, `produce to ${item.topic} has no result`);
@@ -358,7 +358,7 @@ function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): Par
 
 function failItem(work: Produce, item: Item, error: unknown): void {
   const code = recordsCode(work.call.kafka.hub, `Produce to ${item.topic}-${item.data.index}`, error);
-  item.answer =
+  item.result =
     error instanceof RecordsError
       ? {
           ...failure(item, code, error.message),

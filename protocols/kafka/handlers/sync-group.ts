@@ -1,7 +1,7 @@
 // SyncGroup responds once the leader's assignment is durable, or when a new rebalance starts. Version 5 requires the
 // protocol type and name (KIP-559).
 
-import { allows, defineApi, Later } from '../api.ts';
+import { allows, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { SyncGroupRequest, SyncGroupResponse } from '../messages/sync-group.ts';
 
@@ -12,7 +12,7 @@ export const syncGroup = defineApi({
   max: 5,
   request: SyncGroupRequest,
   response: SyncGroupResponse,
-  handle(request, call): SyncGroupResponse | Later<SyncGroupResponse> {
+  handle(request, call): SyncGroupResponse | DeferredResponse<SyncGroupResponse> {
     const { groupId, memberId, groupInstanceId, protocolType, protocolName } = request;
     if (call.version >= 5 && (protocolType === null || protocolName === null))
       return failure(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
@@ -24,7 +24,7 @@ export const syncGroup = defineApi({
     );
     const generation = request.generationId;
     const member = { memberId, groupInstanceId, generation, protocolType, protocolName, assignments };
-    return Later.of(call.kafka.groups.sync(groupId, member), (result) => result);
+    return DeferredResponse.of(call.kafka.groups.sync(groupId, member), (result) => result);
   },
 });
 

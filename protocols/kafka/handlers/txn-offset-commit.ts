@@ -4,7 +4,7 @@
 import { allows, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { TxnOffsetCommitRequest, TxnOffsetCommitResponse } from '../messages/txn-offset-commit.ts';
-import { commitOffsets, refuseCommit } from '../requests/offset-commits.ts';
+import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
 
 export const txnOffsetCommit = defineApi({
   key: 28,
@@ -16,9 +16,9 @@ export const txnOffsetCommit = defineApi({
   async handle(request, call): Promise<TxnOffsetCommitResponse> {
     const { transactionalId, groupId } = request;
     if (!allows(call, 'write', 'transactional-id', transactionalId))
-      return refuseCommit(request, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+      return rejectCommit(request, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     if (!allows(call, 'read', 'group', groupId))
-      return refuseCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+      return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const { transactionalOffsets, transactions } = call.kafka;
     return commitOffsets(request, call, (identity, items) =>
       transactionalOffsets.commit(request, groupId, identity, items, transactions),

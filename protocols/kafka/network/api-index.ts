@@ -9,14 +9,14 @@ export class ApiIndex {
   constructor(apis: readonly Api[]) {
     for (const api of apis) this.#byKey.set(api.key, [...(this.#byKey.get(api.key) ?? []), api]);
     for (const [key, handlers] of this.#byKey) {
-      const { answerUnserved } = handlers[0] ?? {};
+      const { handleUnsupportedVersion } = handlers[0] ?? {};
       // The fallback goes last, so it matches only unsupported versions.
-      if (handlers[0] !== undefined && answerUnserved !== undefined) {
+      if (handlers[0] !== undefined && handleUnsupportedVersion !== undefined) {
         const anyVersion = { min: -0x8000, max: 0x7fff };
         const fallback: Api = {
           ...handlers[0],
           ...anyVersion,
-          handle: (_reader, call) => answerUnserved(call),
+          handle: (_reader, call) => handleUnsupportedVersion(call),
         };
         this.#byKey.set(key, [...handlers, fallback]);
       }

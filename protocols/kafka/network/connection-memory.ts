@@ -6,7 +6,7 @@
 const EXEMPT_BYTES = 256 * 1024;
 
 export interface MemoryHolder {
-  relieve(): void;
+  closeForMemoryPressure(): void;
 }
 
 export class ConnectionMemory {
@@ -42,7 +42,7 @@ export class ConnectionMemory {
     for (const [holder, bytes] of this.#held) {
       this.#held.delete(holder);
       this.#totalBytes -= bytes;
-      holder.relieve();
+      holder.closeForMemoryPressure();
       if (this.#totalBytes <= this.#bytesMax()) return;
     }
   }

@@ -11,11 +11,11 @@ import type { Histogram, Hub, Principal } from '../../port/index.ts';
 import {
   type Api,
   type Call,
-  HANG_UP,
+  CLOSE_CONNECTION,
+  type DeferredResponse,
   type KafkaContext,
-  type Later,
-  type WriteAnswer,
-  type WrittenOutcome,
+  type WritableOutcome,
+  type WriteResponse,
 } from '../api.ts';
 import { WireError } from '../wire/errors.ts';
 import { FrameReader } from '../wire/framing.ts';
@@ -51,7 +51,7 @@ interface ResponseSlot {
   readonly timings: Histogram;
   readonly startedAtMs: number;
   /** Undefined until the request has taken effect. */
-  write: WriteAnswer | undefined;
+  write: WriteResponse | undefined;
   isReady: boolean;
   result: unknown;
   onSent: (() => void) | undefined;
@@ -81,7 +81,7 @@ export class Connection {
   /** The newest group of deferred responses. Requests that await the same promises join it. */
   #newestGroup: DeferredGroup | undefined;
   readonly #cancelListeners = new Set<CancelListener>();
-  readonly #onCancel: Call['onHurry'] = (listener) => this.#addCancelListener(listener);
+  readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener);
   /** A request whose header is decoded and that waits for earlier requests. */
   #next: Request | undefined;
   /** Callbacks to run once the socket's write buffer is empty. */
@@ -141,7 +141,7 @@ export class Connection {
     this.#socket.destroy();
   }
 
-  relieve(): void {
+  closeForMemoryPressure(): void {
     this.#fail('connection memory limit exceeded by incomplete requests or unread responses');
   }
 
@@ -192,8 +192,8 @@ export class Connection {
   #decodeNext(): Request | undefined {
     const frame = this.#frames.next();
     if (frame === undefined) {
-      const { fault, pendingLength } = this.#frames;
-      if (fault !== undefined) this.#fail(`invalid request size ${pendingLength}: ${fault}`);
+      const { error, pendingLength } = this.#frames;
+      if (error !== undefined) this.#fail(`invalid request size ${pendingLength}: ${error}`);
       return undefined;
     }
     const body = new WireReader(frame);
@@ -219,8 +219,8 @@ export class Connection {
       version: header.apiVersion,
       clientId: header.clientId,
       principal: this.#principal,
-      reached: this.#localEndpoint,
-      onHurry: this.#onCancel,
+      localEndpoint: this.#localEndpoint,
+      onCancel: this.#onCancel,
     };
   }
 
@@ -256,22 +256,22 @@ export class Connection {
   }
 
   /** Records a handler's immediate or deferred response. */
-  #onHandled(api: Api, slot: ResponseSlot, { write, later }: WrittenOutcome): void {
+  #onHandled(api: Api, slot: ResponseSlot, { write, deferred }: WritableOutcome): void {
     slot.write = write;
-    if (later === undefined) {
+    if (deferred === undefined) {
       slot.isReady = true;
       this.#scheduleFlush();
       return;
     }
-    slot.onSent = later.afterwards;
-    this.#heldBytes += later.heldBytes;
+    slot.onSent = deferred.onSent;
+    this.#heldBytes += deferred.heldBytes;
     this.#pending.set(api, (this.#pending.get(api) ?? 0) + 1);
-    const group = this.#groupFor(api, later);
+    const group = this.#groupFor(api, deferred);
     group.slots.push(slot);
-    group.heldBytes += later.heldBytes;
+    group.heldBytes += deferred.heldBytes;
   }
 
-  #groupFor(api: Api, { ready, settled }: Later<unknown>): DeferredGroup {
+  #groupFor(api: Api, { ready, settled }: DeferredResponse<unknown>): DeferredGroup {
     const latest = this.#newestGroup;
     if (latest?.ready === ready && latest.settled === settled) return latest;
     const group: DeferredGroup = { api, ready, settled, slots: [], heldBytes: 0 };
@@ -321,7 +321,7 @@ export class Connection {
       for (const slot of this.#slots) {
         const { write, isReady, correlationId, result, timings, startedAtMs } = slot;
         if (!isReady || write === undefined) break;
-        isHangingUp = write(writer, correlationId, result) === HANG_UP;
+        isHangingUp = write(writer, correlationId, result) === CLOSE_CONNECTION;
         if (isHangingUp) break;
         timings.observe((nowMs - startedAtMs) / 1000);
         if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);

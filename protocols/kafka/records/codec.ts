@@ -1,5 +1,5 @@
 // Loads a compression codec's native module on first use, which keeps startup fast.
-import { decompressed } from './decompression-limits.ts';
+import { runCodec } from './decompression-limits.ts';
 import { RecordsError } from './errors.ts';
 
 export class Codec<Native> {
@@ -14,8 +14,8 @@ export class Codec<Native> {
 
   run(work: (native: Native) => Buffer | Promise<Buffer>): Buffer | Promise<Buffer> {
     const native = this.#native;
-    if (native !== undefined) return decompressed(this.#name, () => work(native));
-    return this.#loaded().then((loaded) => decompressed(this.#name, () => work(loaded)));
+    if (native !== undefined) return runCodec(this.#name, () => work(native));
+    return this.#loaded().then((loaded) => runCodec(this.#name, () => work(loaded)));
   }
 
   async #loaded(): Promise<Native> {

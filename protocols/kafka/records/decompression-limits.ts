@@ -14,7 +14,7 @@ export function checkOutputBytes(outputBytes: number, outputBytesMax: number): v
 }
 
 /** Runs a codec and converts its errors to RecordsError. */
-export function decompressed(codec: string, run: () => Buffer | Promise<Buffer>): Buffer | Promise<Buffer> {
+export function runCodec(codec: string, run: () => Buffer | Promise<Buffer>): Buffer | Promise<Buffer> {
   try {
     const output = run();
     if (!(output instanceof Promise)) return output;

@@ -31,7 +31,7 @@ export function hasRecordFrom(cursor: RecordCursor, range: RecordRange, fromOffs
 }
 
 /** Encodes an empty batch that advances the consumer over [fromOffset, toOffset). */
-export function encodeEmptyStretch(encoder: BatchEncoder, fromOffset: number, toOffset: number): void {
+export function encodeEmptyRange(encoder: BatchEncoder, fromOffset: number, toOffset: number): void {
   encoder.startBatch(fromOffset);
   encoder.endBatch(Math.min(toOffset - 1, fromOffset + OFFSET_DELTA_MAX), NO_IDENTITY);
 }

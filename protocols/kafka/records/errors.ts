@@ -13,19 +13,19 @@ export type RecordsErrorCode =
   | 'too-large';
 
 /** A record that caused its batch to be rejected (KIP-467). */
-export interface RecordFault {
+export interface InvalidRecord {
   readonly recordIndex: number;
   readonly message: string;
 }
 
 export class RecordsError extends Error {
   readonly code: RecordsErrorCode;
-  readonly recordErrors: readonly RecordFault[];
+  readonly recordErrors: readonly InvalidRecord[];
 
   constructor(
     code: RecordsErrorCode,
     message: string,
-    options: { readonly cause?: unknown; readonly recordErrors?: readonly RecordFault[] } = {},
+    options: { readonly cause?: unknown; readonly recordErrors?: readonly InvalidRecord[] } = {},
   ) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = 'RecordsError';

@@ -2,7 +2,7 @@
 
 import { promisify } from 'node:util';
 import { gunzip, gunzipSync } from 'node:zlib';
-import { checkOutputBytes, decompressed, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import { checkOutputBytes, runCodec, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
 import { tooLarge } from './errors.ts';
 
 const gunzipAsync = promisify(gunzip);
@@ -12,7 +12,7 @@ export function decompressGzip(section: Buffer, outputBytesMax: number): Buffer 
   // The trailer's ISIZE is the output length modulo 2^32, of the last member: a hint, not to be trusted.
   const declaredBytes = section.length < GZIP_BYTES_MIN ? 0 : section.readUInt32LE(section.length - 4);
   checkOutputBytes(declaredBytes, outputBytesMax);
-  return decompressed('gzip', () => {
+  return runCodec('gzip', () => {
     if (declaredBytes <= SYNC_OUTPUT_BYTES_MAX) {
       try {
         return gunzipSync(section, { maxOutputLength: Math.min(SYNC_OUTPUT_BYTES_MAX, outputBytesMax) });

@@ -12,10 +12,10 @@ const PRIVATE_NAME_PREFIX = 0x5f; // '_'
 export function encodeRecordWithHeaders(
   encoder: BatchEncoder,
   cursor: RecordCursor,
-  previous: HeadersBefore,
+  previous: PreviousHeaders,
   lengthMax: number,
 ): boolean {
-  if (previous.areOf(cursor)) {
+  if (previous.matches(cursor)) {
     if (!encoder.record(cursor, previous.count, previous.byteLength, lengthMax)) return false;
     encoder.repeat(previous.at, previous.byteLength);
     return true;
@@ -29,7 +29,7 @@ export function encodeRecordWithHeaders(
     headersByteLength += itemByteLength(cursor);
   }
   if (!encoder.record(cursor, headerCount, headersByteLength, lengthMax)) return false;
-  if (cursor.headerCount === 0) previous.note(cursor, encoder.length, headersByteLength, headerCount);
+  if (cursor.headerCount === 0) previous.set(cursor, encoder.length, headersByteLength, headerCount);
   cursor.rewindHeaders();
   while (cursor.nextHeader()) encodeItem(encoder, cursor);
   cursor.rewindAttributes();
@@ -43,7 +43,7 @@ export function encodeRecordWithHeaders(
  * Locates the encoded attributes of the last record without headers of its own. Consecutive records from one publisher
  * usually have equal attributes, and copying them is much cheaper than encoding them again.
  */
-export class HeadersBefore {
+export class PreviousHeaders {
   count = 0;
   byteLength = 0;
   /** Position in the encoder's output. */
@@ -52,7 +52,7 @@ export class HeadersBefore {
   #start = 0;
   #end = -1;
 
-  note(cursor: RecordCursor, at: number, byteLength: number, count: number): void {
+  set(cursor: RecordCursor, at: number, byteLength: number, count: number): void {
     this.at = at;
     this.byteLength = byteLength;
     this.count = count;
@@ -60,7 +60,7 @@ export class HeadersBefore {
     this.#end = cursor.attributesEnd;
   }
 
-  areOf({ bytes, headerCount, attributesStart, attributesEnd }: RecordCursor): boolean {
+  matches({ bytes, headerCount, attributesStart, attributesEnd }: RecordCursor): boolean {
     const start = this.#start;
     const length = this.#end - start;
     if (headerCount > 0 || attributesEnd - attributesStart !== length) return false;

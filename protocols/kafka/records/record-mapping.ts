@@ -6,10 +6,10 @@
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
 import type { BatchEncoder } from './batch-encoder.ts';
 import { COMPRESSION, decompress } from './compression.ts';
-import { encodeEmptyStretch } from './empty-range.ts';
-import { invalidRecord, type RecordFault, RecordsError, tooLarge } from './errors.ts';
+import { encodeEmptyRange } from './empty-range.ts';
+import { type InvalidRecord, invalidRecord, RecordsError, tooLarge } from './errors.ts';
 import { BATCH_HEADER_BYTES, checkBatchCrc, type RecordBatch, readRecordBatch } from './record-batch.ts';
-import { encodeRecordWithHeaders, HeadersBefore } from './record-headers.ts';
+import { encodeRecordWithHeaders, PreviousHeaders } from './record-headers.ts';
 import { RecordReader } from './record-reader.ts';
 
 /** Upper bounds on storage overhead, for the size hint. */
@@ -86,7 +86,7 @@ export function batchOptionsOf(
 
 /** Safe to share, because `writeRecords` is synchronous. */
 const recordReader = new RecordReader();
-const NO_ERRORS: readonly RecordFault[] = [];
+const NO_ERRORS: readonly InvalidRecord[] = [];
 
 export interface WriteOptions {
   /** Replaces the producer's timestamps when the topic uses LogAppendTime. */
@@ -119,8 +119,8 @@ export function writeRecords(
   else reader.reset(section, 0, section.length, batch.recordCount);
   const shift = writer.stage(section);
   const source = writer.staged;
-  let keyErrors: readonly RecordFault[] = NO_ERRORS;
-  let timestampErrors: readonly RecordFault[] = NO_ERRORS;
+  let keyErrors: readonly InvalidRecord[] = NO_ERRORS;
+  let timestampErrors: readonly InvalidRecord[] = NO_ERRORS;
   for (let index = 0; reader.next(); index++) {
     if (reader.offsetDelta !== index)
       throw invalidRecord(`Record ${index} has invalid offset delta ${reader.offsetDelta}`);
@@ -220,7 +220,7 @@ export function encodeBatches(
   let emptyFrom = -1;
   let records = 0;
   const open = new OpenBatch(encoder);
-  const previous = new HeadersBefore();
+  const previous = new PreviousHeaders();
   cursor.reset(range);
   const splitBytes = Math.max(bytesMax, SPLIT_BYTES_MIN);
   const maySplit = atLeastOne || bytesMax >= SPLIT_BYTES_MIN;
@@ -266,7 +266,7 @@ export function encodeBatches(
     nextOffset = cursor.batchLastOffset + 1;
   }
   open.close();
-  if (emptyFrom >= 0 && encoder.length === outputStart) encodeEmptyStretch(encoder, emptyFrom, nextOffset);
+  if (emptyFrom >= 0 && encoder.length === outputStart) encodeEmptyRange(encoder, emptyFrom, nextOffset);
   return { bytes: encoder.slice(outputStart), nextOffset, records };
 }
 
@@ -279,7 +279,7 @@ class OpenBatch {
   #lastOffset = 0;
   #logAppendTimeMs = -1;
 
-  isAlone = false;
+  isUnmergeable = false;
   leaderEpoch = -1;
   isLogAppendTime = false;
   isTransactional = false;
@@ -301,7 +301,7 @@ class OpenBatch {
       this.#start = this.#encoder.length;
       this.#baseOffset = Math.max(cursor.batchBaseOffset, fromOffset);
       this.#logAppendTimeMs = cursor.batchMaxTimestampMs;
-      this.isAlone = isUnmergeable;
+      this.isUnmergeable = isUnmergeable;
       this.leaderEpoch = cursor.batchLeaderEpoch;
       this.isLogAppendTime = cursor.batchIsLogAppendTime;
       this.isTransactional = cursor.batchIsTransactional;
@@ -318,7 +318,7 @@ class OpenBatch {
 
   /** Extends a mergeable batch over offsets that have no records. */
   extend(lastOffset: number): void {
-    if (this.#isOpen && !this.isAlone && lastOffset - this.#baseOffset <= OFFSET_DELTA_MAX) {
+    if (this.#isOpen && !this.isUnmergeable && lastOffset - this.#baseOffset <= OFFSET_DELTA_MAX) {
       this.#lastOffset = lastOffset;
     }
   }
@@ -335,7 +335,7 @@ class OpenBatch {
 
   #canMerge(cursor: RecordCursor): boolean {
     return (
-      !this.isAlone &&
+      !this.isUnmergeable &&
       this.leaderEpoch === cursor.batchLeaderEpoch &&
       this.isLogAppendTime === cursor.batchIsLogAppendTime &&
       // Under LogAppendTime, consumers use the batch's maximum timestamp for every record.
@@ -358,7 +358,7 @@ function seekRecord(cursor: RecordCursor, offset: number): boolean {
 function encodeRecord(
   encoder: BatchEncoder,
   cursor: RecordCursor,
-  previous: HeadersBefore,
+  previous: PreviousHeaders,
   lengthMax: number,
 ): boolean {
   return cursor.headerCount === 0 && cursor.attributeCount === 0

@@ -4,7 +4,7 @@ import type { Endpoint } from '../../port/index.ts';
 import type { Call } from '../api.ts';
 
 export function endpointOf(call: Call, nodeId: number): Endpoint {
-  return call.kafka.hub.cluster.endpoint(nodeId, call.principal.listener) ?? call.reached;
+  return call.kafka.hub.cluster.endpoint(nodeId, call.principal.listener) ?? call.localEndpoint;
 }
 
 export interface Broker {

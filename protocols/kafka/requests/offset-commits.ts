@@ -1,7 +1,7 @@
 // Request and response handling shared by OffsetCommit and TxnOffsetCommit.
 import { allows, type Call, clientHostOf } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { CommitClaim, CommitItem } from '../groups/offsets.ts';
+import type { CommitItem, Committer } from '../groups/offsets.ts';
 
 interface CommittedPartition {
   readonly partitionIndex: number;
@@ -25,7 +25,7 @@ interface CommitResponse {
 export async function commitOffsets(
   request: CommitRequest,
   call: Call,
-  commit: (identity: CommitClaim, items: readonly CommitItem[]) => Promise<readonly ErrorCode[]>,
+  commit: (identity: Committer, items: readonly CommitItem[]) => Promise<readonly ErrorCode[]>,
 ): Promise<CommitResponse> {
   const { memberId, groupInstanceId, generationIdOrMemberEpoch: generation } = request;
   const deniedTopics = new Set(
@@ -50,7 +50,7 @@ export async function commitOffsets(
   );
 }
 
-export function refuseCommit(request: CommitRequest, code: ErrorCode): CommitResponse {
+export function rejectCommit(request: CommitRequest, code: ErrorCode): CommitResponse {
   return respond(request, () => code);
 }
 

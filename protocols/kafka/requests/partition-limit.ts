@@ -3,10 +3,10 @@
 const PARTITIONS_MAX = 200_000;
 
 /** @param counts the partition count of each requested topic */
-export function asksTooMuch(counts: Iterable<number>): boolean {
+export function exceedsPartitionLimit(counts: Iterable<number>): boolean {
   let requested = 0;
   for (const count of counts) requested += count;
   return requested > PARTITIONS_MAX;
 }
 
-export const TOO_MUCH_ASKED = `A request can name at most ${PARTITIONS_MAX} partitions.`;
+export const TOO_MANY_PARTITIONS = `A request can name at most ${PARTITIONS_MAX} partitions.`;

@@ -3,7 +3,7 @@
 import type { Cluster, Partition } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 
-export interface PartitionAnswer {
+export interface PartitionMetadata {
   readonly errorCode: ErrorCode;
   readonly partitionIndex: number;
   readonly leaderId: number;
@@ -12,10 +12,10 @@ export interface PartitionAnswer {
   readonly isrNodes: readonly number[];
 }
 
-export function partitionAnswer(
+export function partitionMetadata(
   cluster: Cluster,
   { topic, partition, leaderEpoch }: Partition,
-): PartitionAnswer {
+): PartitionMetadata {
   const leaderId = cluster.leaderOf(topic, partition);
   const replicas = cluster.replicasOf(topic, partition);
   return {

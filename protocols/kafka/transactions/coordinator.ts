@@ -2,24 +2,30 @@
 // state and starting the write of the next state.
 
 import type { Hub, Timer } from '../../port/index.ts';
-import { ClientShares } from '../address-quota.ts';
+import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { unexpected } from '../internal-errors.ts';
-import { completed, type EndRequest, end, toldIdentity } from './end.ts';
+import { reportInternalError } from '../internal-errors.ts';
+import { completed, type EndRequest, end, nextIdentity } from './end.ts';
 import { fenced, type InitRequest, initialize } from './initialize.ts';
-import { MarkerWriter, type OffsetsOfTransactions } from './markers.ts';
+import { MarkerWriter, type OffsetMarkerTarget } from './markers.ts';
 import {
-  added,
   type ClientVersion,
-  claimFault,
-  holds,
+  checkProducer,
+  hasPartition,
   isPrepared,
-  type ProducerClaim,
   partitionCount,
   type TopicPartition,
   type Transaction,
+  type TransactionalProducer,
+  withPartitions,
 } from './transaction.ts';
-import { isAtRest, nothingCode, rest, type TransactionEntry, TransactionStore } from './transaction-store.ts';
+import {
+  emptyCommitCode,
+  isIdle,
+  notifyIfIdle,
+  type TransactionEntry,
+  TransactionStore,
+} from './transaction-store.ts';
 import type { TransactionVerification } from './verification.ts';
 
 export interface TransactionSettings {
@@ -46,7 +52,7 @@ export interface TransactionCounters {
   idsExpired: number;
 }
 
-export interface ProducerAnswer {
+export interface ProducerResult {
   readonly errorCode: ErrorCode;
   readonly producerId: number;
   readonly producerEpoch: number;
@@ -58,7 +64,7 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #settings: TransactionSettings;
   readonly #store: TransactionStore;
   readonly #markers: MarkerWriter;
-  readonly #quota: ClientShares;
+  readonly #quota: AddressQuota;
   readonly #timers = new Set<Timer>();
   /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
   #schedule: object | undefined;
@@ -66,16 +72,16 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #completing = new Set<TransactionEntry>();
   #isDraining = false;
 
-  private constructor(hub: Hub, settings: TransactionSettings, offsets: OffsetsOfTransactions) {
+  private constructor(hub: Hub, settings: TransactionSettings, offsets: OffsetMarkerTarget) {
     this.#hub = hub;
     this.#settings = settings;
     this.#markers = new MarkerWriter(hub, offsets);
-    this.#quota = new ClientShares(() => settings.idsPerClientMax);
+    this.#quota = new AddressQuota(() => settings.idsPerClientMax);
     this.#store = new TransactionStore(hub, {
       serving: (entry) => this.#resume(entry),
       dropped: (entry) => {
         this.#quota.remove(entry);
-        rest(entry);
+        notifyIfIdle(entry);
       },
     });
   }
@@ -84,7 +90,7 @@ export class TransactionCoordinator implements TransactionVerification {
   static async open(
     hub: Hub,
     settings: TransactionSettings,
-    offsets: OffsetsOfTransactions,
+    offsets: OffsetMarkerTarget,
   ): Promise<TransactionCoordinator> {
     const coordinator = new TransactionCoordinator(hub, settings, offsets);
     await coordinator.#store.load();
@@ -112,7 +118,7 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /** @param client the address whose quota a new id counts towards */
-  async initProducerId(request: InitRequest, client: string, freshId?: number): Promise<ProducerAnswer> {
+  async initProducerId(request: InitRequest, client: string, freshId?: number): Promise<ProducerResult> {
     const { transactionalId, timeoutMs } = request;
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     if (timeoutMs <= 0 || timeoutMs > this.#settings.timeoutMaxMs)
@@ -136,24 +142,28 @@ export class TransactionCoordinator implements TransactionVerification {
     return typeof result === 'number' ? errorResult(result) : result;
   }
 
-  async #abortFirst(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerAnswer> {
+  async #abortFirst(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerResult> {
     if (entry === undefined) throw new Error(`open transaction ${next.transactionalId} has no entry`);
     const code = await this.#prepare(entry, next);
     return errorResult(code === ERROR_CODES.NONE ? ERROR_CODES.CONCURRENT_TRANSACTIONS : code);
   }
 
-  async #begin(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerAnswer> {
+  async #begin(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerResult> {
     if (entry === undefined) return errorResult(ERROR_CODES.POLICY_VIOLATION);
     const errorCode = await this.#store.write(entry, next);
     if (errorCode === ERROR_CODES.NONE)
       return { errorCode, producerId: next.producerId, producerEpoch: next.producerEpoch };
-    if (entry.transaction === undefined) this.#store.forget(entry);
+    if (entry.transaction === undefined) this.#store.remove(entry);
     return errorResult(errorCode);
   }
 
   #create(transactionalId: string, client: string): TransactionEntry | undefined {
     const { idsMax, heldBytesMax } = this.#settings;
-    if (this.#store.size >= idsMax || this.#store.heldBytes > heldBytesMax || !this.#quota.hasRoom(client)) {
+    if (
+      this.#store.size >= idsMax ||
+      this.#store.heldBytes > heldBytesMax ||
+      !this.#quota.hasCapacity(client)
+    ) {
       this.#hub.log.warn('transactional-id-not-created', { transactionalId, client, max: idsMax });
       return undefined;
     }
@@ -163,17 +173,17 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   add(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     partitions: readonly TopicPartition[],
     clientVersion: ClientVersion,
     groups: readonly string[] = [],
   ): Promise<ErrorCode> {
     return this.#withValidProducer(producer, (entry, transaction) => {
       const isAdded =
-        partitions.every((partition) => holds(transaction, partition)) &&
+        partitions.every((partition) => hasPartition(transaction, partition)) &&
         groups.every((group) => transaction.groups.has(group));
       if (transaction.state === 'ongoing' && isAdded) return ERROR_CODES.NONE;
-      const next = added(transaction, partitions, groups, clientVersion, this.#hub.clock.now());
+      const next = withPartitions(transaction, partitions, groups, clientVersion, this.#hub.clock.now());
       const isTooLarge = partitionCount(next) + next.groups.size > this.#settings.partitionsMax;
       if (isTooLarge || this.#store.heldBytes > this.#settings.heldBytesMax) {
         this.#hub.log.warn('transaction-too-large', { transactionalId: producer.transactionalId });
@@ -184,12 +194,12 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   async verify(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     partitions: readonly TopicPartition[],
   ): Promise<readonly ErrorCode[]> {
     const codes = await this.#withValidProducer(producer, (_entry, transaction) =>
       partitions.map((partition) =>
-        transaction.state === 'ongoing' && holds(transaction, partition)
+        transaction.state === 'ongoing' && hasPartition(transaction, partition)
           ? ERROR_CODES.NONE
           : ERROR_CODES.TRANSACTION_ABORTABLE,
       ),
@@ -203,7 +213,7 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /** Resolves once the decision is durable. It is then completed even after a crash. */
-  async end(transactionalId: string, request: EndRequest, freshId?: number): Promise<ProducerAnswer> {
+  async end(transactionalId: string, request: EndRequest, freshId?: number): Promise<ProducerResult> {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
       if (entry?.transaction === undefined) return errorResult(ERROR_CODES.INVALID_PRODUCER_ID_MAPPING);
@@ -212,15 +222,15 @@ export class TransactionCoordinator implements TransactionVerification {
         case 'reject':
           return errorResult(decision.errorCode);
         case 'empty-commit':
-          return errorResult(nothingCode(entry));
+          return errorResult(emptyCommitCode(entry));
         case 'done':
-          return { errorCode: ERROR_CODES.NONE, ...toldIdentity(entry.transaction) };
+          return { errorCode: ERROR_CODES.NONE, ...nextIdentity(entry.transaction) };
         case 'allocate':
           return this.#withFreshId((allocated) => this.end(transactionalId, request, allocated));
         case 'next': {
           const errorCode = await this.#prepare(entry, decision.next);
           if (errorCode !== ERROR_CODES.NONE) return errorResult(errorCode);
-          return { errorCode, ...toldIdentity(decision.next) };
+          return { errorCode, ...nextIdentity(decision.next) };
         }
         default:
           decision satisfies never;
@@ -261,7 +271,7 @@ export class TransactionCoordinator implements TransactionVerification {
 
   /** Validates the producer, in the same order as Kafka, and then calls `act`. */
   async #withValidProducer<Result>(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     act: (entry: TransactionEntry, transaction: Transaction) => Result | Promise<Result>,
   ): Promise<Result | ErrorCode> {
     const { transactionalId } = producer;
@@ -269,7 +279,7 @@ export class TransactionCoordinator implements TransactionVerification {
     return this.#whenIdle<Result | ErrorCode>(transactionalId, (entry) => {
       const transaction = entry?.transaction;
       if (entry === undefined || transaction === undefined) return ERROR_CODES.INVALID_PRODUCER_ID_MAPPING;
-      const error = claimFault(transaction, producer);
+      const error = checkProducer(transaction, producer);
       return error === ERROR_CODES.NONE ? act(entry, transaction) : error;
     });
   }
@@ -288,7 +298,7 @@ export class TransactionCoordinator implements TransactionVerification {
       const availability = this.availability(transactionalId);
       if (availability !== ERROR_CODES.NONE) return availability;
       const entry = this.#store.get(transactionalId);
-      if (entry === undefined || isAtRest(entry)) return act(entry);
+      if (entry === undefined || isIdle(entry)) return act(entry);
       const leftMs = deadlineMs - this.#hub.clock.monotonic();
       if (leftMs <= 0) return ERROR_CODES.CONCURRENT_TRANSACTIONS;
       await this.#waitForIdle(entry, leftMs);
@@ -322,7 +332,9 @@ export class TransactionCoordinator implements TransactionVerification {
     if (transaction === undefined || !isPrepared(transaction) || this.#completing.has(entry)) return;
     this.#completing.add(entry);
     this.#complete(entry, transaction)
-      .catch((error: unknown) => unexpected(this.#hub, `end of transaction ${entry.transactionalId}`, error))
+      .catch((error: unknown) =>
+        reportInternalError(this.#hub, `end of transaction ${entry.transactionalId}`, error),
+      )
       .finally(() => this.#completing.delete(entry));
   }
 
@@ -330,7 +342,7 @@ export class TransactionCoordinator implements TransactionVerification {
   async #complete(entry: TransactionEntry, prepared: Transaction): Promise<void> {
     const { transactionalId } = entry;
     if (!(await this.#markers.write(prepared, this.#store.coordinatorEpochOf(entry)))) return;
-    await this.#markers.again({ transactionalId }, async () => {
+    await this.#markers.retry({ transactionalId }, async () => {
       // If the id has moved to another node, that node writes the markers again.
       if (this.#store.get(transactionalId) !== entry || entry.transaction !== prepared) return undefined;
       const code = await this.#store.write(entry, completed(prepared, this.#hub.clock.now()));
@@ -341,11 +353,11 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /** Allocates a producer id and retries the request, since the state may change during allocation. */
-  async #withFreshId(decideAgain: (freshId: number) => Promise<ProducerAnswer>): Promise<ProducerAnswer> {
+  async #withFreshId(decideAgain: (freshId: number) => Promise<ProducerResult>): Promise<ProducerResult> {
     try {
       return await decideAgain(await this.#hub.cluster.allocateProducerId());
     } catch (error) {
-      unexpected(this.#hub, 'InitProducerId', error);
+      reportInternalError(this.#hub, 'InitProducerId', error);
       return errorResult(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
     }
   }
@@ -361,7 +373,7 @@ export class TransactionCoordinator implements TransactionVerification {
     const timer = this.#hub.clock.setTimer(intervalMs, () => {
       this.#timers.delete(timer);
       run()
-        .catch((error: unknown) => unexpected(this.#hub, 'periodic transaction check', error))
+        .catch((error: unknown) => reportInternalError(this.#hub, 'periodic transaction check', error))
         .finally(() => {
           if (!this.#isDraining && this.#schedule === schedule) this.#repeat(schedule, intervalMs, run);
         });
@@ -388,7 +400,7 @@ export class TransactionCoordinator implements TransactionVerification {
     const removals: Promise<unknown>[] = [];
     for (const entry of [...this.#store.entries()]) {
       const { transaction } = entry;
-      if (transaction === undefined || !isAtRest(entry) || transaction.state === 'ongoing') continue;
+      if (transaction === undefined || !isIdle(entry) || transaction.state === 'ongoing') continue;
       if (transaction.updatedAtMs > oldestMs) continue;
       this.counters.idsExpired++;
       removals.push(this.#store.write(entry, null));
@@ -397,6 +409,6 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 }
 
-function errorResult(errorCode: ErrorCode): ProducerAnswer {
+function errorResult(errorCode: ErrorCode): ProducerResult {
   return { errorCode, producerId: -1, producerEpoch: -1 };
 }

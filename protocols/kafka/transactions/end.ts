@@ -4,7 +4,7 @@
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   type ClientVersion,
-  claimFault,
+  checkProducer,
   LAST_CLIENT_EPOCH,
   NO_GROUPS,
   NO_PARTITIONS,
@@ -42,7 +42,7 @@ export function end(
   nowMs: number,
 ): EndDecision {
   const isRetry = request.clientVersion >= TRANSACTIONS_V2 && hasPreviousEpoch(current, request);
-  const error = claimFault(current, request);
+  const error = checkProducer(current, request);
   if (error !== ERROR_CODES.NONE && !isRetry) return reject(error);
   const isSame = outcomeOf(current) === request.outcome;
   switch (current.state) {
@@ -127,7 +127,7 @@ function prepared(
 /** The state once all markers are written. */
 export function completed(prepared: Transaction, nowMs: number): Transaction {
   const state = prepared.state === 'prepare-commit' ? 'complete-commit' : 'complete-abort';
-  const { producerId, producerEpoch } = toldIdentity(prepared);
+  const { producerId, producerEpoch } = nextIdentity(prepared);
   const previousProducerId =
     producerId === prepared.producerId ? prepared.previousProducerId : prepared.producerId;
   return {
@@ -144,7 +144,7 @@ export function completed(prepared: Transaction, nowMs: number): Transaction {
 }
 
 /** The producer id and epoch for the next transaction. */
-export function toldIdentity({ producerId, producerEpoch, nextProducerId }: Transaction): {
+export function nextIdentity({ producerId, producerEpoch, nextProducerId }: Transaction): {
   readonly producerId: number;
   readonly producerEpoch: number;
 } {

@@ -1,12 +1,12 @@
 // Writes a prepared transaction's markers to its partitions concurrently. Transient failures are retried indefinitely,
 // because a missing marker blocks read_committed consumers.
 
-import type { Hub, Refused, Timer, TransactionEnd } from '../../port/index.ts';
+import type { AppendRejected, Hub, Timer, TransactionEnd } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { outcomeOf, type Transaction } from './transaction.ts';
 
 /** Applies transaction markers to the offsets topic. */
-export interface OffsetsOfTransactions {
+export interface OffsetMarkerTarget {
   readonly topic: string;
   /** Resolves to NONE on success. Never rejects. */
   endTransaction(partition: number, end: TransactionEnd): Promise<ErrorCode>;
@@ -24,7 +24,7 @@ export interface MarkerCounters {
 
 type Action = 'retry' | 'skip' | 'abandon';
 
-const ACTION_BY_REJECTION: Readonly<Record<Refused['refused'], Action>> = {
+const ACTION_BY_REJECTION: Readonly<Record<AppendRejected['refused'], Action>> = {
   // Transient: a leader change, a timeout, a full disk, or a failed log that may be reopened.
   'not-leader': 'retry',
   'fenced-epoch': 'retry',
@@ -54,7 +54,7 @@ const ACTION_BY_CODE = new Map<ErrorCode, Action>([
 const BACKOFF_MIN_MS = 20;
 const BACKOFF_MAX_MS = 2_000;
 
-type Attempt = () => Promise<ErrorCode | Refused['refused'] | undefined>;
+type Attempt = () => Promise<ErrorCode | AppendRejected['refused'] | undefined>;
 
 export class MarkerWriter {
   readonly counters: MarkerCounters = {
@@ -64,12 +64,12 @@ export class MarkerWriter {
     markersAbandoned: 0,
   };
   readonly #hub: Hub;
-  readonly #offsets: OffsetsOfTransactions;
+  readonly #offsets: OffsetMarkerTarget;
   readonly #backoffs = new Set<() => void>();
   #pending = 0;
   #isClosed = false;
 
-  constructor(hub: Hub, offsets: OffsetsOfTransactions) {
+  constructor(hub: Hub, offsets: OffsetMarkerTarget) {
     this.#hub = hub;
     this.#offsets = offsets;
   }
@@ -102,7 +102,7 @@ export class MarkerWriter {
   async #writeWithRetry(logFields: object, attempt: Attempt): Promise<boolean> {
     this.#pending++;
     try {
-      return await this.again(logFields, attempt);
+      return await this.retry(logFields, attempt);
     } finally {
       this.#pending--;
     }
@@ -126,7 +126,7 @@ export class MarkerWriter {
   }
 
   /** Retries with backoff until success or a permanent error. Returns false if the writer closes first. */
-  async again(logFields: object, attempt: Attempt): Promise<boolean> {
+  async retry(logFields: object, attempt: Attempt): Promise<boolean> {
     let isReported = false;
     for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS)) {
       const rejection = await attempt();
@@ -149,7 +149,11 @@ export class MarkerWriter {
     }
   }
 
-  #drop(logFields: object, rejection: ErrorCode | Refused['refused'], action: 'skip' | 'abandon'): void {
+  #drop(
+    logFields: object,
+    rejection: ErrorCode | AppendRejected['refused'],
+    action: 'skip' | 'abandon',
+  ): void {
     if (action === 'skip') {
       this.counters.markersSkipped++;
       this.#hub.log.info('transaction-marker-without-topic', logFields);

@@ -1,6 +1,6 @@
 // Transaction views and operations for the admin API, DescribeTransactions and ListTransactions.
 
-import type { TransactionDirectory, TransactionView } from '../../port/index.ts';
+import type { TransactionAdmin, TransactionView } from '../../port/index.ts';
 import { OFFSETS_TOPIC } from '../coordinator-state.ts';
 import { ERROR_CODES, errorName } from '../error-codes.ts';
 import type { TransactionCoordinator } from './coordinator.ts';
@@ -16,7 +16,7 @@ export const STATE_NAMES: Readonly<Record<TransactionState, string>> = {
   'complete-abort': 'CompleteAbort',
 };
 
-export function transactionDirectory(coordinator: TransactionCoordinator): TransactionDirectory {
+export function createTransactionAdmin(coordinator: TransactionCoordinator): TransactionAdmin {
   const { store } = coordinator;
   return {
     list: () =>

@@ -4,7 +4,7 @@ import type { Hub, StatePartitionState, StateTable } from '../../port/index.ts';
 import { availabilityOf, coordinatorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';
-import { assertLegal, bytesOf, isPrepared, type Transaction } from './transaction.ts';
+import { assertValidTransition, bytesOf, isPrepared, type Transaction } from './transaction.ts';
 
 const TRANSACTIONS_TOPIC = '__transaction_state';
 
@@ -17,9 +17,9 @@ export interface TransactionEntry {
   isChanging: boolean;
   /** Called when the entry may have become idle. */
   readonly waiters: Set<() => void>;
-  madeBy: string | undefined;
+  createdBy: string | undefined;
   /** The state in which a commit last arrived without an open transaction. */
-  committedNothing: Transaction | undefined;
+  emptyCommitState: Transaction | undefined;
 }
 
 export interface TransactionStoreListener {
@@ -82,7 +82,7 @@ export class TransactionStore {
     return this.#createAt(transactionalId, this.#opened().partitionOf(transactionalId));
   }
 
-  forget(entry: TransactionEntry): void {
+  remove(entry: TransactionEntry): void {
     if (!this.#entries.delete(entry.transactionalId)) return;
     this.#ongoing.delete(entry);
     if (entry.transaction !== undefined) this.#heldBytes -= bytesOf(entry.transaction);
@@ -97,14 +97,14 @@ export class TransactionStore {
 
   /** Resolves to NONE once the state is durable and applied. Null deletes the id. Never rejects. */
   async write(entry: TransactionEntry, next: Transaction | null): Promise<ErrorCode> {
-    if (next !== null) assertLegal(entry.transaction, next);
+    if (next !== null) assertValidTransition(entry.transaction, next);
     const { transactionalId, statePartition } = entry;
     const record = encodeTransaction(transactionalId, next);
     if (record === undefined) return ERROR_CODES.INVALID_REQUEST;
     entry.isChanging = true;
     const rejection = await this.#opened().write(statePartition, [record]);
     entry.isChanging = false;
-    rest(entry);
+    notifyIfIdle(entry);
     if (rejection === undefined) return ERROR_CODES.NONE;
     this.#hub.log.warn('transaction-state-not-written', {
       transactionalId,
@@ -126,8 +126,8 @@ export class TransactionStore {
       transaction: undefined,
       isChanging: false,
       waiters: new Set<() => void>(),
-      madeBy: undefined,
-      committedNothing: undefined,
+      createdBy: undefined,
+      emptyCommitState: undefined,
     };
     this.#entries.set(transactionalId, entry);
     return entry;
@@ -141,7 +141,7 @@ export class TransactionStore {
     }
     const known = this.#entries.get(transactionalId);
     if (value === null) {
-      if (known !== undefined) this.forget(known);
+      if (known !== undefined) this.remove(known);
       return;
     }
     const transaction = decodeValue(transactionalId, value);
@@ -163,27 +163,27 @@ export class TransactionStore {
   #onPartitionState(partition: number, state: StatePartitionState): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
-      if (state === 'gone') this.forget(entry);
+      if (state === 'gone') this.remove(entry);
       else if (state === 'serving' && this.#table !== undefined) this.#listener.serving(entry);
     }
   }
 }
 
 /** Whether the next transition can start. */
-export function isAtRest({ isChanging, transaction }: TransactionEntry): boolean {
+export function isIdle({ isChanging, transaction }: TransactionEntry): boolean {
   return !isChanging && (transaction === undefined || !isPrepared(transaction));
 }
 
-export function rest(entry: TransactionEntry): void {
-  if (!isAtRest(entry)) return;
+export function notifyIfIdle(entry: TransactionEntry): void {
+  if (!isIdle(entry)) return;
   const waiters = [...entry.waiters];
   entry.waiters.clear();
   for (const wake of waiters) wake();
 }
 
 /** The error for a commit with no open transaction: retriable the first time, fatal if the state is still the same. */
-export function nothingCode(entry: TransactionEntry): ErrorCode {
-  if (entry.committedNothing === entry.transaction) return ERROR_CODES.INVALID_TXN_STATE;
-  entry.committedNothing = entry.transaction;
+export function emptyCommitCode(entry: TransactionEntry): ErrorCode {
+  if (entry.emptyCommitState === entry.transaction) return ERROR_CODES.INVALID_TXN_STATE;
+  entry.emptyCommitState = entry.transaction;
   return ERROR_CODES.CONCURRENT_TRANSACTIONS;
 }

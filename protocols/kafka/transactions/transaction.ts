@@ -56,7 +56,7 @@ export interface TopicPartition {
   readonly partition: number;
 }
 
-export interface ProducerClaim {
+export interface TransactionalProducer {
   readonly transactionalId: string;
   readonly producerId: number;
   readonly producerEpoch: number;
@@ -67,13 +67,13 @@ export type Outcome = 'commit' | 'abort';
 export const NO_PARTITIONS: ReadonlyMap<string, ReadonlySet<number>> = new Map();
 export const NO_GROUPS: ReadonlySet<string> = new Set();
 
-export function assertLegal(before: Transaction | undefined, after: Transaction): void {
+export function assertValidTransition(before: Transaction | undefined, after: Transaction): void {
   const isValid = PREDECESSORS[after.state].includes(before?.state);
   assert(isValid, `transaction ${after.transactionalId}: ${before?.state ?? 'unknown'} → ${after.state}`);
 }
 
 /** Checks the producer id and then the epoch, as Kafka does. */
-export function claimFault(
+export function checkProducer(
   current: Transaction,
   { producerId, producerEpoch }: { readonly producerId: number; readonly producerEpoch: number },
 ): ErrorCode {
@@ -92,7 +92,7 @@ export function outcomeOf({ state }: Transaction): Outcome {
   return state === 'prepare-commit' || state === 'complete-commit' ? 'commit' : 'abort';
 }
 
-export function holds({ partitions }: Transaction, { topic, partition }: TopicPartition): boolean {
+export function hasPartition({ partitions }: Transaction, { topic, partition }: TopicPartition): boolean {
   return partitions.get(topic)?.has(partition) === true;
 }
 
@@ -103,7 +103,7 @@ export function partitionCount({ partitions }: Transaction): number {
 }
 
 /** Adds partitions and groups, starting a transaction if none is open. */
-export function added(
+export function withPartitions(
   before: Transaction,
   additions: readonly TopicPartition[],
   groups: readonly string[],

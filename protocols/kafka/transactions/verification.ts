@@ -4,31 +4,34 @@
 // in between.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { ClientVersion, ProducerClaim, TopicPartition } from './transaction.ts';
+import type { ClientVersion, TopicPartition, TransactionalProducer } from './transaction.ts';
 
 export interface TransactionVerification {
   /** Adds the partitions and groups atomically. */
   add(
-    producer: ProducerClaim,
+    producer: TransactionalProducer,
     partitions: readonly TopicPartition[],
     clientVersion: ClientVersion,
     groups?: readonly string[],
   ): Promise<ErrorCode>;
   /** Checks that each partition is in the transaction. */
-  verify(producer: ProducerClaim, partitions: readonly TopicPartition[]): Promise<readonly ErrorCode[]>;
+  verify(
+    producer: TransactionalProducer,
+    partitions: readonly TopicPartition[],
+  ): Promise<readonly ErrorCode[]>;
   /** The epoch that fences markers from earlier coordinators, or -1 if the id is unknown. */
   coordinatorEpochOf(transactionalId: string): number;
 }
 
 export interface WriterVersions {
   /** First version that adds its partitions to the transaction implicitly. */
-  readonly adds: number;
+  readonly implicitAddSince: number;
   /** First version that supports TRANSACTION_ABORTABLE. */
-  readonly knowsAbortable: number;
+  readonly abortableSince: number;
 }
 
-export const PRODUCE_VERSIONS: WriterVersions = { adds: 12, knowsAbortable: 11 };
-export const OFFSET_COMMIT_VERSIONS: WriterVersions = { adds: 5, knowsAbortable: 4 };
+export const PRODUCE_VERSIONS: WriterVersions = { implicitAddSince: 12, abortableSince: 11 };
+export const OFFSET_COMMIT_VERSIONS: WriterVersions = { implicitAddSince: 5, abortableSince: 4 };
 
 /**
  * Translates a coordinator error for a Produce or TxnOffsetCommit response. Transient errors become `retriable`, a code
@@ -37,7 +40,7 @@ export const OFFSET_COMMIT_VERSIONS: WriterVersions = { adds: 5, knowsAbortable:
 export function writerCode(
   code: ErrorCode,
   version: number,
-  { adds: implicitAddSince, knowsAbortable: abortableSince }: WriterVersions,
+  { implicitAddSince, abortableSince }: WriterVersions,
   retriable: ErrorCode,
 ): ErrorCode {
   switch (code) {

@@ -8,7 +8,7 @@
 import { malformed, unrepresentable } from './errors.ts';
 import { lazyArray } from './lazy-array.ts';
 import { type WireReader, ZERO_UUID } from './reader.ts';
-import { RecordPieces } from './record-chunks.ts';
+import { RecordChunks } from './record-chunks.ts';
 import {
   type Codec,
   type Field,
@@ -143,7 +143,7 @@ export function bytes<const O extends FieldOptions<Buffer>>(
 /** Record batches, as `bytes` on the wire; null unless set. */
 export function records<const O extends FieldOptions<Buffer>>(
   options?: O,
-): Field<Nullable<O, Buffer>, Nullable<O, Uint8Array | RecordPieces>, IsOptional<O>> {
+): Field<Nullable<O, Buffer>, Nullable<O, Uint8Array | RecordChunks>, IsOptional<O>> {
   return bytesField(options, null);
 }
 
@@ -161,7 +161,7 @@ function bytesField<V, I, O extends boolean>(
       },
       write(writer, value) {
         if (value === null) return writeNull(writer, nullable, flexible, 4);
-        const isChunked = value instanceof RecordPieces;
+        const isChunked = value instanceof RecordChunks;
         if (!(isChunked || value instanceof Uint8Array)) throw unrepresentable(`${value} is not bytes`);
         if (flexible) writer.unsignedVarint(value.length + 1);
         else writer.int32(value.length);
@@ -174,8 +174,8 @@ function bytesField<V, I, O extends boolean>(
   });
 }
 
-function writeChunks(writer: WireWriter, { lasting: shared, passing: tail }: RecordPieces): void {
-  for (const chunk of shared) writer.lend(chunk);
+function writeChunks(writer: WireWriter, { shared, tail }: RecordChunks): void {
+  for (const chunk of shared) writer.writeShared(chunk);
   writer.raw(tail);
 }
 

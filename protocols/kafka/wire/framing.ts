@@ -4,7 +4,7 @@
 // A frame within one chunk is returned as a view. Other frames are reassembled in a buffer that grows with the bytes
 // received, so a large length prefix alone cannot cause a large allocation.
 
-export type FramingFault = 'negative-length' | 'too-large';
+export type FramingError = 'negative-length' | 'too-large';
 
 const LENGTH_BYTES = 4;
 
@@ -25,7 +25,7 @@ export class FrameReader {
   #gathered: Buffer = EMPTY;
   #gatheredBytes = 0;
   #frameLength = -1;
-  #error: FramingFault | undefined;
+  #error: FramingError | undefined;
 
   /** @param frameBytesMax maximum frame size, excluding the length prefix */
   constructor(frameBytesMax: number) {
@@ -33,7 +33,7 @@ export class FrameReader {
   }
 
   /** Set after an invalid length. No more frames are returned. */
-  get fault(): FramingFault | undefined {
+  get error(): FramingError | undefined {
     return this.#error;
   }
 

@@ -15,7 +15,7 @@ export function lazyArray(
   const positions = new Int32Array(Math.ceil(count / STRIDE));
   for (let index = 0; index < count; index++) {
     if (index % STRIDE === 0) positions[index / STRIDE] = reader.position;
-    reader.once(read);
+    reader.validate(read);
   }
   const elements = new LazyElements(reader, positions, reader.position, read);
   return new Proxy([], {
@@ -46,7 +46,7 @@ class LazyElements {
 
   constructor(reader: WireReader, positions: Int32Array, end: number, read: (reader: WireReader) => unknown) {
     // The original reader may be reset to another frame.
-    this.#reader = reader.again(positions[0] ?? end, end);
+    this.#reader = reader.fork(positions[0] ?? end, end);
     this.#positions = positions;
     this.#end = end;
     this.#read = read;
@@ -61,7 +61,7 @@ class LazyElements {
       position = this.#nextPosition;
     }
     for (; ; from++) {
-      const reader = this.#reader.again(position, this.#end);
+      const reader = this.#reader.fork(position, this.#end);
       const element = this.#read(reader);
       position = reader.position;
       if (from < index) continue;

@@ -62,7 +62,7 @@ export class WireReader {
   }
 
   /** Creates a reader over an already validated part of the frame, without a total budget. */
-  again(start: number, end: number): WireReader {
+  fork(start: number, end: number): WireReader {
     const reader = new WireReader(this.#bytes, start, end);
     reader.#budget = Number.POSITIVE_INFINITY;
     return reader;
@@ -123,7 +123,7 @@ export class WireReader {
   }
 
   /** Runs `read`, discards the result and refunds the eager budget. */
-  once(read: (reader: WireReader) => unknown): void {
+  validate(read: (reader: WireReader) => unknown): void {
     const eager = this.#eager;
     read(this);
     this.#eager = eager;

@@ -1,16 +1,16 @@
 // The record batches of one partition in a Fetch response, as consecutive chunks.
-import type { LastingBytes } from './ref-counted-bytes.ts';
+import type { RefCountedBytes } from './ref-counted-bytes.ts';
 
-export class RecordPieces {
+export class RecordChunks {
   /** Cached chunks, written without copying. The writer releases them. */
-  readonly lasting: readonly LastingBytes[];
+  readonly shared: readonly RefCountedBytes[];
   /** The final chunk, which is copied when written. */
-  readonly passing: Buffer;
+  readonly tail: Buffer;
   readonly length: number;
 
-  constructor(shared: readonly LastingBytes[], tail: Buffer) {
-    this.lasting = shared;
-    this.passing = tail;
+  constructor(shared: readonly RefCountedBytes[], tail: Buffer) {
+    this.shared = shared;
+    this.tail = tail;
     this.length = shared.reduce((sum, { bytes }) => sum + bytes.length, tail.length);
   }
 }

@@ -9,33 +9,33 @@ const POOLED_BYTES_MIN = 16 * 1024;
 const SLACK = 2;
 const ROUNDING_BYTES = 64 * 1024;
 
-export class LastingBytes {
+export class RefCountedBytes {
   readonly bytes: Buffer;
   readonly #memory: Buffer;
-  readonly #pool: LastingPool;
+  readonly #pool: RefCountedPool;
   #refCount = 1;
 
   /** Use {@link RefCountedPool.copy}. */
-  constructor(pool: LastingPool, memory: Buffer, byteLength: number) {
+  constructor(pool: RefCountedPool, memory: Buffer, byteLength: number) {
     this.#pool = pool;
     this.#memory = memory;
     this.bytes = memory.subarray(0, byteLength);
   }
 
-  hold(): this {
+  retain(): this {
     assert(this.#refCount > 0, 'buffer retained after its last release');
     this.#refCount++;
     return this;
   }
 
   /** Drops one reference. The caller must not use `bytes` afterwards. */
-  letGo(): void {
+  release(): void {
     assert(this.#refCount > 0, 'buffer released too often');
-    if (--this.#refCount === 0) this.#pool.giveBack(this.#memory);
+    if (--this.#refCount === 0) this.#pool.recycle(this.#memory);
   }
 }
 
-export class LastingPool {
+export class RefCountedPool {
   readonly #bytesMax: number;
   readonly #spares: Buffer[] = [];
   #bytes = 0;
@@ -46,13 +46,13 @@ export class LastingPool {
   }
 
   /** Returns a copy with one reference, owned by the caller. */
-  copy(bytes: Uint8Array): LastingBytes {
+  copy(bytes: Uint8Array): RefCountedBytes {
     const memory = this.#take(bytes.length);
     memory.set(bytes);
-    return new LastingBytes(this, memory, bytes.length);
+    return new RefCountedBytes(this, memory, bytes.length);
   }
 
-  giveBack(memory: Buffer): void {
+  recycle(memory: Buffer): void {
     if (memory.length < POOLED_BYTES_MIN || this.#bytes + memory.length > this.#bytesMax) return;
     this.#spares.push(memory);
     this.#bytes += memory.length;

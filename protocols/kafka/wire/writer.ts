@@ -5,7 +5,7 @@
 // Shared chunks are not copied; they are interleaved with the buffer when it is written.
 
 import { unrepresentable } from './errors.ts';
-import type { LastingBytes } from './ref-counted-bytes.ts';
+import type { RefCountedBytes } from './ref-counted-bytes.ts';
 
 const SLAB_BYTES = 64 * 1024;
 /** Start a new slab when less than this remains. */
@@ -29,7 +29,7 @@ export interface WireStream {
 interface SharedChunk {
   /** The position in the writer's own output where the chunk belongs. */
   readonly at: number;
-  readonly lent: LastingBytes;
+  readonly shared: RefCountedBytes;
 }
 
 export class WireWriter {
@@ -51,7 +51,7 @@ export class WireWriter {
     this.#shared = [];
     const own = this.#takeOwn();
     const taken = Buffer.concat(partsOf(own, shared).map(({ bytes }) => bytes));
-    for (const chunk of shared) chunk.lent.letGo();
+    for (const chunk of shared) chunk.shared.release();
     return taken;
   }
 
@@ -60,12 +60,12 @@ export class WireWriter {
     const shared = this.#shared;
     const own = this.#takeOwn();
     if (shared.length === 0) {
-      stream.write(own, this.afterWriting(own));
+      stream.write(own, this.recycleCallback(own));
       return;
     }
     this.#shared = [];
     stream.cork();
-    for (const { bytes, lent: ref } of partsOf(own, shared))
+    for (const { bytes, shared: ref } of partsOf(own, shared))
       stream.write(bytes, ref && releaseOnSuccess(ref));
     stream.uncork();
   }
@@ -82,7 +82,7 @@ export class WireWriter {
   }
 
   /** Returns a callback that recycles a large output buffer once it is no longer in use. */
-  afterWriting({ buffer }: Buffer): ((error?: Error | null) => void) | undefined {
+  recycleCallback({ buffer }: Buffer): ((error?: Error | null) => void) | undefined {
     const { byteLength } = buffer;
     if (byteLength <= SLAB_BYTES || byteLength > SPARE_BYTES_MAX) return undefined;
     return (error) => {
@@ -105,7 +105,7 @@ export class WireWriter {
 
   endFrame(frame: number): void {
     let size = this.length - frame - 4;
-    for (const { at, lent: shared } of this.#shared) if (at > frame) size += shared.bytes.length;
+    for (const { at, shared } of this.#shared) if (at > frame) size += shared.bytes.length;
     this.#bytes.writeInt32BE(size, this.#start + frame);
   }
 
@@ -187,13 +187,13 @@ export class WireWriter {
   }
 
   /** Appends a chunk, without copying it if it is large. Takes over the caller's reference. */
-  lend(shared: LastingBytes): void {
+  writeShared(shared: RefCountedBytes): void {
     if (shared.bytes.length >= ZERO_COPY_BYTES_MIN) {
-      this.#shared.push({ at: this.length, lent: shared });
+      this.#shared.push({ at: this.length, shared });
       return;
     }
     this.raw(shared.bytes);
-    shared.letGo();
+    shared.release();
   }
 
   /** Prefixes the output since `from` with its size as an unsigned varint. It must contain no shared chunks. */
@@ -274,15 +274,15 @@ export class WireWriter {
 }
 
 /** After a failed write the bytes may still be in use, so they are not recycled. */
-function releaseOnSuccess(shared: LastingBytes): (error?: Error | null) => void {
+function releaseOnSuccess(shared: RefCountedBytes): (error?: Error | null) => void {
   return (error) => {
-    if (!error) shared.letGo();
+    if (!error) shared.release();
   };
 }
 
 interface Part {
   readonly bytes: Buffer;
-  readonly lent: LastingBytes | undefined;
+  readonly shared: RefCountedBytes | undefined;
 }
 
 /** Interleaves the writer's own bytes with the shared chunks. */
@@ -290,10 +290,10 @@ function partsOf(own: Buffer, shared: readonly SharedChunk[]): Part[] {
   const parts: Part[] = [];
   let from = 0;
   for (const chunk of shared) {
-    if (chunk.at > from) parts.push({ bytes: own.subarray(from, chunk.at), lent: undefined });
-    parts.push({ bytes: chunk.lent.bytes, lent: chunk.lent });
+    if (chunk.at > from) parts.push({ bytes: own.subarray(from, chunk.at), shared: undefined });
+    parts.push({ bytes: chunk.shared.bytes, shared: chunk.shared });
     from = chunk.at;
   }
-  if (from < own.length) parts.push({ bytes: own.subarray(from), lent: undefined });
+  if (from < own.length) parts.push({ bytes: own.subarray(from), shared: undefined });
   return parts;
 }

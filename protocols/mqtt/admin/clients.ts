@@ -1,5 +1,5 @@
 // Admin API view of connected clients.
-import type { ClientDirectory, ClientView, SubscriptionView } from '../../port/index.ts';
+import type { ClientView, MqttClientAdmin, SubscriptionView } from '../../port/index.ts';
 import type { Client, Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
 import type { Version } from '../packets/publish.ts';
@@ -11,7 +11,7 @@ import { liveSubscriptions } from './subscriptions.ts';
 
 const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
 
-export function clientDirectory({ clients, sessions }: Context): ClientDirectory {
+export function createClientAdmin({ clients, sessions }: Context): MqttClientAdmin {
   return {
     get count() {
       return clients.size;
@@ -28,7 +28,7 @@ export function clientDirectory({ clients, sessions }: Context): ClientDirectory
     async disconnect(clientId): Promise<boolean> {
       const client = clients.get(clientId);
       if (client === undefined) return false;
-      dismiss(client);
+      disconnectByAdmin(client);
       await sessions.settled(clientId);
       return true;
     },
@@ -36,14 +36,14 @@ export function clientDirectory({ clients, sessions }: Context): ClientDirectory
 }
 
 /** Disconnects a client with 0x98, Administrative action (section 3.14.2.1). MQTT 3 connections are just closed. */
-export function dismiss(client: Client): void {
+export function disconnectByAdmin(client: Client): void {
   client.fail(
     new MqttError('administrative-action', REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator'),
   );
 }
 
 function viewOf({ listener, remoteAddress, output }: Client, session: Session): ClientView {
-  const { clientId, version, opening: connectInfo, durable, lag } = session;
+  const { clientId, version, connectInfo, durable, lag } = session;
   return {
     clientId,
     listener,
@@ -52,7 +52,7 @@ function viewOf({ listener, remoteAddress, output }: Client, session: Session): 
     connectedAtMs: connectInfo?.atMs ?? 0,
     keepaliveSeconds: connectInfo?.keepAliveSeconds ?? 0,
     cleanStart: connectInfo?.clean ?? true,
-    expirySeconds: expiryShown(durable?.expirySeconds ?? 0),
+    expirySeconds: reportedExpirySeconds(durable?.expirySeconds ?? 0),
     subscriptions: session.subscriptions.size,
     inflight: session.inflightCount,
     partitionsBehind: lag?.behind().length ?? 0,
@@ -61,6 +61,6 @@ function viewOf({ listener, remoteAddress, output }: Client, session: Session): 
 }
 
 /** Converts the protocol's "never expires" value to Infinity (section 3.1.2.11.2). */
-export function expiryShown(seconds: number): number {
+export function reportedExpirySeconds(seconds: number): number {
   return seconds >= NEVER_EXPIRES ? Number.POSITIVE_INFINITY : seconds;
 }

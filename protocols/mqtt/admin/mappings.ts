@@ -1,8 +1,8 @@
 // Admin API queries that resolve a topic, a filter or a Kafka record against the active mapping rules.
 import type {
   FilterMapping,
-  MappingDirectory,
   MappingView,
+  MqttMappingAdmin,
   RecordMapping,
   TopicMapping,
 } from '../../port/index.ts';
@@ -10,11 +10,11 @@ import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
 import { filterPattern, rulesReaching } from '../mapping/reach.ts';
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
-import { FOREIGN_QOS } from '../subscriptions/deliveries.ts';
-import { mayNameTopic } from '../subscriptions/record-topic.ts';
+import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
+import { isPublishableTopic } from '../subscriptions/record-topic.ts';
 import { isShared, isSharedFilter, isTopicFilter, isTopicName, sharedFilterOf } from '../topic-filter.ts';
 
-export function mappingDirectory(context: Context): MappingDirectory {
+export function createMappingAdmin(context: Context): MqttMappingAdmin {
   const { hub, mappings, options, routes } = context;
 
   const indexOf = (rule: CompiledRule | undefined): number =>
@@ -24,14 +24,14 @@ export function mappingDirectory(context: Context): MappingDirectory {
     const bytes = Buffer.from(topic);
     try {
       const found = routes.find(bytes, 0, bytes.length);
-      const route = found.namesClient ? found.ofClient(new Map(), clientId) : found;
+      const route = found.usesClientId ? found.forClient(new Map(), clientId) : found;
       const { rule, kafkaTopic } = mappings.map(topic);
       return {
         rule: indexOf(rule),
         topic: kafkaTopic,
         partition: route.partition()?.partition ?? -1,
         key: route.recordKey.toString('utf8'),
-        publishes: route.refusal === 0,
+        publishes: route.rejection === 0,
         delivers: rule?.rule.direction !== 'in',
       };
     } catch (error) {
@@ -55,7 +55,7 @@ export function mappingDirectory(context: Context): MappingDirectory {
         const rules = rulesReaching(pattern, name, mappings.rules);
         if (rules.length === 0) return [];
         // An MQTT topic maps to one partition unless its key includes the client ID.
-        const isSinglePartition = exact?.kafkaTopic === name && exact.rule?.keyNamesClient !== true;
+        const isSinglePartition = exact?.kafkaTopic === name && exact.rule?.keyUsesClientId !== true;
         const only = isSinglePartition
           ? [hub.partitionFor(Buffer.from(exact.keyOf('')), partitions.length)]
           : undefined;
@@ -72,7 +72,7 @@ export function mappingDirectory(context: Context): MappingDirectory {
       by,
       rule: indexOf(rule),
       delivers: rule?.rule.direction !== 'in',
-      qos: rule?.rule.qos ?? FOREIGN_QOS,
+      qos: rule?.rule.qos ?? DEFAULT_QOS,
     };
   }
 
@@ -82,13 +82,15 @@ export function mappingDirectory(context: Context): MappingDirectory {
     key: Buffer | null,
     topicHeader: Buffer | undefined,
   ): Pick<RecordMapping, 'messageTopic' | 'by'> {
-    const isTopic = (bytes: Buffer): boolean => mayNameTopic(bytes, 0, bytes.length, options.topicLevelsMax);
+    const isTopic = (bytes: Buffer): boolean =>
+      isPublishableTopic(bytes, 0, bytes.length, options.topicLevelsMax);
     if (topicHeader !== undefined && isTopic(topicHeader))
       return { messageTopic: topicHeader.toString('utf8'), by: 'header' };
     const name = mappings.nameOf(topic);
     const bytes = key ?? Buffer.alloc(0);
     const end = key === null ? -1 : bytes.length;
-    const fromRule = name.wayBack && mappings.mqttTopicOf(name.wayBack, bytes, key === null ? -1 : 0, end);
+    const fromRule =
+      name.reverseMapping && mappings.mqttTopicOf(name.reverseMapping, bytes, key === null ? -1 : 0, end);
     if (fromRule !== undefined && isTopic(fromRule))
       return { messageTopic: fromRule.toString('utf8'), by: 'rule' };
     const hasTopicPrefix = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;

@@ -1,24 +1,24 @@
 // Assembles the MQTT interface that the admin API uses.
 import type { MessagingDirectory } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { clientDirectory } from './clients.ts';
-import { mappingDirectory } from './mappings.ts';
+import { createClientAdmin } from './clients.ts';
+import { createMappingAdmin } from './mappings.ts';
 import { messagePublisher } from './publisher.ts';
-import { retainedDirectory } from './retained.ts';
-import { sessionDirectory } from './sessions.ts';
-import { subscriptionDirectory } from './subscriptions.ts';
+import { createRetainedAdmin } from './retained.ts';
+import { createSessionAdmin } from './sessions.ts';
+import { createSubscriptionAdmin } from './subscriptions.ts';
 
-export function messagingDirectory(
+export function createMqttAdmin(
   context: Context,
   subscribe: MessagingDirectory['subscribe'],
 ): MessagingDirectory {
   return {
-    clients: clientDirectory(context),
-    sessions: sessionDirectory(context),
-    subscriptions: subscriptionDirectory(context),
-    retained: retainedDirectory(context),
+    clients: createClientAdmin(context),
+    sessions: createSessionAdmin(context),
+    subscriptions: createSubscriptionAdmin(context),
+    retained: createRetainedAdmin(context),
     publisher: messagePublisher(context),
-    mappings: mappingDirectory(context),
+    mappings: createMappingAdmin(context),
     subscribe,
   };
 }

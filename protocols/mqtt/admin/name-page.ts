@@ -2,15 +2,15 @@
 import type { NamePage, NameQuery } from '../../port/index.ts';
 
 export function pageOfNames(names: Iterable<string>, query: NameQuery): NamePage {
-  const page = new Smallest(query.limit + 1);
-  const matches = namesWanted(query);
+  const page = new SmallestNames(query.limit + 1);
+  const matches = nameMatcher(query);
   for (const name of names) if (matches(name)) page.add(name);
   const sorted = page.sorted();
   return { names: sorted.slice(0, query.limit), hasMore: sorted.length > query.limit };
 }
 
 /** Returns a predicate for names that sort after the previous page and contain the search text. */
-export function namesWanted({ after, search }: NameQuery): (name: string) => boolean {
+export function nameMatcher({ after, search }: NameQuery): (name: string) => boolean {
   const substring = search?.toLowerCase();
   return (name) =>
     (after === undefined || name > after) &&
@@ -18,7 +18,7 @@ export function namesWanted({ after, search }: NameQuery): (name: string) => boo
 }
 
 /** Keeps the `count` smallest distinct names. */
-export class Smallest {
+export class SmallestNames {
   readonly #count: number;
   readonly #names = new Set<string>();
   /** Names greater than this cannot be in the result. */

@@ -9,7 +9,7 @@ import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
-import { PLACE, PROPERTY } from '../packets/properties.ts';
+import { PROPERTY, PROPERTY_SCOPE } from '../packets/properties.ts';
 import { REASON } from '../reason-codes.ts';
 import { publishDirectly } from '../system/direct-publish.ts';
 
@@ -75,7 +75,7 @@ function packetOf(message: MessageToPublish, limits: PublisherLimits): WillPacke
       message: `A property exceeds the MQTT limit of ${STRING_BYTES_MAX} bytes`,
     };
   const properties = new MessageProperties();
-  properties.read(bytes, 0, bytes.length, PLACE.PUBLISH);
+  properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH);
   const { userPropertyCount, userPropertyBytes } = properties;
   if (userPropertyCount > limits.userPropertiesMax || userPropertyBytes > limits.userPropertyBytesMax) {
     return { refused: 'limit', message: 'User properties exceed the count or size limit' };

@@ -1,16 +1,21 @@
 // Admin API access to retained messages. Index walks yield to the event loop, and payloads are read one page at a time.
 import { setImmediate } from 'node:timers/promises';
-import type { Refused, RetainedDirectory, RetainedMessageView, RetainedPage } from '../../port/index.ts';
+import type {
+  AppendRejected,
+  MqttRetainedAdmin,
+  RetainedMessageView,
+  RetainedPage,
+} from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import type { RetainedTopic } from '../retained/topic-index.ts';
 import { isShared, isTopicFilter } from '../topic-filter.ts';
-import { namesWanted, Smallest } from './name-page.ts';
+import { nameMatcher, SmallestNames } from './name-page.ts';
 
 /** Index nodes visited per event-loop iteration. */
 const STEPS_PER_YIELD = 2000;
 const DELETE_BATCH_SIZE = 1000;
 
-export function retainedDirectory({ hub, options, retained }: Context): RetainedDirectory {
+export function createRetainedAdmin({ hub, options, retained }: Context): MqttRetainedAdmin {
   async function* topicsOf(filter: string): AsyncGenerator<string> {
     const walk = retained.walk(filter);
     for (let yieldAt = STEPS_PER_YIELD; !walk.ended; ) {
@@ -37,10 +42,10 @@ export function retainedDirectory({ hub, options, retained }: Context): Retained
     };
   }
 
-  async function find(query: Parameters<RetainedDirectory['find']>[0]): Promise<RetainedPage> {
+  async function find(query: Parameters<MqttRetainedAdmin['find']>[0]): Promise<RetainedPage> {
     const { filter, limit, bytesMax } = query;
-    const page = new Smallest(limit + 1);
-    const matches = namesWanted(query);
+    const page = new SmallestNames(limit + 1);
+    const matches = nameMatcher(query);
     for await (const name of topicsOf(filter)) if (matches(name)) page.add(name);
     const names = page.sorted();
     const items: RetainedMessageView[] = [];
@@ -56,12 +61,12 @@ export function retainedDirectory({ hub, options, retained }: Context): Retained
     return { items, hasMore: names.length > limit };
   }
 
-  async function clear(filter: string): Promise<number | Refused> {
+  async function clear(filter: string): Promise<number | AppendRejected> {
     await retained.settled();
     let cleared = 0;
     let batch: string[] = [];
-    const deleteBatch = async (): Promise<Refused | undefined> => {
-      const deleted = await retained.forget(batch);
+    const deleteBatch = async (): Promise<AppendRejected | undefined> => {
+      const deleted = await retained.delete(batch);
       if (typeof deleted !== 'number') return deleted;
       cleared += deleted;
       batch = [];

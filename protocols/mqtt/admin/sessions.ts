@@ -1,33 +1,33 @@
 // Admin API view of persistent sessions. Lists come from memory; details of an offline session are read from the log.
 import type {
+  MqttSessionAdmin,
   SessionDetail,
-  SessionDirectory,
   SessionView,
   SubscriptionView,
   Topics,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import type { Session } from '../session/session.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import { keyOf } from '../state-records/log-positions.ts';
-import { dismiss, expiryShown } from './clients.ts';
+import { disconnectByAdmin, reportedExpirySeconds } from './clients.ts';
 import { pageOfNames } from './name-page.ts';
 import { liveSubscriptions, storedSubscriptions } from './subscriptions.ts';
 
-export function sessionDirectory(context: Context): SessionDirectory {
+export function createSessionAdmin(context: Context): MqttSessionAdmin {
   const { clients, dispatchers, hub, sessions } = context;
 
   function viewOf(clientId: string): SessionView | undefined {
-    const summary = sessions.numbersOf(clientId);
+    const summary = sessions.summaryOf(clientId);
     if (summary === undefined) return undefined;
     const live = liveSession(context, clientId);
     return {
       clientId,
       connected: live !== undefined,
-      expirySeconds: expiryShown(live?.durable?.expirySeconds ?? summary.expirySeconds),
+      expirySeconds: reportedExpirySeconds(live?.durable?.expirySeconds ?? summary.expirySeconds),
       expiresAtMs: live === undefined ? sessions.deadlineMs(clientId) : Number.POSITIVE_INFINITY,
       subscriptions: live?.subscriptions.size ?? summary.subscriptionCount,
-      inflight: live?.inflightCount ?? summary.exchangeCount,
+      inflight: live?.inflightCount ?? summary.inFlightCount,
     };
   }
 
@@ -53,7 +53,7 @@ export function sessionDirectory(context: Context): SessionDirectory {
     end: (clientId) =>
       sessions.terminate(clientId, () => {
         const client = clients.get(clientId);
-        if (client !== undefined) dismiss(client);
+        if (client !== undefined) disconnectByAdmin(client);
       }),
   };
 }
@@ -67,14 +67,14 @@ function liveSession({ clients }: Pick<Context, 'clients'>, clientId: string): S
 function detailOf(
   view: SessionView,
   filters: readonly SubscriptionView[],
-  cursors: readonly Place[],
+  cursors: readonly LogPosition[],
   topics: Topics,
 ): SessionDetail {
   return { ...view, filters, cursors: filters.length === 0 ? [] : cursorViews(cursors, topics) };
 }
 
 /** A partition without a cursor is newer than the stored state, so delivery starts at its log start offset. */
-function cursorViews(cursors: readonly Place[], topics: Topics): SessionDetail['cursors'] {
+function cursorViews(cursors: readonly LogPosition[], topics: Topics): SessionDetail['cursors'] {
   const offsets = new Map(cursors.map((cursor) => [keyOf(cursor), cursor.offset]));
   return topics
     .list()

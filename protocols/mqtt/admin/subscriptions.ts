@@ -1,6 +1,6 @@
 // Admin API view of subscriptions: from memory for connected clients, and from stored sessions for offline ones.
 import type {
-  SubscriptionDirectory,
+  MqttSubscriptionAdmin,
   SubscriptionKey,
   SubscriptionPage,
   SubscriptionView,
@@ -11,7 +11,7 @@ import { SharedGroup } from '../share/share-group.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import { isShared, SHARE_PREFIX, sharedFilterOf } from '../topic-filter.ts';
-import { byCodeUnits, Smallest } from './name-page.ts';
+import { byCodeUnits, SmallestNames } from './name-page.ts';
 
 /** Clients examined per page. Each offline client costs one log read. */
 const CLIENTS_MAX = 500;
@@ -19,7 +19,7 @@ const CONCURRENT_READS_MAX = 16;
 /** Sorts after every filter; a valid filter cannot contain this character. */
 const LAST_FILTER = '\uffff';
 
-export function subscriptionDirectory(context: Context): SubscriptionDirectory {
+export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin {
   const { clients, mappings, sessions, tree } = context;
 
   /** Returns the subscriptions of connected clients that match a topic, by client ID. */
@@ -57,12 +57,12 @@ export function subscriptionDirectory(context: Context): SubscriptionDirectory {
     topic,
     after,
     limit,
-  }: Parameters<SubscriptionDirectory['find']>[0]): Promise<SubscriptionPage> {
+  }: Parameters<MqttSubscriptionAdmin['find']>[0]): Promise<SubscriptionPage> {
     // Topics under an inbound-only rule are never delivered.
     if (topic !== undefined && mappings.ruleOf(topic)?.direction === 'in')
       return { items: [], next: undefined };
     const matches = topic === undefined ? undefined : liveMatches(topic);
-    const candidates = new Smallest(CLIENTS_MAX + 1);
+    const candidates = new SmallestNames(CLIENTS_MAX + 1);
     const offer = (clientId: string): void => {
       if (after === undefined || clientId >= after.clientId) candidates.add(clientId);
     };

@@ -1,14 +1,14 @@
 // Delivery to a lagging session. It reads the log one partition at a time, as fast as the client accepts messages, and
 // rejoins live delivery at the dispatcher's position. While blocked it holds only offsets, so a stalled client uses no
 // buffers and does not delay other clients.
-import type { Followed, Hub, RecordRange } from '../../port/index.ts';
+import type { Hub, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { deliveryOf, mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
-import { hasBegun, matchesFilter } from '../subscriptions/session-subscription.ts';
+import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { RecordReader } from './record-reader.ts';
 
 /** Limits a session's backlog; see persistence/queue-limits.ts. */
@@ -41,7 +41,7 @@ export class CatchUp implements Lag {
   readonly #replayed = new Set<LogSource>();
   /** True while in-flight messages are being resent or the queue limits are being applied. */
   #isPaused = false;
-  #tailer: Followed | undefined;
+  #tailer: TailerHandle | undefined;
   /** Consecutive partition read failures. */
   #failures = 0;
   #closed = false;
@@ -91,7 +91,7 @@ export class CatchUp implements Lag {
     if (this.#closed || this.#replayed.has(source) || offset <= (this.#offsets.get(source) ?? offset))
       return false;
     this.#offsets.set(source, offset);
-    this.#session.passedOver(source);
+    this.#session.noteSkipped(source);
     return true;
   }
 
@@ -206,7 +206,7 @@ export class CatchUp implements Lag {
         return true;
       }
       // Other QoS 0 messages wait instead of being dropped, since they can be read from the log again.
-      if (Math.min(reader.message.qos, delivery.qos) === 0 && !this.#session.hasRoom) return false;
+      if (Math.min(reader.message.qos, delivery.qos) === 0 && !this.#session.hasCapacity) return false;
       return reader.deliver(this.#session, delivery);
     } catch (error) {
       this.#options.counters.droppedFault++;
@@ -229,7 +229,7 @@ export class CatchUp implements Lag {
   /** Whether any subscription starts after this offset. */
   #predatesSubscription(source: LogSource, offset: number): boolean {
     for (const subscription of this.#session.subscriptions.values()) {
-      if (!hasBegun(subscription, source, offset)) return true;
+      if (!hasStarted(subscription, source, offset)) return true;
     }
     return false;
   }
@@ -238,19 +238,19 @@ export class CatchUp implements Lag {
   #deliveryAt(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
     const started = [...this.#session.subscriptions.values()].filter(
       (subscription) =>
-        hasBegun(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
+        hasStarted(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
     );
     return mergeSubscriptions(started)[0];
   }
 
   #skip(source: LogSource, fromOffset: number, toOffset: number): void {
     this.#options.counters.droppedRetention += toOffset - fromOffset;
-    this.#session.own.skipped += toOffset - fromOffset;
+    this.#session.perClient.skipped += toOffset - fromOffset;
     const { clientId } = this.#session;
     const { topic, partition } = source.partition;
     this.#options.hub.log.warn('mqtt-client-overtaken', { clientId, topic, partition, fromOffset, toOffset });
     this.#offsets.set(source, Math.max(toOffset, this.#offsets.get(source) ?? 0));
-    this.#session.passedOver(source);
+    this.#session.noteSkipped(source);
     if (toOffset < source.position) return;
     // Caught up. No further range may arrive, so move on to the other partitions now.
     this.#goLive(source);

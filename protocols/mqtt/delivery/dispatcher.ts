@@ -1,7 +1,7 @@
 // Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
 // a session that cannot keep up switches to catch-up.ts.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { Followed, Hub, Partition, RecordRange } from '../../port/index.ts';
+import type { Hub, Partition, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
@@ -9,7 +9,7 @@ import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { hasBegun, matchesFilter } from '../subscriptions/session-subscription.ts';
+import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { RecordReader } from './record-reader.ts';
 
@@ -37,7 +37,7 @@ export class Dispatcher implements LogSource {
   readonly #onSettled: () => void;
   readonly #options: DispatcherOptions;
   #visibility: 'lastStable' | 'highWatermark';
-  #tailer: Followed;
+  #tailer: TailerHandle;
   /** Identifies the current tailer, so that ranges from a previous one are ignored. */
   #tailerToken = {};
   #position: number;
@@ -75,7 +75,7 @@ export class Dispatcher implements LogSource {
     this.#tailer = this.#startTailer();
   }
 
-  #startTailer(): Followed {
+  #startTailer(): TailerHandle {
     const token = {};
     this.#tailerToken = token;
     return this.#hub.follow(this.partition, {
@@ -143,7 +143,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Drops references to a closed session, which would otherwise leak while the log is unreadable. */
-  forget(session: Session): void {
+  removeSession(session: Session): void {
     for (const [starts, subscriber] of this.#started)
       if (subscriber === session) this.#started.delete(starts);
     if (this.#ended.length === 0) return;
@@ -231,11 +231,11 @@ export class Dispatcher implements LogSource {
   /** Slow path for records that precede a subscription's start or end offset. */
   #deliveriesAt({ topic, delivers }: Match<Session>, offset: number): readonly Delivery<Session>[] {
     if (!delivers) return [];
-    const started = this.#tree.match(topic).filter((subscription) => hasBegun(subscription, this, offset));
+    const started = this.#tree.match(topic).filter((subscription) => hasStarted(subscription, this, offset));
     const ended = this.#ended
       .filter(
         ({ subscription, end }) =>
-          offset < end && hasBegun(subscription, this, offset) && matchesFilter(subscription.filter, topic),
+          offset < end && hasStarted(subscription, this, offset) && matchesFilter(subscription.filter, topic),
       )
       .map(({ subscription }) => subscription);
     return mergeSubscriptions([...started, ...ended]);

@@ -2,9 +2,9 @@
 import type { Partition, TopicView } from '../../port/index.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import { keyOf } from '../state-records/log-positions.ts';
-import { PositionSnapshots, placeOf } from '../state-records/position-snapshot.ts';
+import { PositionSnapshots, positionIn } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
@@ -97,11 +97,11 @@ export class Dispatchers {
   }
 
   /** Returns the session's next offset in each partition, omitting those at offset 0. */
-  cursorsOf(session: Session): Place[] {
-    const positions: Place[] = [];
+  cursorsOf(session: Session): LogPosition[] {
+    const positions: LogPosition[] = [];
     for (const dispatcher of this.#dispatchers.values()) {
       const offset = cursorOf(session, dispatcher);
-      if (offset > 0) positions.push(placeOf(dispatcher, offset));
+      if (offset > 0) positions.push(positionIn(dispatcher, offset));
     }
     return positions;
   }
@@ -132,9 +132,9 @@ export class Dispatchers {
       const subscription = session.subscriptions.get(name);
       if (subscription === undefined) continue;
       const { filter, qos, noLocal, retainAsPublished, identifier } = subscription;
-      const starts: Place[] = [];
+      const starts: LogPosition[] = [];
       for (const [source, offset] of subscription.starts) {
-        if (offset > cursorOf(session, source)) starts.push(placeOf(source, offset));
+        if (offset > cursorOf(session, source)) starts.push(positionIn(source, offset));
       }
       const isPending = session.retained?.isPending(filter) === true;
       stored.push({
@@ -154,7 +154,11 @@ export class Dispatchers {
    * Restores stored subscriptions at their cursors. Delivery is paused until `session.lag.start()`. A partition without
    * a cursor is delivered from its beginning.
    */
-  restore(session: Session, subscriptions: readonly StoredSubscription[], cursors: readonly Place[]): void {
+  restore(
+    session: Session,
+    subscriptions: readonly StoredSubscription[],
+    cursors: readonly LogPosition[],
+  ): void {
     if (subscriptions.length === 0) return;
     if (!this.#running) this.#start();
     const startsOf = new Map<string, Map<string, number>>();
@@ -178,7 +182,7 @@ export class Dispatchers {
   }
 
   /** Returns the source for a topic-partition, or undefined if the topic was deleted. */
-  sourceOf({ topicId, partition }: Pick<Place, 'topicId' | 'partition'>): LogSource | undefined {
+  sourceOf({ topicId, partition }: Pick<LogPosition, 'topicId' | 'partition'>): LogSource | undefined {
     const handle = this.#options.hub.topics.getById(topicId)?.partitions[partition];
     if (handle === undefined) return undefined;
     const dispatcher = this.#dispatchers.get(handle);
@@ -191,10 +195,10 @@ export class Dispatchers {
     };
   }
 
-  forget(session: Session): void {
+  removeSession(session: Session): void {
     for (const filter of session.subscriptions.keys()) this.#options.tree.delete(filter, session);
     session.subscriptions.clear();
-    for (const dispatcher of this.#dispatchers.values()) dispatcher.forget(session);
+    for (const dispatcher of this.#dispatchers.values()) dispatcher.removeSession(session);
     this.#stopIfIdle();
   }
 
@@ -221,7 +225,7 @@ export class Dispatchers {
     this.#running = false;
     for (const dispatcher of this.#dispatchers.values()) dispatcher.close();
     this.#dispatchers.clear();
-    this.#snapshots.forget();
+    this.#snapshots.clear();
   }
 
   /** The initial dispatcher position. It must be readable, or catch-up would stall on an open transaction. */
@@ -256,6 +260,6 @@ function cursorOf(session: Session, source: LogSource): number {
   return session.lag?.offsetOf(source) ?? source.position;
 }
 
-function offsetsByPartition(positions: readonly Place[]): Map<string, number> {
+function offsetsByPartition(positions: readonly LogPosition[]): Map<string, number> {
   return new Map(positions.map((position) => [keyOf(position), position.offset]));
 }

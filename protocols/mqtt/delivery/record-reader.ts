@@ -130,14 +130,14 @@ export class RecordReader implements Origin {
   }
 
   /** Decodes an in-flight message for resending. Message expiry no longer applies. */
-  readAgain(match: Match<Session>, withProperties: boolean): MessageView {
+  readForResend(match: Match<Session>, withProperties: boolean): MessageView {
     this.#read(match);
     if (withProperties) this.message.buildProperties(this.#cursor);
     return this.message;
   }
 
-  #read({ encodedTopic, foreignQos: defaultQos, ignoresRetain }: Match<Session>): void {
-    if (this.#sameAttributes && this.#isLastRead && this.message.readLike(this.#cursor)) return;
+  #read({ encodedTopic, defaultQos, ignoresRetain }: Match<Session>): void {
+    if (this.#sameAttributes && this.#isLastRead && this.message.readWithSameAttributes(this.#cursor)) return;
     this.#isLastRead = true;
     this.message.read(this.#cursor, encodedTopic, this.#nowMs, defaultQos);
     if (ignoresRetain) this.message.retain = false;

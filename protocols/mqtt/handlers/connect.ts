@@ -1,7 +1,7 @@
 // CONNECT (section 3.1) and CONNACK. If a persistent session is involved, CONNACK waits until its state is on disk.
 
 import type { Accepted, Client, Context } from '../client.ts';
-import { principalOf, retainedSurroundings } from '../client.ts';
+import { principalOf, retainedContextOf } from '../client.ts';
 import { CatchUp } from '../delivery/catch-up.ts';
 import { MqttError, malformed } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
@@ -9,16 +9,16 @@ import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
 import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
-import { flagsAreLegal, PACKET_TYPE } from '../packets/framing.ts';
+import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
 import { type PublishCallbacks, PublishFlow } from '../publish/publish-flow.ts';
-import { CONNACK_3, REASON, REFUSAL_REASON } from '../reason-codes.ts';
+import { CONNACK_3, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
-import { unwelcomeError } from '../transports/rejection.ts';
+import { connectRejectionError } from '../transports/rejection.ts';
 
 /** The timeout is 1.5 times the client's Keep Alive [MQTT-3.1.2-22]. */
 const KEEP_ALIVE_MS_PER_SECOND = 1500;
@@ -34,11 +34,11 @@ export function handleConnect(
   const progress: ConnectProgress = { version: undefined, packetBytesMax: Number.MAX_SAFE_INTEGER };
   const reject = (error: unknown): void => {
     if (!(error instanceof MqttError)) throw error;
-    client.refuse(encodeRejection(error, progress), error.message);
+    client.reject(encodeRejection(error, progress), error.message);
   };
   try {
     const packet = readConnect(bytes, start, end, progress);
-    if (!flagsAreLegal(firstByte, packet.version))
+    if (!hasValidFlags(firstByte, packet.version))
       throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
     const { hooks } = client.context;
@@ -94,9 +94,9 @@ const RETURN_CODE_3: ReadonlyMap<number, number> = new Map([
   [REASON.NOT_AUTHORIZED, CONNACK_3.NOT_AUTHORIZED],
 ]);
 
-function checkPacket({ context, unwelcome }: Client, packet: ConnectPacket): void {
+function checkPacket({ context, rejection }: Client, packet: ConnectPacket): void {
   const { version, clientId, will } = packet;
-  if (unwelcome !== undefined) throw unwelcomeError(unwelcome, context.counters);
+  if (rejection !== undefined) throw connectRejectionError(rejection, context.counters);
   // [MQTT-3.1.3-8] in 3.1.1. MQTT 3.1 never allows an empty client ID.
   if (clientId === '' && (version === 3 || (version === 4 && !packet.clean))) {
     throw badClientId('An empty client ID requires MQTT 5, or 3.1.1 with a clean session');
@@ -184,7 +184,7 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   await sessions.detached(clientId);
   // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
   if (!client.isAwaitingConnect || !checkConnack(connect)) return;
-  const refused = packet.clean ? undefined : await sessions.tail.give(clientId);
+  const refused = packet.clean ? undefined : await sessions.qos2Recovery.applyRecovered(clientId);
   if (refused !== undefined) throw unavailable(refused.message);
   const previous = await sessions.load(clientId);
   const resumed = packet.clean ? undefined : previous;
@@ -202,7 +202,7 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   const records = await sessions.begin(clientId, { expirySeconds, will: storedWillOf(connect) }, resumed);
   if ('refused' in records) throw unavailable(records.message);
   if (client.isAwaitingConnect) completeConnect(connect, records, resumed !== undefined);
-  else await sessions.leave(clientId, records);
+  else await sessions.abortConnect(clientId, records);
 }
 
 function unavailable(message: string): MqttError {
@@ -237,7 +237,7 @@ function encodeAccepted(
 function checkConnack(connect: ConnectAttempt): boolean {
   const { client, packet } = connect;
   if (encodeAccepted(connect, false).length <= packet.packetBytesMax) return true;
-  client.refuse(undefined, 'CONNACK is larger than the Maximum Packet Size [MQTT-3.1.2-24]');
+  client.reject(undefined, 'CONNACK is larger than the Maximum Packet Size [MQTT-3.1.2-24]');
   return false;
 }
 
@@ -254,10 +254,10 @@ function completeConnect(
   client.accept(accepted);
   if (records === undefined) return;
   client.context.sessions.attach(accepted.session, records, (refused) =>
-    client.fail(new MqttError('unstorable', REFUSAL_REASON[refused.refused], refused.message)),
+    client.fail(new MqttError('unstorable', REASON_BY_ERROR[refused.refused], refused.message)),
   );
   client.context.shared.rejoin(accepted.session);
-  resumeRetained(accepted.session, records.subscriptions, retainedSurroundings(client.context));
+  resumeRetained(accepted.session, records.subscriptions, retainedContextOf(client.context));
 }
 
 function capabilities(
@@ -306,7 +306,7 @@ function newSession({ client, callbacks, packet, clientId, principal }: ConnectA
     clientId,
     version: packet.version,
     principal: principalOf(listener, remoteAddress, principal),
-    opening: { atMs: hub.clock.now(), keepAliveSeconds, clean: packet.clean },
+    connectInfo: { atMs: hub.clock.now(), keepAliveSeconds, clean: packet.clean },
     access: hub.access,
     log: hub.log,
     output: client.output,
@@ -341,6 +341,6 @@ function newSession({ client, callbacks, packet, clientId, principal }: ConnectA
     publishes,
     will: packet.will,
     keepAliveMs: keepAliveSeconds * KEEP_ALIVE_MS_PER_SECOND,
-    sessionExpiryAsked: packet.sessionExpirySeconds > 0,
+    sessionExpiryRequested: packet.sessionExpirySeconds > 0,
   };
 }

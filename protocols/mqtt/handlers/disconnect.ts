@@ -12,7 +12,7 @@ export const disconnectHandler: PacketHandler = {
   handle(client, _firstByte, bytes, start, end) {
     const packet = readDisconnect(bytes, start, end, client.session.version);
     const { sessionExpirySeconds } = packet;
-    if ((sessionExpirySeconds ?? 0) > 0 && !client.sessionExpiryAsked) {
+    if ((sessionExpirySeconds ?? 0) > 0 && !client.sessionExpiryRequested) {
       throw protocolError(
         'DISCONNECT cannot set a session expiry if it was 0 in CONNECT (section 3.14.2.2.2)',
       );
@@ -22,7 +22,7 @@ export const disconnectHandler: PacketHandler = {
       durable.expirySeconds = grantedExpirySeconds(sessionExpirySeconds, client.context.options);
     }
     // Only reason code 0x00 discards the will [MQTT-3.14.4-3].
-    client.leave(packet.reasonCode !== REASON.SUCCESS);
+    client.handleDisconnect(packet.reasonCode !== REASON.SUCCESS);
     return undefined;
   },
 };

@@ -2,18 +2,18 @@
 //
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
 // connection stops reading, so a client's publishes are never reordered.
-import type { Published, Refused } from '../../port/index.ts';
+import type { AppendRejected, Published } from '../../port/index.ts';
 import type { ConnectedClient, Handled, PacketHandler } from '../client.ts';
 import { hookClientOf } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
-import { PLACE } from '../packets/properties.ts';
+import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
 import type { Route } from '../publish/routes.ts';
-import { REASON, REFUSAL_REASON } from '../reason-codes.ts';
+import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { RecordFill } from '../records/record-fill.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 
@@ -25,7 +25,7 @@ const CACHED_TOPIC_BYTES_MAX = 256;
 const bounds: PublishBounds = publishBounds();
 const properties = new MessageProperties();
 const record = new RecordFill();
-record.payloadLasts = true; // see InputBuffer
+record.isPayloadStable = true; // see InputBuffer
 
 export const publishHandler: PacketHandler = {
   type: PACKET_TYPE.PUBLISH,
@@ -33,12 +33,13 @@ export const publishHandler: PacketHandler = {
   handle(client, firstByte, bytes, start, end) {
     const { version } = client.session;
     readPublish(bounds, firstByte, bytes, start, end, version);
-    if (version === 5) properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PLACE.PUBLISH);
+    if (version === 5)
+      properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
     const route =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : routeOf(client, bytes);
     if (bounds.qos === 2 && isDuplicate(client)) return undefined;
-    const rejection = route.refusal || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
-    if (route.refusal !== 0) client.context.counters.topicsRefused++;
+    const rejection = route.rejection || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
+    if (route.rejection !== 0) client.context.counters.topicsRefused++;
     if (rejection !== 0) return reject(client, rejection, `Publishing to "${route.key}" is not allowed`);
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client)) return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
@@ -47,22 +48,22 @@ export const publishHandler: PacketHandler = {
     if (end - start > route.messageBytesMax) {
       return reject(
         client,
-        REFUSAL_REASON['too-large'],
+        REASON_BY_ERROR['too-large'],
         `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`,
       );
     }
     if (bounds.qos === 2 && client.session.durable !== undefined) {
-      const written = client.context.sessions.tail.awaitPosition(partition);
+      const written = client.context.sessions.qos2Recovery.ensureCheckpoint(partition);
       if (written !== undefined) return written;
     }
     const payloadLength = bounds.payloadEnd - bounds.payloadStart;
     bounds.retain = bounds.retain && !route.ignoresRetain;
-    let stored: Promise<Published | Refused>;
+    let stored: Promise<Published | AppendRejected>;
     if (bounds.retain) {
       const topic = route.key.toString('utf8');
       const { retained } = client.context;
       const retainedLength = payloadLength + bounds.propertiesEnd - bounds.propertiesStart;
-      const retainRejection = retained.refusalOf(topic, retainedLength, payloadLength === 0);
+      const retainRejection = retained.checkLimits(topic, retainedLength, payloadLength === 0);
       if (retainRejection !== 0)
         return reject(client, retainRejection, `Retained message limit exceeded for "${topic}"`);
       fillFrom(client, route, bytes);
@@ -103,7 +104,7 @@ function isAuthorized(client: ConnectedClient, route: Route): boolean {
 function callPublishedHook(
   client: ConnectedClient,
   route: Route,
-  stored: Promise<Published | Refused>,
+  stored: Promise<Published | AppendRejected>,
 ): void {
   const publish = hookPublishOf(route);
   void stored.then((result) => {
@@ -115,9 +116,9 @@ function hookPublishOf(route: Route): HookPublish {
   return { topic: route.key.toString('utf8'), qos: bounds.qos, retain: bounds.retain };
 }
 
-function routeOf({ context, session, ownRoutes: clientRoutes }: ConnectedClient, bytes: Buffer): Route {
+function routeOf({ context, session, clientRoutes }: ConnectedClient, bytes: Buffer): Route {
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
-  return route.namesClient ? route.ofClient(clientRoutes, session.clientId) : route;
+  return route.usesClientId ? route.forClient(clientRoutes, session.clientId) : route;
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */
@@ -140,7 +141,7 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
 /** Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. */
 function isDuplicate({ session, publishes, context }: ConnectedClient): boolean {
   if (session.received.has(bounds.packetId)) {
-    publishes.repeat(bounds.packetId);
+    publishes.acknowledgeDuplicate(bounds.packetId);
     return true;
   }
   if (session.version === 5 && session.received.size >= context.options.receiveMaximum) {
@@ -158,7 +159,7 @@ function mayWrite({ session, context }: ConnectedClient, route: Route): boolean 
 }
 
 function reject(client: ConnectedClient, reasonCode: number, message: string): undefined {
-  client.publishes.refuse(reasonCode, message, bounds.qos, bounds.packetId);
+  client.publishes.reject(reasonCode, message, bounds.qos, bounds.packetId);
 }
 
 /** Creates the topic. The packet is handled again once creation has succeeded or failed. */
@@ -166,7 +167,7 @@ function awaitTopic(client: ConnectedClient, route: Route): Handled {
   const { hub } = client.context;
   const error = client.topicError;
   client.topicError = undefined;
-  if (error !== undefined) return reject(client, REFUSAL_REASON[error.error], error.message);
+  if (error !== undefined) return reject(client, REASON_BY_ERROR[error.error], error.message);
   if (!hub.access.allows(client.session.principal, 'create', 'topic', route.kafkaTopic)) {
     return reject(client, REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
@@ -182,11 +183,11 @@ function fillFrom(client: ConnectedClient, route: Route, bytes: Buffer): void {
   record.payload = bytes;
   record.payloadStart = bounds.payloadStart;
   record.payloadEnd = bounds.payloadEnd;
-  record.attributesChange = bounds.qos === 2;
+  record.attributesAreMutable = bounds.qos === 2;
   record.properties = withProperties ? properties : undefined;
   record.propertyBytes = bytes;
   record.attributes =
-    withProperties && properties.hasMore
+    withProperties && properties.hasStandardProperties
       ? encodeAttributes(attributesOf(client, route), { bytes, values: properties })
       : plainAttributes(client, route);
 }

@@ -1,8 +1,8 @@
 // SUBSCRIBE (section 3.8). Unless it requests a replay, a subscription receives exactly the records that become
 // readable after this packet is handled.
-import type { Partition, Refused } from '../../port/index.ts';
+import type { AppendRejected, Partition } from '../../port/index.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
-import { hookClientOf, retainedSurroundings } from '../client.ts';
+import { hookClientOf, retainedContextOf } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { protocolError } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
@@ -10,7 +10,7 @@ import { encodeSuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { SubscribePacket, SubscriptionRequest } from '../packets/subscribe.ts';
 import { readSubscribe } from '../packets/subscribe.ts';
-import { isFailure, REASON, REFUSAL_REASON, SUBACK_FAILURE_3 } from '../reason-codes.ts';
+import { isFailure, REASON, REASON_BY_ERROR, SUBACK_FAILURE_3 } from '../reason-codes.ts';
 import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
 import { retainedDeliveryOf } from '../retained/retained-delivery.ts';
@@ -38,8 +38,8 @@ export const subscribeHandler: PacketHandler = {
     if (subscriptions.length > 0) session.durable?.subscribed(subscriptions.map(({ filter }) => filter));
     session.sendDurably(subackOf(session, packet.packetId, codes));
     if (requests.length > 0) {
-      client.context.sys.greet(session, requests);
-      retainedDeliveryOf(session, retainedSurroundings(client.context)).add(requests);
+      client.context.sys.sendCurrent(session, requests);
+      retainedDeliveryOf(session, retainedContextOf(client.context)).add(requests);
     }
     return undefined;
   },
@@ -67,7 +67,7 @@ interface Prepared {
   /** Start offsets by replay start; undefined if the lookup failed. */
   readonly offsets: ReadonlyMap<string, ReadonlyMap<Partition, number> | undefined>;
   /** Storage errors by shared filter. */
-  readonly refused: ReadonlyMap<string, Refused>;
+  readonly refused: ReadonlyMap<string, AppendRejected>;
 }
 const prepared = new WeakMap<ConnectedClient, Prepared>();
 
@@ -76,7 +76,7 @@ function prepare(client: ConnectedClient, { requests }: Packet): undefined | Pro
   if (prepared.has(client)) return undefined;
   const { hub, shared } = client.context;
   const starts = new Map<string, ReplayStart>();
-  const groups: Promise<readonly [string, Refused | undefined]>[] = [];
+  const groups: Promise<readonly [string, AppendRejected | undefined]>[] = [];
   for (const { filter, from } of requests) {
     const isGroup = isShared(filter) && from === undefined && !shared.isFull(filter);
     const stored = isGroup ? shared.prepare(filter, client.session) : undefined;
@@ -145,7 +145,7 @@ function codeOf(client: ConnectedClient, request: Request, added: Added): number
 
 function checkGroup(client: ConnectedClient, { filter }: Request): number {
   const refused = prepared.get(client)?.refused.get(filter);
-  return refused === undefined ? REASON.SUCCESS : REFUSAL_REASON[refused.refused];
+  return refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[refused.refused];
 }
 
 /** Joins the granted shared subscriptions and undoes the preparation of rejected ones. */

@@ -44,9 +44,9 @@ function ambiguitiesOf(
   earlier: readonly { readonly index: number; readonly compiled: CompiledRule }[],
   label: (index: number) => string,
 ): RuleProblem[] {
-  if (!compiled.hasWayBack) return [];
+  if (!compiled.isReversible) return [];
   return earlier
-    .filter((other) => other.compiled.hasWayBack && areAmbiguous(other.compiled, compiled))
+    .filter((other) => other.compiled.isReversible && areAmbiguous(other.compiled, compiled))
     .map((other) => ({
       key: compiled.topicTemplate === undefined ? ('match' as const) : ('topic' as const),
       message: `ambiguous reverse mapping: this rule and ${label(other.index)} can produce the same Kafka topic and key`,

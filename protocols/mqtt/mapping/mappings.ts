@@ -4,7 +4,7 @@ import { ByteKeyedCache } from '../byte-keyed-cache.ts';
 import { kafkaTopicOf } from '../records/record-mapping.ts';
 import type { Captures } from './pattern.ts';
 import { intersects, parsePattern } from './pattern.ts';
-import type { KafkaTopicName, WayBack } from './reverse-mapping.ts';
+import type { KafkaTopicName, ReverseMapping } from './reverse-mapping.ts';
 import type { MappingRule } from './rule.ts';
 import { CompiledRule } from './rule.ts';
 
@@ -79,7 +79,7 @@ export class Mappings {
   }
 
   /** Reverse-maps a record key (bounds −1 for null) to its MQTT topic. Returns undefined if no rule applies. */
-  mqttTopicOf(reverse: WayBack, bytes: Buffer, keyStart: number, keyEnd: number): Buffer | undefined {
+  mqttTopicOf(reverse: ReverseMapping, bytes: Buffer, keyStart: number, keyEnd: number): Buffer | undefined {
     // Null keys use the odd seed, to distinguish them from empty keys.
     const seed = keyEnd < 0 ? reverse.seed + 1 : reverse.seed;
     const start = Math.max(keyStart, 0);
@@ -113,10 +113,10 @@ export class Mappings {
     );
   }
 
-  wayBackOf(kafkaTopic: string): WayBack | undefined {
-    const candidates = this.#rules.flatMap((rule): WayBack['candidates'] => {
-      const topicCaptures = rule.hasWayBack ? rule.readKafkaTopic(kafkaTopic) : undefined;
-      return topicCaptures === undefined ? [] : [{ rule, ofTopic: topicCaptures }];
+  reverseMappingOf(kafkaTopic: string): ReverseMapping | undefined {
+    const candidates = this.#rules.flatMap((rule): ReverseMapping['candidates'] => {
+      const topicCaptures = rule.isReversible ? rule.readKafkaTopic(kafkaTopic) : undefined;
+      return topicCaptures === undefined ? [] : [{ rule, topicCaptures }];
     });
     if (candidates.length === 0) return undefined;
     this.#seed += 2;
@@ -133,9 +133,9 @@ export class Mappings {
   }
 
   /** Accepts a candidate only if it round-trips: the same rule must map it to the same Kafka topic. */
-  #readTopic({ candidates, kafkaTopic }: WayBack, key: Buffer | undefined): Buffer | undefined {
+  #readTopic({ candidates, kafkaTopic }: ReverseMapping, key: Buffer | undefined): Buffer | undefined {
     const text = key?.toString('utf8');
-    for (const { rule, ofTopic: topicCaptures } of candidates) {
+    for (const { rule, topicCaptures } of candidates) {
       const mqttTopic = rule.readMqttTopic(topicCaptures, text);
       if (mqttTopic === undefined) continue;
       const mapped = this.map(mqttTopic);
@@ -152,7 +152,7 @@ class MappedTopicName implements KafkaTopicName {
   readonly #kafkaTopic: string;
   readonly #mappings: Mappings;
   #version: number;
-  #reverseMapping: WayBack | undefined;
+  #reverseMapping: ReverseMapping | undefined;
 
   constructor(kafkaTopic: string, mappings: Mappings) {
     this.bytes = Buffer.from(kafkaTopic);
@@ -160,13 +160,13 @@ class MappedTopicName implements KafkaTopicName {
     this.#kafkaTopic = kafkaTopic;
     this.#mappings = mappings;
     this.#version = mappings.version;
-    this.#reverseMapping = mappings.wayBackOf(kafkaTopic);
+    this.#reverseMapping = mappings.reverseMappingOf(kafkaTopic);
   }
 
-  get wayBack(): WayBack | undefined {
+  get reverseMapping(): ReverseMapping | undefined {
     if (this.#version !== this.#mappings.version) {
       this.#version = this.#mappings.version;
-      this.#reverseMapping = this.#mappings.wayBackOf(this.#kafkaTopic);
+      this.#reverseMapping = this.#mappings.reverseMappingOf(this.#kafkaTopic);
     }
     return this.#reverseMapping;
   }

@@ -8,13 +8,13 @@ export interface KafkaTopicName {
   /** `<name>/`. A key with this prefix is used as the MQTT topic. */
   readonly keyPrefix: Buffer;
   /** Undefined if no rule applies to the topic. Changes when the rules are replaced. */
-  readonly wayBack: WayBack | undefined;
+  readonly reverseMapping: ReverseMapping | undefined;
 }
 
 /** The candidate rules for records that do not carry their MQTT topic. */
-export interface WayBack {
+export interface ReverseMapping {
   /** Distinguishes this topic's entries in the key cache. */
   readonly seed: number;
   readonly kafkaTopic: string;
-  readonly candidates: readonly { readonly rule: CompiledRule; readonly ofTopic: Captures }[];
+  readonly candidates: readonly { readonly rule: CompiledRule; readonly topicCaptures: Captures }[];
 }

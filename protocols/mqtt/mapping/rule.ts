@@ -46,7 +46,7 @@ export class CompiledRule {
   readonly topicTemplate: Template | undefined;
   readonly keyTemplate: Template;
   /** Whether the key includes the client ID. */
-  readonly keyNamesClient: boolean;
+  readonly keyUsesClientId: boolean;
 
   /** @param rule must have passed {@link ruleProblems}. */
   constructor(rule: MappingRule) {
@@ -54,7 +54,7 @@ export class CompiledRule {
     this.pattern = expectValid(parsePattern(rule.match));
     this.topicTemplate = rule.topic === undefined ? undefined : expectValid(parseTemplate(rule.topic));
     this.keyTemplate = expectValid(parseTemplate(rule.key));
-    this.keyNamesClient = namesOf(this.keyTemplate).includes(BUILT_IN.CLIENT_ID);
+    this.keyUsesClientId = namesOf(this.keyTemplate).includes(BUILT_IN.CLIENT_ID);
   }
 
   /** Returns undefined if the rule does not match the topic. */
@@ -124,7 +124,7 @@ export class CompiledRule {
   }
 
   /** Whether the Kafka topic and key together determine the MQTT topic. */
-  get hasWayBack(): boolean {
+  get isReversible(): boolean {
     if (this.rule.direction === 'in') return false;
     if (this.rule.preset === 'dotted') return true;
     const variables = new Set([...namesOf(this.topicTemplate ?? []), ...namesOf(this.keyTemplate)]);

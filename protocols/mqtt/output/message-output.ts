@@ -1,6 +1,6 @@
 // Writes an outgoing PUBLISH, with its per-client properties, to a client's output.
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
-import { NOTHING_OWN, OwnProperties } from '../packets/own-properties.ts';
+import { NO_CLIENT_PROPERTIES, PerClientProperties } from '../packets/per-client-properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import { firstByteOf, packetLength, writePublishHead } from '../packets/publish-writer.ts';
 import type { MessageView } from '../records/message-view.ts';
@@ -11,9 +11,9 @@ import { TopicAliases } from './topic-aliases.ts';
 const SKIPPED_PROPERTY = 'polylog.skipped';
 
 /** Reused across packets. */
-const SCRATCH = new OwnProperties();
+const SCRATCH = new PerClientProperties();
 
-export class OwnPart {
+export class PerClientState {
   /** Skipped offsets not yet reported to the client. */
   skipped = 0;
   readonly #version: Version;
@@ -26,11 +26,11 @@ export class OwnPart {
   }
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
-  propertiesOf(message: MessageView): OwnProperties {
-    if (this.#aliases === undefined && (this.skipped === 0 || this.#version < 5)) return NOTHING_OWN;
+  propertiesOf(message: MessageView): PerClientProperties {
+    if (this.#aliases === undefined && (this.skipped === 0 || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined) {
-      const existing = this.#aliases.known(topicKey(message));
+      const existing = this.#aliases.aliasOf(topicKey(message));
       const alias = existing || this.#aliases.next;
       if (alias > 0) SCRATCH.topicAlias(alias, existing > 0);
     }
@@ -38,10 +38,10 @@ export class OwnPart {
     return SCRATCH;
   }
 
-  noteSent(message: MessageView, perClient: OwnProperties): void {
+  noteSent(message: MessageView, perClient: PerClientProperties): void {
     this.skipped = 0;
-    if (this.#aliases === undefined || perClient.hidesTopic || this.#aliases.next === 0) return;
-    this.#aliases.give(topicKey(message));
+    if (this.#aliases === undefined || perClient.omitsTopic || this.#aliases.next === 0) return;
+    this.#aliases.assign(topicKey(message));
   }
 }
 
@@ -64,7 +64,7 @@ export function writeMessage(
   retain: boolean,
   packetId: number,
   identifiers: readonly number[],
-  perClient: OwnProperties,
+  perClient: PerClientProperties,
 ): void {
   const { payload, payloadStart, payloadEnd } = message;
   const payloadLength = payloadEnd - payloadStart;

@@ -28,7 +28,7 @@ export class OutputBuffers {
   }
 
   /** Call only after the socket has finished writing the buffer. */
-  giveBack(buffer: Buffer): void {
+  release(buffer: Buffer): void {
     if (buffer.length === BUFFER_BYTES[1] && this.#medium.length < 256) this.#medium.push(buffer);
     else if (buffer.length === LARGE_BUFFER_BYTES && this.#large.length < 64) this.#large.push(buffer);
   }
@@ -237,7 +237,7 @@ export class Output {
     }
     const grown = this.#buffers.take(needed);
     this.bytes.copy(grown, 0, 0, this.#at);
-    this.#buffers.giveBack(this.bytes);
+    this.#buffers.release(this.bytes);
     this.#use(grown);
   }
 
@@ -272,7 +272,7 @@ export class Output {
   /** Writes complete in order. After an error the kernel may still hold the buffer, so it is not reused. */
   #written = (error?: Error | null): void => {
     const buffer = this.#inSocket.shift();
-    if (buffer && !error) this.#buffers.giveBack(buffer);
+    if (buffer && !error) this.#buffers.release(buffer);
   };
 }
 

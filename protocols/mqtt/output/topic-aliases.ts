@@ -13,7 +13,7 @@ export class TopicAliases {
   }
 
   /** The topic's alias; 0 when it has none. */
-  known(topic: string): number {
+  aliasOf(topic: string): number {
     return this.#aliases.get(topic) ?? 0;
   }
 
@@ -23,7 +23,7 @@ export class TopicAliases {
   }
 
   /** Call when the packet that establishes the alias is sent. */
-  give(topic: string): void {
+  assign(topic: string): void {
     this.#aliases.set(topic, this.next);
   }
 }

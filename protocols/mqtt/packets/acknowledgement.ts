@@ -5,7 +5,7 @@ import { malformed, protocolError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 import { PACKET_TYPE } from './framing.ts';
 import { PacketReader } from './packet-reader.ts';
-import { PLACE, PropertyCursor } from './properties.ts';
+import { PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';
 
 /** First bytes; PUBREL has the flags 0010 [MQTT-3.6.1-1]. */
@@ -52,7 +52,7 @@ function readReason(
   if (reader.remaining > 0) {
     const propertiesEnd = reader.propertiesEnd();
     const cursor = new PropertyCursor();
-    cursor.open(bytes, reader.at, propertiesEnd, PLACE.ACKNOWLEDGEMENT);
+    cursor.open(bytes, reader.at, propertiesEnd, PROPERTY_SCOPE.ACKNOWLEDGEMENT);
     while (cursor.next());
     reader.at = propertiesEnd;
     reader.expectEnd('Acknowledgement');

@@ -3,7 +3,7 @@
 //   reason code (absent = 0x00) | properties (absent = none)
 import { malformed, protocolError } from '../errors.ts';
 import { PacketReader } from './packet-reader.ts';
-import { PLACE, PROPERTY, PropertyCursor } from './properties.ts';
+import { PROPERTY, PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 
 /** Reason codes of AUTH (table 3-11). */
 export const AUTH_REASON = { SUCCESS: 0x00, CONTINUE: 0x18, RE_AUTHENTICATE: 0x19 } as const;
@@ -17,7 +17,7 @@ export function readAuth(bytes: Buffer, start: number, end: number): number {
   if (reader.remaining > 0) {
     const propertiesEnd = reader.propertiesEnd();
     const cursor = new PropertyCursor();
-    cursor.open(bytes, reader.at, propertiesEnd, PLACE.AUTH);
+    cursor.open(bytes, reader.at, propertiesEnd, PROPERTY_SCOPE.AUTH);
     while (cursor.next()) if (cursor.id === PROPERTY.AUTHENTICATION_METHOD) hasMethod = true;
     reader.at = propertiesEnd;
   }

@@ -57,7 +57,7 @@ export function encodeUnsuback(version: Version, packetId: number, codes: readon
 }
 
 /** Encodes an MQTT 5 PUBACK or PUBREC with a reason string (sections 3.4.2.2.2 and 3.5.2.2.2). */
-export function encodeRefusedPublish(
+export function encodePublishRejection(
   cmd: 'puback' | 'pubrec',
   messageId: number,
   reasonCode: number,

@@ -6,7 +6,7 @@ import { MqttError, malformed, protocolError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 import { hasWildcard, MessageProperties } from './message-properties.ts';
 import { PacketReader } from './packet-reader.ts';
-import { PLACE, PROPERTY, PropertyCursor } from './properties.ts';
+import { PROPERTY, PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 import type { QoS, Version } from './publish.ts';
 
 export interface ConnectPacket {
@@ -133,7 +133,7 @@ function readConnectProperties(reader: PacketReader, version: Version) {
   const end = reader.propertiesEnd();
   const cursor = new PropertyCursor();
   let withAuthenticationData = false;
-  cursor.open(reader.bytes, reader.at, end, PLACE.CONNECT);
+  cursor.open(reader.bytes, reader.at, end, PROPERTY_SCOPE.CONNECT);
   while (cursor.next()) {
     if (cursor.id === PROPERTY.SESSION_EXPIRY_INTERVAL) values.sessionExpirySeconds = cursor.number;
     else if (cursor.id === PROPERTY.RECEIVE_MAXIMUM) values.receiveMaximum = cursor.number;
@@ -162,7 +162,7 @@ function readWill(reader: PacketReader, flags: number, version: Version): WillPa
   if (version === 5) {
     const end = reader.propertiesEnd();
     bytes = Buffer.from(reader.bytes.subarray(reader.at, end));
-    properties.read(bytes, 0, bytes.length, PLACE.WILL);
+    properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.WILL);
     reader.at = end;
   }
   const topicStart = reader.at + 2;

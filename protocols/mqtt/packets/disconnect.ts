@@ -4,7 +4,7 @@
 import { malformed, protocolError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 import { PacketReader } from './packet-reader.ts';
-import { PLACE, PROPERTY, PropertyCursor } from './properties.ts';
+import { PROPERTY, PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';
 
 interface DisconnectPacket {
@@ -34,7 +34,7 @@ export function readDisconnect(
   if (reader.remaining > 0) {
     const propertiesEnd = reader.propertiesEnd();
     const cursor = new PropertyCursor();
-    cursor.open(bytes, reader.at, propertiesEnd, PLACE.DISCONNECT);
+    cursor.open(bytes, reader.at, propertiesEnd, PROPERTY_SCOPE.DISCONNECT);
     while (cursor.next()) {
       if (cursor.id === PROPERTY.SESSION_EXPIRY_INTERVAL) sessionExpirySeconds = cursor.number;
     }

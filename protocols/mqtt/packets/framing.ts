@@ -71,7 +71,7 @@ export function findFrame(
  * Validates the fixed header flags [MQTT-2.1.3-1]; those of PUBLISH are checked by its decoder. MQTT 3.1 (version 3)
  * allows DUP on other packets and ignores unused bits (3.1 section 2.1).
  */
-export function flagsAreLegal(firstByte: number, version: 3 | 4 | 5): boolean {
+export function hasValidFlags(firstByte: number, version: 3 | 4 | 5): boolean {
   if (version === 3) return true;
   const type = firstByte >> 4;
   const flags = firstByte & 0x0f;

@@ -40,7 +40,7 @@ export class MessageProperties {
   }
 
   /** Whether any property other than user properties must be stored with the message. */
-  get hasMore(): boolean {
+  get hasStandardProperties(): boolean {
     return (
       this.payloadFormat >= 0 ||
       this.expirySeconds >= 0 ||

@@ -34,7 +34,7 @@ export const PROPERTY = {
 } as const;
 
 /** Bit flags for the client packets that carry properties. WILL is the will's property block in CONNECT. */
-export const PLACE = {
+export const PROPERTY_SCOPE = {
   CONNECT: 1,
   WILL: 2,
   PUBLISH: 4,
@@ -51,56 +51,56 @@ interface PropertyRule {
   readonly name: string;
   readonly type: PropertyType;
   /** The {@link PROPERTY_SCOPE} flags of the packets in which a client may send the property. */
-  readonly places: number;
+  readonly scopes: number;
   /** Packets in which only a server may send it. That is a protocol error, not a malformed packet (section 2.2.2.2). */
-  readonly serverPlaces?: number;
+  readonly serverScopes?: number;
   /** Valid range of a numeric value. */
   readonly lowest?: number;
   readonly highest?: number;
 }
 
-const { CONNECT, WILL, PUBLISH, ACKNOWLEDGEMENT, SUBSCRIBE, UNSUBSCRIBE, DISCONNECT, AUTH } = PLACE;
+const { CONNECT, WILL, PUBLISH, ACKNOWLEDGEMENT, SUBSCRIBE, UNSUBSCRIBE, DISCONNECT, AUTH } = PROPERTY_SCOPE;
 const EVERYWHERE = CONNECT | WILL | PUBLISH | ACKNOWLEDGEMENT | SUBSCRIBE | UNSUBSCRIBE | DISCONNECT | AUTH;
 
 /** Table 2-4, with the ranges from each property's section. */
 export const PROPERTY_RULES: ReadonlyMap<number, PropertyRule> = new Map<number, PropertyRule>([
-  [0x01, { name: 'Payload Format Indicator', type: 'byte', places: PUBLISH | WILL, highest: 1 }],
-  [0x02, { name: 'Message Expiry Interval', type: 'four-byte', places: PUBLISH | WILL }],
-  [0x03, { name: 'Content Type', type: 'string', places: PUBLISH | WILL }],
-  [0x08, { name: 'Response Topic', type: 'string', places: PUBLISH | WILL }],
-  [0x09, { name: 'Correlation Data', type: 'binary', places: PUBLISH | WILL }],
+  [0x01, { name: 'Payload Format Indicator', type: 'byte', scopes: PUBLISH | WILL, highest: 1 }],
+  [0x02, { name: 'Message Expiry Interval', type: 'four-byte', scopes: PUBLISH | WILL }],
+  [0x03, { name: 'Content Type', type: 'string', scopes: PUBLISH | WILL }],
+  [0x08, { name: 'Response Topic', type: 'string', scopes: PUBLISH | WILL }],
+  [0x09, { name: 'Correlation Data', type: 'binary', scopes: PUBLISH | WILL }],
   // A client may not send it with PUBLISH [MQTT-3.3.4-6].
   [
     0x0b,
     {
       name: 'Subscription Identifier',
       type: 'variable',
-      places: SUBSCRIBE,
-      serverPlaces: PUBLISH,
+      scopes: SUBSCRIBE,
+      serverScopes: PUBLISH,
       lowest: 1,
     },
   ],
-  [0x11, { name: 'Session Expiry Interval', type: 'four-byte', places: CONNECT | DISCONNECT }],
-  [0x12, { name: 'Assigned Client Identifier', type: 'string', places: 0 }],
-  [0x13, { name: 'Server Keep Alive', type: 'two-byte', places: 0 }],
-  [0x15, { name: 'Authentication Method', type: 'string', places: CONNECT | AUTH }],
-  [0x16, { name: 'Authentication Data', type: 'binary', places: CONNECT | AUTH }],
-  [0x17, { name: 'Request Problem Information', type: 'byte', places: CONNECT, highest: 1 }],
-  [0x18, { name: 'Will Delay Interval', type: 'four-byte', places: WILL }],
-  [0x19, { name: 'Request Response Information', type: 'byte', places: CONNECT, highest: 1 }],
-  [0x1a, { name: 'Response Information', type: 'string', places: 0 }],
-  [0x1c, { name: 'Server Reference', type: 'string', places: 0, serverPlaces: DISCONNECT }],
-  [0x1f, { name: 'Reason String', type: 'string', places: ACKNOWLEDGEMENT | DISCONNECT | AUTH }],
-  [0x21, { name: 'Receive Maximum', type: 'two-byte', places: CONNECT, lowest: 1 }],
-  [0x22, { name: 'Topic Alias Maximum', type: 'two-byte', places: CONNECT }],
-  [0x23, { name: 'Topic Alias', type: 'two-byte', places: PUBLISH }],
-  [0x24, { name: 'Maximum QoS', type: 'byte', places: 0 }],
-  [0x25, { name: 'Retain Available', type: 'byte', places: 0 }],
-  [0x26, { name: 'User Property', type: 'pair', places: EVERYWHERE }],
-  [0x27, { name: 'Maximum Packet Size', type: 'four-byte', places: CONNECT, lowest: 1 }],
-  [0x28, { name: 'Wildcard Subscription Available', type: 'byte', places: 0 }],
-  [0x29, { name: 'Subscription Identifier Available', type: 'byte', places: 0 }],
-  [0x2a, { name: 'Shared Subscription Available', type: 'byte', places: 0 }],
+  [0x11, { name: 'Session Expiry Interval', type: 'four-byte', scopes: CONNECT | DISCONNECT }],
+  [0x12, { name: 'Assigned Client Identifier', type: 'string', scopes: 0 }],
+  [0x13, { name: 'Server Keep Alive', type: 'two-byte', scopes: 0 }],
+  [0x15, { name: 'Authentication Method', type: 'string', scopes: CONNECT | AUTH }],
+  [0x16, { name: 'Authentication Data', type: 'binary', scopes: CONNECT | AUTH }],
+  [0x17, { name: 'Request Problem Information', type: 'byte', scopes: CONNECT, highest: 1 }],
+  [0x18, { name: 'Will Delay Interval', type: 'four-byte', scopes: WILL }],
+  [0x19, { name: 'Request Response Information', type: 'byte', scopes: CONNECT, highest: 1 }],
+  [0x1a, { name: 'Response Information', type: 'string', scopes: 0 }],
+  [0x1c, { name: 'Server Reference', type: 'string', scopes: 0, serverScopes: DISCONNECT }],
+  [0x1f, { name: 'Reason String', type: 'string', scopes: ACKNOWLEDGEMENT | DISCONNECT | AUTH }],
+  [0x21, { name: 'Receive Maximum', type: 'two-byte', scopes: CONNECT, lowest: 1 }],
+  [0x22, { name: 'Topic Alias Maximum', type: 'two-byte', scopes: CONNECT }],
+  [0x23, { name: 'Topic Alias', type: 'two-byte', scopes: PUBLISH }],
+  [0x24, { name: 'Maximum QoS', type: 'byte', scopes: 0 }],
+  [0x25, { name: 'Retain Available', type: 'byte', scopes: 0 }],
+  [0x26, { name: 'User Property', type: 'pair', scopes: EVERYWHERE }],
+  [0x27, { name: 'Maximum Packet Size', type: 'four-byte', scopes: CONNECT, lowest: 1 }],
+  [0x28, { name: 'Wildcard Subscription Available', type: 'byte', scopes: 0 }],
+  [0x29, { name: 'Subscription Identifier Available', type: 'byte', scopes: 0 }],
+  [0x2a, { name: 'Shared Subscription Available', type: 'byte', scopes: 0 }],
 ]);
 
 /**
@@ -146,12 +146,12 @@ export class PropertyCursor {
     const rule = PROPERTY_RULES.get(this.id);
     if (!rule) throw malformed(`Unknown property 0x${this.id.toString(16)}`);
     this.#readValue(rule);
-    if ((rule.places & this.#scope) === 0) throw this.#misplaced(rule);
+    if ((rule.scopes & this.#scope) === 0) throw this.#misplaced(rule);
     if (this.id !== PROPERTY.USER_PROPERTY) this.#markSeen(rule);
     return true;
   }
 
-  #misplaced({ name, serverPlaces: serverScopes = 0 }: PropertyRule): MqttError {
+  #misplaced({ name, serverScopes = 0 }: PropertyRule): MqttError {
     if ((serverScopes & this.#scope) !== 0)
       return protocolError(`Only a server may send ${name} in this packet`);
     return malformed(`${name} is not allowed in this packet`);

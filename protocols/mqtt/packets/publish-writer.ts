@@ -1,6 +1,6 @@
 // Encodes an outgoing PUBLISH (section 3.3) directly from the log's bytes into the output buffer.
 import { copyBytes } from '../copy-bytes.ts';
-import type { OwnProperties } from './own-properties.ts';
+import type { PerClientProperties } from './per-client-properties.ts';
 import { PROPERTY } from './properties.ts';
 import type { QoS, Version } from './publish.ts';
 import { variableByteIntegerLength, writeVariableByteInteger } from './publish.ts';
@@ -23,9 +23,9 @@ export function publishRemainingLength(
   version: Version,
   qos: QoS,
   identifiers: readonly number[],
-  perClient: OwnProperties,
+  perClient: PerClientProperties,
 ): number {
-  const topicLength = perClient.hidesTopic ? NO_TOPIC.length : parts.topic.length;
+  const topicLength = perClient.omitsTopic ? NO_TOPIC.length : parts.topic.length;
   let length = topicLength + parts.payloadEnd - parts.payloadStart;
   if (qos > 0) length += 2;
   if (version === 5) {
@@ -45,11 +45,11 @@ export function writePublishHead(
   version: Version,
   packetId: number,
   identifiers: readonly number[],
-  perClient: OwnProperties,
+  perClient: PerClientProperties,
 ): number {
   target[start] = firstByte;
   let at = writeVariableByteInteger(target, start + 1, remainingLength);
-  const topic = perClient.hidesTopic ? NO_TOPIC : parts.topic;
+  const topic = perClient.omitsTopic ? NO_TOPIC : parts.topic;
   copyBytes(topic, 0, topic.length, target, at);
   at += topic.length;
   if (packetId > 0) {
@@ -64,7 +64,7 @@ function writeProperties(
   start: number,
   parts: PublishParts,
   identifiers: readonly number[],
-  perClient: OwnProperties,
+  perClient: PerClientProperties,
 ): number {
   const length = parts.propertiesLength;
   let at = writeVariableByteInteger(
@@ -112,7 +112,7 @@ export function encodePublish(
   version: Version,
   packetId: number,
   identifiers: readonly number[],
-  perClient: OwnProperties,
+  perClient: PerClientProperties,
 ): Buffer {
   const { payload, payloadStart, payloadEnd } = parts;
   const packet = Buffer.allocUnsafe(packetLength(remainingLength));

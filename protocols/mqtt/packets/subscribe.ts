@@ -4,7 +4,7 @@
 import { malformed, protocolError } from '../errors.ts';
 import { FROM_PROPERTY } from '../replay.ts';
 import { PacketReader } from './packet-reader.ts';
-import { PLACE, PROPERTY, PropertyCursor } from './properties.ts';
+import { PROPERTY, PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 import type { QoS, Version } from './publish.ts';
 
 export interface SubscribePacket {
@@ -45,7 +45,7 @@ function readSubscribeProperties(reader: PacketReader): SubscribeProperties {
   const cursor = new PropertyCursor();
   let identifier = 0;
   let from: string | undefined;
-  cursor.open(reader.bytes, reader.at, end, PLACE.SUBSCRIBE);
+  cursor.open(reader.bytes, reader.at, end, PROPERTY_SCOPE.SUBSCRIBE);
   while (cursor.next()) {
     if (cursor.id === PROPERTY.SUBSCRIPTION_IDENTIFIER) identifier = cursor.number;
     else if (cursor.id === PROPERTY.USER_PROPERTY) from ??= readReplayStart(reader.bytes, cursor);

@@ -3,7 +3,7 @@
 //   packet identifier | properties (v5) | topic filter …
 import { malformed, protocolError } from '../errors.ts';
 import { PacketReader } from './packet-reader.ts';
-import { PLACE, PropertyCursor } from './properties.ts';
+import { PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';
 
 interface UnsubscribePacket {
@@ -23,7 +23,7 @@ export function readUnsubscribe(
   if (version === 5) {
     const propertiesEnd = reader.propertiesEnd();
     const cursor = new PropertyCursor();
-    cursor.open(bytes, reader.at, propertiesEnd, PLACE.UNSUBSCRIBE);
+    cursor.open(bytes, reader.at, propertiesEnd, PROPERTY_SCOPE.UNSUBSCRIBE);
     while (cursor.next());
     reader.at = propertiesEnd;
   }

@@ -1,6 +1,6 @@
 // Periodically flushes the non-urgent state changes of connected persistent sessions.
 import type { Clock, Timer } from '../../port/index.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import type { DurableSession } from './durable-session.ts';
 
 /** Flush interval for cursors and QoS 1 acknowledgements. After a crash, unflushed ones cause redelivery. */
@@ -32,7 +32,7 @@ export class ConnectedSessions {
     this.#dirty.delete(durable);
   }
 
-  touch(durable: DurableSession): void {
+  markDirty(durable: DurableSession): void {
     this.#dirty.add(durable);
     this.#flushTimer ??= this.#clock.setTimer(FLUSH_INTERVAL_MS, () => {
       this.#flushTimer = undefined;
@@ -42,7 +42,7 @@ export class ConnectedSessions {
   }
 
   /** Writes every session's inbound QoS 2 state; see qos2-recovery.ts. */
-  writeReceived(): Promise<(readonly Place[] | undefined)[]> {
+  writeReceived(): Promise<(readonly LogPosition[] | undefined)[]> {
     return Promise.all([...this.#sessions].map((session) => session.writeReceived()));
   }
 

@@ -1,10 +1,10 @@
 // Persists a connected session. It tracks state changes and holds back packets, in order, until the state they depend
 // on is on disk. Changes are batched, with one write in flight at a time.
-import type { Partition, Refused } from '../../port/index.ts';
+import type { AppendRejected, Partition } from '../../port/index.ts';
 import type { SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
-import type { StoredDelivery, StoredExchange } from '../state-records/delivery-record.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredReceived, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
@@ -18,11 +18,11 @@ interface LiveState {
   /** Skips filters that are no longer subscribed. */
   subscriptions(filters: readonly string[]): StoredSubscription[];
   /** In-flight packet IDs and their expected acknowledgements, in original send order. */
-  awaited(): Iterable<readonly [packetId: number, awaited: StoredExchange['awaited']]>;
+  awaited(): Iterable<readonly [packetId: number, awaited: StoredInFlight['awaited']]>;
   lastPacketId(): number;
 }
 
-type SentPosition = Place & Pick<StoredExchange, 'retain'>;
+type SentPosition = LogPosition & Pick<StoredInFlight, 'retain'>;
 
 interface DurableSessionOptions {
   readonly clientId: string;
@@ -35,19 +35,19 @@ interface DurableSessionOptions {
   /** Monotonic time in milliseconds. */
   now(): number;
   /** In-flight messages from the previous connection. */
-  readonly exchanges: readonly StoredExchange[];
+  readonly inFlight: readonly StoredInFlight[];
   readonly live: LiveState;
-  write(changes: SessionChanges): Promise<undefined | Refused>;
+  write(changes: SessionChanges): Promise<undefined | AppendRejected>;
   /** The offset at which the QoS 2 recovery scan of a partition would start. */
-  searchedFrom(position: Place): number;
+  scanStart(position: LogPosition): number;
   /** Sends a packet that was held. */
   send(packet: Buffer): void;
   /** Called after held packets have been released. */
   onWritten(): void;
   /** Called when a write fails. The connection must be closed. */
-  onUnstorable(refused: Refused): void;
+  onWriteError(refused: AppendRejected): void;
   /** Called for a change that can wait for the periodic flush. */
-  onTouched(session: DurableSession): void;
+  onDirty(session: DurableSession): void;
 }
 
 export class DurableSession implements SessionPersistence {
@@ -76,7 +76,7 @@ export class DurableSession implements SessionPersistence {
     this.expirySeconds = options.expirySeconds;
     this.will = options.will;
     this.received = options.received;
-    for (const { packetId, topicId, partition, offset, retain } of options.exchanges) {
+    for (const { packetId, topicId, partition, offset, retain } of options.inFlight) {
       this.#positions.set(packetId, { topicId, partition, offset, retain });
     }
   }
@@ -86,7 +86,7 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** The write in flight. Await it before deleting the session, so that the index lists all of its records. */
-  get underWay(): Promise<unknown> {
+  get pendingWrite(): Promise<unknown> {
     return this.#pendingWrite;
   }
 
@@ -107,14 +107,14 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Records a new in-flight message. */
-  sent(packetId: number, position: Place, retain: boolean, source: LogSource | undefined): void {
+  sent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void {
     this.#positions.set(packetId, { ...position, retain });
     if (source !== undefined) this.#options.cursors.moved(source);
     this.#markDirty();
   }
 
   /** An in-flight QoS 2 message has advanced from PUBREC to PUBCOMP. */
-  proceeded(): void {
+  pubrecReceived(): void {
     this.#markDirty();
   }
 
@@ -139,7 +139,7 @@ export class DurableSession implements SessionPersistence {
   /** All retained messages for the filter have been sent. */
   retainedSent(filter: string): void {
     this.subscribed([filter]);
-    this.#options.onTouched(this);
+    this.#options.onDirty(this);
   }
 
   unsubscribed(filters: readonly string[]): void {
@@ -179,8 +179,8 @@ export class DurableSession implements SessionPersistence {
     this.#writing = false;
     if (this.#closed) return;
     if (failure !== undefined) {
-      this.#options.cursors.forgetBase();
-      this.#options.onUnstorable(failure);
+      this.#options.cursors.invalidateBase();
+      this.#options.onWriteError(failure);
       return;
     }
     this.#isWritingBase = false;
@@ -190,14 +190,14 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
-  async writeReceived(): Promise<readonly Place[] | undefined> {
+  async writeReceived(): Promise<readonly LogPosition[] | undefined> {
     const unsettled = this.received.unsettled();
-    const failure = await this.#options.write({ received: this.receivedNow() });
+    const failure = await this.#options.write({ received: this.snapshotReceived() });
     return failure === undefined ? unsettled : undefined;
   }
 
-  receivedNow(): StoredReceived {
-    return this.received.snapshot(this.#options.searchedFrom);
+  snapshotReceived(): StoredReceived {
+    return this.received.snapshot(this.#options.scanStart);
   }
 
   /**
@@ -208,7 +208,7 @@ export class DurableSession implements SessionPersistence {
     this.#closed = true;
     this.#held = [];
     // The base snapshot being written may fail, so the final write must not depend on it.
-    if (this.#isWritingBase) this.#options.cursors.forgetBase();
+    if (this.#isWritingBase) this.#options.cursors.invalidateBase();
     const { sessionNumber, expirySeconds, will } = this;
     this.#writeAllCursors = true;
     return {
@@ -220,7 +220,7 @@ export class DurableSession implements SessionPersistence {
 
   #markDirty(): void {
     this.#deliveryChanged = true;
-    this.#options.onTouched(this);
+    this.#options.onDirty(this);
   }
 
   #schedule(): void {
@@ -236,7 +236,7 @@ export class DurableSession implements SessionPersistence {
     const changes: SessionChanges = {
       ...this.#takeSubscriptions(),
       ...(this.#deliveryChanged ? this.#takeDelivery() : {}),
-      ...(this.#receivedChanged ? { received: this.receivedNow() } : {}),
+      ...(this.#receivedChanged ? { received: this.snapshotReceived() } : {}),
     };
     this.#receivedChanged = false;
     this.#isWritingBase = changes.base !== undefined;
@@ -256,12 +256,12 @@ export class DurableSession implements SessionPersistence {
     const { live } = this.#options;
     const { base, cursors } = this.#takeCursors();
     this.#deliveryChanged = false;
-    const inFlight: StoredExchange[] = [];
+    const inFlight: StoredInFlight[] = [];
     for (const [packetId, awaited] of live.awaited()) {
       const position = this.#positions.get(packetId);
       if (position !== undefined) inFlight.push({ ...position, packetId, awaited });
     }
-    const delivery: StoredDelivery = { cursors, lastPacketId: live.lastPacketId(), exchanges: inFlight };
+    const delivery: StoredDelivery = { cursors, lastPacketId: live.lastPacketId(), inFlight };
     return base === undefined ? { delivery } : { base, delivery };
   }
 

@@ -2,20 +2,20 @@
 // packet ID and session number, so recovery scans every partition from a stored checkpoint; session state is complete
 // below it. A partition's checkpoint is on disk before its first such publish, and advances periodically.
 import type {
+  AppendRejected,
   Clock,
   Hub,
-  Log,
+  Logger,
   Partition,
   RecordCursor,
   RecordRange,
-  Refused,
   Timer,
 } from '../../port/index.ts';
 import { MqttError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 import { nameIs } from '../records/message-view.ts';
 import { ATTRIBUTE, PACKET_ID_BYTES, readPacketId } from '../records/record-mapping.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import { keyOf } from '../state-records/log-positions.ts';
 import type { ReceivedPublish } from '../state-records/session-records.ts';
 import type { SessionStore, StoredRecords } from './session-store.ts';
@@ -27,7 +27,7 @@ interface Qos2RecoveryOptions {
   readonly hub: Hub;
   readonly store: SessionStore;
   /** Writes the connected sessions' QoS 2 state. Returns the positions of pending appends, or undefined on failure. */
-  checkpoint(): Promise<readonly Place[] | undefined>;
+  checkpoint(): Promise<readonly LogPosition[] | undefined>;
 }
 
 interface RecoveredPublish {
@@ -38,13 +38,13 @@ interface RecoveredPublish {
 /** One client's recovered publishes, and the offsets at which the scan ended. */
 interface ScanResult {
   readonly found: readonly RecoveredPublish[];
-  readonly ends: readonly Place[];
+  readonly ends: readonly LogPosition[];
 }
 
-export class ReceivedTail {
+export class Qos2Recovery {
   readonly #hub: Hub;
   readonly #clock: Clock;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #store: SessionStore;
   readonly #checkpointSessions: Qos2RecoveryOptions['checkpoint'];
   readonly #creating = new Map<string, Promise<void>>();
@@ -70,7 +70,7 @@ export class ReceivedTail {
    * Call before appending a persistent session's QoS 2 publish. Returns a promise while the partition's first
    * checkpoint is being written; call again once it resolves. Rejects with MqttError if the write fails.
    */
-  awaitPosition(partition: Partition): undefined | Promise<void> {
+  ensureCheckpoint(partition: Partition): undefined | Promise<void> {
     this.#needsCheckpoint = true;
     this.#timer ??= this.#closed
       ? undefined
@@ -86,7 +86,7 @@ export class ReceivedTail {
   }
 
   /** The offset at which a recovery scan would start; Infinity if the topic was deleted. */
-  searchedFrom(position: Place): number {
+  scanStart(position: LogPosition): number {
     const checkpoint = this.#checkpointOf(position);
     if (checkpoint !== undefined) return checkpoint;
     return this.#hub.topics.getById(position.topicId) === undefined ? Number.POSITIVE_INFINITY : 0;
@@ -103,8 +103,8 @@ export class ReceivedTail {
    */
   async recover(): Promise<void> {
     const found = new Map<string, RecoveredPublish[]>();
-    const ends: Place[] = [];
-    for (const [topicId, positions] of this.#store.tails()) {
+    const ends: LogPosition[] = [];
+    for (const [topicId, positions] of this.#store.checkpoints()) {
       const topic = this.#hub.topics.getById(topicId);
       if (topic === undefined) {
         this.#deleteCheckpoints(topicId);
@@ -119,7 +119,7 @@ export class ReceivedTail {
     }
     for (const [clientId, publishes] of found) {
       this.#unapplied.set(clientId, { found: publishes, ends });
-      const failure = await this.give(clientId);
+      const failure = await this.applyRecovered(clientId);
       if (failure === undefined) continue;
       const { message } = failure;
       this.#log.error('mqtt-session-incomplete', { clientId, publishes: publishes.length, message });
@@ -128,7 +128,7 @@ export class ReceivedTail {
   }
 
   /** Writes pending scan results to the session. Must succeed before the session resumes. Never rejects. */
-  async give(clientId: string): Promise<undefined | Refused> {
+  async applyRecovered(clientId: string): Promise<undefined | AppendRejected> {
     const result = this.#unapplied.get(clientId);
     if (result === undefined) return undefined;
     const failure = await this.#updateSession(clientId, result);
@@ -145,11 +145,11 @@ export class ReceivedTail {
   }
 
   #deleteCheckpoints(topicId: string): void {
-    if (this.#store.tailOf(topicId).length > 0) void this.#store.writeTail(topicId, []);
+    if (this.#store.checkpointsOf(topicId).length > 0) void this.#store.writeCheckpoints(topicId, []);
   }
 
-  #checkpointOf({ topicId, partition }: Pick<Place, 'topicId' | 'partition'>): number | undefined {
-    return this.#store.tailOf(topicId).find((position) => position.partition === partition)?.offset;
+  #checkpointOf({ topicId, partition }: Pick<LogPosition, 'topicId' | 'partition'>): number | undefined {
+    return this.#store.checkpointsOf(topicId).find((position) => position.partition === partition)?.offset;
   }
 
   async #createCheckpoints(topicId: string): Promise<void> {
@@ -159,7 +159,7 @@ export class ReceivedTail {
       partition: handle.partition,
       offset: this.#checkpointOf(handle) ?? handle.highWatermark,
     }));
-    const failure = await this.#store.writeTail(topicId, positions);
+    const failure = await this.#store.writeCheckpoints(topicId, positions);
     if (failure !== undefined)
       throw new MqttError('refused', REASON.IMPLEMENTATION_SPECIFIC_ERROR, failure.message);
   }
@@ -173,8 +173,8 @@ export class ReceivedTail {
     if (!this.#needsCheckpoint) return;
     this.#needsCheckpoint = false;
     // Capture the ends first: each earlier publish is then either recorded by its session or reported as pending.
-    const ends: Place[] = [];
-    for (const [topicId, positions] of this.#store.tails()) {
+    const ends: LogPosition[] = [];
+    for (const [topicId, positions] of this.#store.checkpoints()) {
       const partitions = this.#hub.topics.getById(topicId)?.partitions ?? [];
       for (const { partition } of positions) {
         const end = partitions[partition]?.highWatermark;
@@ -190,24 +190,24 @@ export class ReceivedTail {
   }
 
   /** Advances the checkpoints to `ends`, but not past `unsettled` publishes, which a scan must still find. */
-  async #advance(ends: readonly Place[], unsettled: readonly Place[]): Promise<void> {
-    const byTopic = new Map<string, Place[]>();
+  async #advance(ends: readonly LogPosition[], unsettled: readonly LogPosition[]): Promise<void> {
+    const byTopic = new Map<string, LogPosition[]>();
     for (const end of clampEnds([...unsettled, ...this.#unappliedPositions()], ends))
       byTopic.set(end.topicId, [...(byTopic.get(end.topicId) ?? []), end]);
     for (const [topicId, positions] of byTopic) {
-      const stored = this.#store.tailOf(topicId);
+      const stored = this.#store.checkpointsOf(topicId);
       const isNew = positions.some((position) => !stored.some((other) => samePosition(position, other)));
       if (!isNew) continue;
       const moved = new Set(positions.map(({ partition }) => partition));
       const kept = stored.filter(({ partition }) => !moved.has(partition));
-      const failure = await this.#store.writeTail(topicId, [...kept, ...positions]);
+      const failure = await this.#store.writeCheckpoints(topicId, [...kept, ...positions]);
       // A stale checkpoint only makes the next scan longer.
       if (failure !== undefined)
         this.#log.warn('mqtt-checkpoint-failed', { topicId, message: failure.message });
     }
   }
 
-  #unappliedPositions(): Place[] {
+  #unappliedPositions(): LogPosition[] {
     for (const clientId of this.#unapplied.keys())
       if (!this.#mayHaveSession(clientId)) this.#unapplied.delete(clientId);
     return [...this.#unapplied.values()].flatMap(({ found }) => found.map(({ publish }) => publish));
@@ -267,7 +267,7 @@ export class ReceivedTail {
   }
 
   /** Adds the publishes that the stored session does not yet include. */
-  async #updateSession(clientId: string, { found, ends }: ScanResult): Promise<undefined | Refused> {
+  async #updateSession(clientId: string, { found, ends }: ScanResult): Promise<undefined | AppendRejected> {
     if (!this.#store.isServing(clientId)) return unreadable('its state partition is unavailable');
     let stored: StoredRecords | undefined;
     try {
@@ -292,7 +292,7 @@ export class ReceivedTail {
 }
 
 /** Lowers each end to the smallest of `positions` in the same partition. */
-function clampEnds(positions: readonly Place[], ends: readonly Place[]): Place[] {
+function clampEnds(positions: readonly LogPosition[], ends: readonly LogPosition[]): LogPosition[] {
   const first = new Map<string, number>();
   for (const position of positions) {
     const key = keyOf(position);
@@ -301,11 +301,11 @@ function clampEnds(positions: readonly Place[], ends: readonly Place[]): Place[]
   return ends.map((end) => ({ ...end, offset: Math.min(end.offset, first.get(keyOf(end)) ?? end.offset) }));
 }
 
-function unreadable(message: string): Refused {
+function unreadable(message: string): AppendRejected {
   return { refused: 'storage', message: `Cannot read the session: ${message}` };
 }
 
-function samePosition(left: Place, right: Place): boolean {
+function samePosition(left: LogPosition, right: LogPosition): boolean {
   return left.topicId === right.topicId && left.partition === right.partition && left.offset === right.offset;
 }
 

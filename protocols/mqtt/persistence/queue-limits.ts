@@ -1,6 +1,6 @@
 // Limits a session's backlog by age and count. The oldest messages are skipped, counted and reported to the client. The
 // limits apply when delivery resumes; until then the backlog exists only in the log and costs nothing.
-import type { Clock, Log } from '../../port/index.ts';
+import type { Clock, Logger } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import type { Session } from '../session/session.ts';
@@ -10,7 +10,7 @@ import { isShared } from '../topic-filter.ts';
 
 interface QueueLimitsOptions {
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   readonly counters: MqttCounters;
   readonly reader: RecordReader;
   /** 0 disables either limit. */
@@ -119,7 +119,7 @@ export class QueueLimits {
       fromOffset,
       toOffset,
     });
-    session.own.skipped += skipped;
+    session.perClient.skipped += skipped;
   }
 }
 

@@ -1,15 +1,15 @@
 // A client's QoS 2 publishes that await PUBREL, with their log positions. Used to detect duplicates after a crash.
 import type { Partition } from '../../port/index.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import { keyOf } from '../state-records/log-positions.ts';
 import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
 
-type Publish = Place & { isStored: boolean };
+type Publish = LogPosition & { isStored: boolean };
 
 export class ReceivedPublishes {
   readonly #publishes = new Map<number, Publish>();
   /** One past the last publish of this session, in each partition that it publishes to. */
-  readonly #next = new Map<string, Place>();
+  readonly #next = new Map<string, LogPosition>();
 
   constructor(stored: StoredReceived) {
     for (const publish of stored.publishes)
@@ -49,12 +49,12 @@ export class ReceivedPublishes {
   }
 
   /** Positions of appends that may still fail. */
-  unsettled(): Place[] {
+  unsettled(): LogPosition[] {
     return [...this.#publishes.values()].filter(({ isStored }) => !isStored);
   }
 
   /** @param scanStart the start of the recovery scan. Positions at or below it need not be stored. */
-  snapshot(scanStart: (position: Place) => number): StoredReceived {
+  snapshot(scanStart: (position: LogPosition) => number): StoredReceived {
     const known = new Map(this.#next);
     const publishes: ReceivedPublish[] = [];
     for (const [packetId, publish] of this.#publishes) {

@@ -1,7 +1,7 @@
 // In-memory index of persistent sessions: record offsets, deadlines and counts. The records are read on demand.
-import { countExchanges } from '../state-records/delivery-record.ts';
+import { countInFlight } from '../state-records/delivery-record.ts';
 import { decodeSession, NEVER_EXPIRES } from '../state-records/session-records.ts';
-import { countSubscriptions, placeOfSubscriptionsKey } from '../state-records/subscription-record.ts';
+import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
 
 /** The `…At` fields are offsets in the session's state partition; −1 if there is no such record. */
 export interface IndexEntry {
@@ -18,13 +18,13 @@ export interface IndexEntry {
   inlineSubscriptionCount: number;
   /** Subscription records, as flattened triples of chunk number, offset and subscription count. */
   readonly chunks: number[];
-  exchangeCount: number;
+  inFlightCount: number;
 }
 
-export interface SessionNumbers {
+export interface SessionSummary {
   readonly expirySeconds: number;
   readonly subscriptionCount: number;
-  readonly exchangeCount: number;
+  readonly inFlightCount: number;
 }
 
 /** See {@link IndexEntry.chunks}. */
@@ -55,7 +55,7 @@ export class SessionIndex {
   }
 
   /** Drops entries without a session record, left by a deletion or a failed partition load. */
-  forgetRemains(): void {
+  removeOrphans(): void {
     for (const [clientId, { sessionAt }] of this.#entries) if (sessionAt < 0) this.#entries.delete(clientId);
   }
 
@@ -77,17 +77,17 @@ export class SessionIndex {
     return fromMs + entry.willDelaySeconds * 1000;
   }
 
-  numbersOf(clientId: string): SessionNumbers | undefined {
+  summaryOf(clientId: string): SessionSummary | undefined {
     const entry = this.#entries.get(clientId);
     if (entry === undefined || entry.sessionAt < 0) return undefined;
-    const { expirySeconds, exchangeCount: inFlightCount, chunks } = entry;
+    const { expirySeconds, inFlightCount, chunks } = entry;
     let subscriptionCount = entry.inlineSubscriptionCount;
     for (let at = 2; at < chunks.length; at += CHUNK_FIELDS) subscriptionCount += chunks[at] as number;
-    return { expirySeconds, subscriptionCount, exchangeCount: inFlightCount };
+    return { expirySeconds, subscriptionCount, inFlightCount };
   }
 
   /** Marks the will as published, even if the stored record still contains it. */
-  forgetWill(clientId: string): void {
+  clearWill(clientId: string): void {
     const entry = this.#entries.get(clientId);
     if (entry !== undefined) entry.willDelaySeconds = -1;
   }
@@ -129,11 +129,11 @@ export class SessionIndex {
     }
     const entry = this.#entryOf(clientId);
     entry.deliveryAt = offset;
-    entry.exchangeCount = countExchanges(value);
+    entry.inFlightCount = countInFlight(value);
   }
 
   applySubscriptions(key: Buffer, value: Buffer | null, offset: number): void {
-    const { number, clientId } = placeOfSubscriptionsKey(key);
+    const { number, clientId } = decodeSubscriptionsKey(key);
     const entry = value === null ? this.#entries.get(clientId) : this.#entryOf(clientId);
     if (entry === undefined) return;
     const { chunks } = entry;
@@ -147,7 +147,7 @@ export class SessionIndex {
     const entry = this.#entries.get(clientId);
     if (entry === undefined) return;
     entry[field] = -1;
-    if (field === 'deliveryAt') entry.exchangeCount = 0;
+    if (field === 'deliveryAt') entry.inFlightCount = 0;
   }
 
   /** Creates the entry on demand: after compaction, a session's other records may precede its session record. */
@@ -164,7 +164,7 @@ export class SessionIndex {
       willDelaySeconds: -1,
       inlineSubscriptionCount: 0,
       chunks: [],
-      exchangeCount: 0,
+      inFlightCount: 0,
     };
     this.#entries.set(clientId, entry);
     return entry;

@@ -1,9 +1,9 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
-import type { Hub, Log, Refused, StateRecord, StateTable } from '../../port/index.ts';
+import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
 import type { StoredCursors, StoredDelivery } from '../state-records/delivery-record.ts';
 import { decodeCursors, decodeDelivery, encodeDelivery } from '../state-records/delivery-record.ts';
-import type { Place } from '../state-records/log-positions.ts';
-import { decodePlaces, encodePlaces, mergePlaces } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
+import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
 import type { PositionSnapshot } from '../state-records/position-snapshot.ts';
 import type { RecordKind, StoredReceived, StoredSession } from '../state-records/session-records.ts';
 import {
@@ -45,32 +45,32 @@ export interface StoredRecords {
   readonly delivery: StoredDelivery;
   readonly base: StoredCursors | undefined;
   /** Cursors that differ from `base`. */
-  readonly named: readonly Place[];
+  readonly overrides: readonly LogPosition[];
   readonly received: StoredReceived;
 }
 
-const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, exchanges: [] };
+const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
 const NO_RECEIVED: StoredReceived = { known: [], publishes: [] };
 
-export const NOTHING_STORED: Omit<StoredRecords, 'session'> = {
+export const EMPTY_RECORDS: Omit<StoredRecords, 'session'> = {
   subscriptions: [],
   chunkOf: new Map(),
   base: undefined,
-  named: [],
+  overrides: [],
   delivery: NO_DELIVERY,
   received: NO_RECEIVED,
 };
 
 export class SessionStore {
   readonly index: SessionIndex;
-  readonly #log: Log;
+  readonly #log: Logger;
   /** QoS 2 recovery checkpoints by topic ID; see qos2-recovery.ts. */
-  readonly #checkpoints = new Map<string, readonly Place[]>();
+  readonly #checkpoints = new Map<string, readonly LogPosition[]>();
   /** Shared group records by filter, kept until {@link takeGroups}. */
   #groups: Map<string, GroupValues> | undefined = new Map();
   #table: StateTable | undefined;
 
-  private constructor(log: Log, startedAtMs: number) {
+  private constructor(log: Logger, startedAtMs: number) {
     this.#log = log;
     this.index = new SessionIndex(startedAtMs);
   }
@@ -82,7 +82,7 @@ export class SessionStore {
       topic: SESSIONS_TOPIC,
       apply: (_partition, key, value, offset) => store.#apply(key, value, offset),
     });
-    store.index.forgetRemains();
+    store.index.removeOrphans();
     return store;
   }
 
@@ -92,7 +92,7 @@ export class SessionStore {
   }
 
   /** Writes the changes as one atomic batch. Resolves once it is on disk, or with the failure. Never rejects. */
-  async write(clientId: string, changes: SessionChanges): Promise<undefined | Refused> {
+  async write(clientId: string, changes: SessionChanges): Promise<undefined | AppendRejected> {
     const records: StateRecord[] = [];
     const add = <Value>(
       kind: RecordKind,
@@ -113,7 +113,7 @@ export class SessionStore {
     return this.#openTable.write(this.#openTable.partitionOf(clientId), records);
   }
 
-  remove(clientId: string): Promise<undefined | Refused> {
+  remove(clientId: string): Promise<undefined | AppendRejected> {
     return this.write(clientId, { session: null, ...this.removals(clientId) });
   }
 
@@ -143,7 +143,7 @@ export class SessionStore {
     const base = cursorsValue === undefined ? undefined : decodeCursors(cursorsValue);
     const delivery = deliveryValue === undefined ? NO_DELIVERY : decodeDelivery(deliveryValue);
     const overrides = delivery.cursors ?? [];
-    const cursors = delivery.cursors && mergePlaces(base?.places ?? [], delivery.cursors);
+    const cursors = delivery.cursors && mergePositions(base?.positions ?? [], delivery.cursors);
     return {
       session,
       subscriptions: subscriptions ?? chunks.flatMap(([, chunk]) => chunk),
@@ -152,13 +152,13 @@ export class SessionStore {
       ),
       delivery: { ...delivery, cursors },
       base,
-      named: overrides,
+      overrides,
       received: receivedValue === undefined ? NO_RECEIVED : decodeReceived(receivedValue),
     };
   }
 
   /** Like {@link read}, but first upgrades version 1 records. Call it before modifying a session. */
-  async readForChange(clientId: string): Promise<StoredRecords | undefined> {
+  async readForUpdate(clientId: string): Promise<StoredRecords | undefined> {
     const records = await this.read(clientId);
     if (records === undefined || records.chunkOf.size === records.subscriptions.length) return records;
     const { session, subscriptions } = records;
@@ -185,17 +185,17 @@ export class SessionStore {
     );
   }
 
-  tailOf(topicId: string): readonly Place[] {
+  checkpointsOf(topicId: string): readonly LogPosition[] {
     return this.#checkpoints.get(topicId) ?? [];
   }
 
-  tails(): Iterable<readonly [string, readonly Place[]]> {
+  checkpoints(): Iterable<readonly [string, readonly LogPosition[]]> {
     return this.#checkpoints;
   }
 
   /** Replaces a topic's checkpoints. An empty list deletes them. */
-  writeTail(topicId: string, positions: readonly Place[]): Promise<undefined | Refused> {
-    const value = positions.length === 0 ? null : encodePlaces(positions);
+  writeCheckpoints(topicId: string, positions: readonly LogPosition[]): Promise<undefined | AppendRejected> {
+    const value = positions.length === 0 ? null : encodePositions(positions);
     const record = { key: recordKey(RECORD_KIND.TAIL, topicId), value };
     return this.#openTable.write(this.#openTable.partitionOf(topicId), [record]);
   }
@@ -207,7 +207,7 @@ export class SessionStore {
     return groups;
   }
 
-  writeGroup(filter: string, { group, cursors }: GroupChanges): Promise<undefined | Refused> {
+  writeGroup(filter: string, { group, cursors }: GroupChanges): Promise<undefined | AppendRejected> {
     const records: StateRecord[] = [];
     if (cursors !== undefined) {
       records.push({ key: recordKey(RECORD_KIND.SHARED_CURSORS, filter), value: cursors });
@@ -264,7 +264,7 @@ export class SessionStore {
         return;
       case RECORD_KIND.TAIL:
         if (value === null) this.#checkpoints.delete(id);
-        else this.#checkpoints.set(id, decodePlaces(value));
+        else this.#checkpoints.set(id, decodePositions(value));
         return;
       default:
         this.#log.debug('mqtt-session-record-unknown', { kind: key[0] });

@@ -2,14 +2,14 @@
 // unwritable.
 import type { Clock } from '../../port/index.ts';
 import type { SessionIndex } from './session-index.ts';
-import { Deadlines } from './timer-heap.ts';
+import { TimerHeap } from './timer-heap.ts';
 
 const RETRY_MS = 10_000;
 
-export class DueSessions {
+export class SessionTimers {
   readonly #clock: Clock;
   readonly #index: SessionIndex;
-  readonly #deadlines: Deadlines<string>;
+  readonly #deadlines: TimerHeap<string>;
   /** Earliest retry time by client ID. */
   readonly #retryMs = new Map<string, number>();
 
@@ -17,7 +17,7 @@ export class DueSessions {
   constructor(clock: Clock, index: SessionIndex, onDue: (clientId: string) => void) {
     this.#clock = clock;
     this.#index = index;
-    this.#deadlines = new Deadlines(clock, onDue);
+    this.#deadlines = new TimerHeap(clock, onDue);
   }
 
   /** Schedules the session's next deadline from its index entry. */
@@ -30,13 +30,13 @@ export class DueSessions {
   }
 
   /** Delays the next attempt if the action is still due. */
-  tried(clientId: string): void {
+  recordAttempt(clientId: string): void {
     const nowMs = this.#clock.now();
     if (this.#dueMs(clientId) <= nowMs) this.#retryMs.set(clientId, nowMs + RETRY_MS);
     else this.#retryMs.delete(clientId);
   }
 
-  forget(clientId: string): void {
+  clearRetry(clientId: string): void {
     this.#retryMs.delete(clientId);
   }
 

@@ -1,25 +1,25 @@
 // The lifecycle of persistent sessions: create, resume, detach and expire. Operations on one client ID are serialised,
 // so a takeover sees the final state of the previous connection.
-import type { Clock, Hub, Log, Refused } from '../../port/index.ts';
+import type { AppendRejected, Clock, Hub, Logger } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { ConnectedSessions } from './connected-sessions.ts';
 import { DurableSession } from './durable-session.ts';
-import { ReceivedTail } from './qos2-recovery.ts';
+import { Qos2Recovery } from './qos2-recovery.ts';
 import type { QueueLimits } from './queue-limits.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
 import type { ResumptionOptions } from './resumption.ts';
-import { resendExchanges } from './resumption.ts';
-import type { SessionNumbers } from './session-index.ts';
+import { resendInFlight } from './resumption.ts';
+import type { SessionSummary } from './session-index.ts';
 import type { StoredRecords } from './session-store.ts';
-import { NOTHING_STORED, SessionStore } from './session-store.ts';
-import { DueSessions } from './session-timers.ts';
+import { EMPTY_RECORDS, SessionStore } from './session-store.ts';
+import { SessionTimers } from './session-timers.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
 const SESSION_NUMBERS = 2 ** 47;
@@ -47,17 +47,17 @@ interface SessionSettings {
 interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
   /** Partitions created since the last connection have no cursor. */
-  readonly cursors: readonly Place[];
+  readonly cursors: readonly LogPosition[];
 }
 
 export class Sessions {
-  readonly tail: ReceivedTail;
+  readonly qos2Recovery: Qos2Recovery;
   readonly #hub: Hub;
   readonly #clock: Clock;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #store: SessionStore;
   readonly #options: SessionsOptions;
-  readonly #timers: DueSessions;
+  readonly #timers: SessionTimers;
   /** The last queued operation per client ID. */
   readonly #work = new Map<string, Promise<void>>();
   /** The pending final write of each client's last connection. */
@@ -74,15 +74,15 @@ export class Sessions {
     this.#store = store;
     this.#options = options;
     this.#connected = new ConnectedSessions(hub.clock);
-    this.#timers = new DueSessions(hub.clock, store.index, (clientId) => this.#expire(clientId));
-    this.tail = new ReceivedTail({ hub, store, checkpoint: () => this.#checkpointReceived() });
+    this.#timers = new SessionTimers(hub.clock, store.index, (clientId) => this.#expire(clientId));
+    this.qos2Recovery = new Qos2Recovery({ hub, store, checkpoint: () => this.#checkpointReceived() });
   }
 
   /** Loads the stored sessions and runs crash recovery. */
   static async open(options: SessionsOptions): Promise<Sessions> {
     const store = await SessionStore.open(options.hub);
     const sessions = new Sessions(store, options);
-    await sessions.tail.recover();
+    await sessions.qos2Recovery.recover();
     for (const clientId of store.index.clientIds()) sessions.#setDeadline(clientId);
     return sessions;
   }
@@ -110,8 +110,8 @@ export class Sessions {
     return this.#store.index.clientIds();
   }
 
-  numbersOf(clientId: string): SessionNumbers | undefined {
-    return this.#store.index.numbersOf(clientId);
+  summaryOf(clientId: string): SessionSummary | undefined {
+    return this.#store.index.summaryOf(clientId);
   }
 
   /** Expiry time of an offline session; Infinity if it never expires. */
@@ -133,8 +133,8 @@ export class Sessions {
   }
 
   /** Calls `disconnect`, then deletes the session. Returns false if there is none. */
-  async terminate(clientId: string, disconnect: () => void): Promise<boolean | Refused> {
-    let ended: boolean | Refused = false;
+  async terminate(clientId: string, disconnect: () => void): Promise<boolean | AppendRejected> {
+    let ended: boolean | AppendRejected = false;
     await this.exclusively(clientId, async () => {
       if (!this.#store.index.has(clientId)) return;
       disconnect();
@@ -174,24 +174,24 @@ export class Sessions {
       await this.end(clientId);
       return undefined;
     }
-    return this.#store.readForChange(clientId);
+    return this.#store.readForUpdate(clientId);
   }
 
   /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. Call within {@link exclusively}. */
-  async end(clientId: string): Promise<Refused | undefined> {
+  async end(clientId: string): Promise<AppendRejected | undefined> {
     if (this.#store.index.willDeadlineMs(clientId) < Number.POSITIVE_INFINITY) {
       await this.#publishWill(clientId);
       // If the deletion fails, the retry must not publish the will again.
-      this.#store.index.forgetWill(clientId);
+      this.#store.index.clearWill(clientId);
     }
     return this.#remove(clientId);
   }
 
-  async #remove(clientId: string): Promise<Refused | undefined> {
+  async #remove(clientId: string): Promise<AppendRejected | undefined> {
     const failure = await this.#store.remove(clientId);
     if (failure !== undefined) return failure;
-    this.#timers.forget(clientId);
-    this.tail.sessionEnded(clientId);
+    this.#timers.clearRetry(clientId);
+    this.qos2Recovery.sessionEnded(clientId);
     this.#options.onEnded(clientId);
     return undefined;
   }
@@ -207,7 +207,7 @@ export class Sessions {
   /** Returns the stored session, or undefined if it is missing or unreadable. */
   async #publishWill(clientId: string): Promise<StoredSession | undefined> {
     try {
-      const session = (await this.#store.readForChange(clientId))?.session;
+      const session = (await this.#store.readForUpdate(clientId))?.session;
       // Publish before clearing the stored will, so that a crash can duplicate it but never lose it.
       if (session?.will !== undefined) await this.#options.publishWill(clientId, session.will);
       return session;
@@ -223,7 +223,7 @@ export class Sessions {
     if (session === undefined) return;
     const failure = await this.#store.write(clientId, { session: { ...session, will: undefined } });
     if (failure !== undefined) this.#log.error('mqtt-session-not-stored', { clientId, ...failure });
-    this.#store.index.forgetWill(clientId);
+    this.#store.index.clearWill(clientId);
   }
 
   /** Durably creates a session, or marks `resumed` as connected. Call within {@link exclusively}. */
@@ -231,7 +231,7 @@ export class Sessions {
     clientId: string,
     settings: SessionSettings,
     resumed: StoredRecords | undefined,
-  ): Promise<StoredRecords | Refused> {
+  ): Promise<StoredRecords | AppendRejected> {
     const session: StoredSession = {
       sessionNumber: resumed?.session.sessionNumber ?? this.#hub.random.below(SESSION_NUMBERS),
       expirySeconds: settings.expirySeconds,
@@ -244,21 +244,21 @@ export class Sessions {
       ...(resumed === undefined ? this.#store.removals(clientId) : {}),
     });
     if (failure !== undefined) return failure;
-    return { ...(resumed ?? NOTHING_STORED), session };
+    return { ...(resumed ?? EMPTY_RECORDS), session };
   }
 
   /** Marks the session offline when its connection closed between {@link begin} and CONNACK. */
-  async leave(clientId: string, { session }: StoredRecords): Promise<void> {
+  async abortConnect(clientId: string, { session }: StoredRecords): Promise<void> {
     const offline = { ...session, will: undefined, disconnectedAtMs: this.#clock.now() };
     await this.#store.write(clientId, { session: offline });
     this.#setDeadline(clientId);
   }
 
   /** Restores stored state into a live session. Call directly after CONNACK. */
-  attach(session: Session, stored: StoredRecords, onWriteError: (failure: Refused) => void): void {
+  attach(session: Session, stored: StoredRecords, onWriteError: (failure: AppendRejected) => void): void {
     const { dispatchers } = this.#options;
     const { delivery, received } = stored;
-    session.exchanges.restore(delivery.exchanges, delivery.lastPacketId);
+    session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
     dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
     const durable = new DurableSession({
       clientId: session.clientId,
@@ -266,34 +266,34 @@ export class Sessions {
       expirySeconds: stored.session.expirySeconds,
       will: stored.session.will,
       received: new ReceivedPublishes(received),
-      cursors: new CursorChanges(dispatchers.cursorsFor(session), stored.base, stored.named),
+      cursors: new CursorChanges(dispatchers.cursorsFor(session), stored.base, stored.overrides),
       subscriptions: new SubscriptionChunks(stored.chunkOf),
-      exchanges: delivery.exchanges,
+      inFlight: delivery.inFlight,
       live: {
         isSubscribed: () => session.subscriptions.size > 0,
         subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
-        awaited: () => session.exchanges.awaited(),
-        lastPacketId: () => session.exchanges.lastPacketId,
+        awaited: () => session.inFlight.awaited(),
+        lastPacketId: () => session.inFlight.lastPacketId,
       },
       now: () => this.#clock.monotonic(),
       write: (changes) => this.#store.write(session.clientId, changes),
-      searchedFrom: (position) => this.tail.searchedFrom(position),
+      scanStart: (position) => this.qos2Recovery.scanStart(position),
       send: (packet) => session.release(packet),
       onWritten: () => session.drained(),
-      onUnstorable: onWriteError,
-      onTouched: (dirty) => this.#connected.touch(dirty),
+      onWriteError,
+      onDirty: (dirty) => this.#connected.markDirty(dirty),
     });
     session.durable = durable;
     this.#connected.add(durable);
     for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
-    void this.#catchUp(session, delivery.exchanges); // never rejects
+    void this.#catchUp(session, delivery.inFlight); // never rejects
   }
 
-  async #catchUp(session: Session, inFlight: StoredRecords['delivery']['exchanges']): Promise<void> {
+  async #catchUp(session: Session, inFlight: StoredRecords['delivery']['inFlight']): Promise<void> {
     const { resumption, dispatchers } = this.#options;
     try {
       const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-      await resendExchanges(session, inFlight, { ...resumption, sourceOf });
+      await resendInFlight(session, inFlight, { ...resumption, sourceOf });
       if (!session.closed) await this.#options.queueLimits.apply(session);
     } catch (error) {
       this.#log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
@@ -314,13 +314,13 @@ export class Sessions {
     const changes = durable.close(atMs);
     const write = async (): Promise<void> => {
       // The outcome of the last publishes must be known before the client can resend them.
-      await Promise.all([publishes?.settled(), durable.underWay]);
+      await Promise.all([publishes?.settled(), durable.pendingWrite]);
       // The stored record still contains the will, so after a crash here the next start publishes it.
       await will;
       const failure =
         durable.expirySeconds === 0
           ? await this.#remove(clientId)
-          : await this.#store.write(clientId, { ...changes, received: durable.receivedNow() });
+          : await this.#store.write(clientId, { ...changes, received: durable.snapshotReceived() });
       if (failure === undefined) return;
       this.#isIncomplete = true;
       this.#log.error('mqtt-session-not-stored', { clientId, message: failure.message });
@@ -340,7 +340,7 @@ export class Sessions {
     while (this.#detaching.size + this.#work.size > 0) {
       await Promise.all([...this.#detaching.values(), ...this.#work.values()]);
     }
-    await this.tail.close();
+    await this.qos2Recovery.close();
   }
 
   #setDeadline(clientId: string): void {
@@ -355,7 +355,7 @@ export class Sessions {
         await this.#detaching.get(clientId);
         await this.#handleDeadline(clientId);
       } finally {
-        this.#timers.tried(clientId);
+        this.#timers.recordAttempt(clientId);
       }
     });
     work.catch((error: unknown) => this.#log.error('mqtt-session-not-ended', { clientId, error }));
@@ -377,7 +377,7 @@ export class Sessions {
   }
 
   /** See {@link Qos2Recovery}. Returns undefined if any write failed. */
-  async #checkpointReceived(): Promise<readonly Place[] | undefined> {
+  async #checkpointReceived(): Promise<readonly LogPosition[] | undefined> {
     const written = await this.#connected.writeReceived();
     // Also await the final writes of sessions that have disconnected.
     await Promise.all(this.#detaching.values());

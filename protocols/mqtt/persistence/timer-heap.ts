@@ -4,10 +4,10 @@ import type { Clock, Timer } from '../../port/index.ts';
 interface Entry<Key> {
   readonly key: Key;
   deadlineMs: number;
-  place: number;
+  index: number;
 }
 
-export class Deadlines<Key> {
+export class TimerHeap<Key> {
   readonly #clock: Clock;
   readonly #onDue: (key: Key) => void;
   readonly #entries = new Map<Key, Entry<Key>>();
@@ -30,7 +30,7 @@ export class Deadlines<Key> {
     }
     const existing = this.#entries.get(key);
     if (existing === undefined) {
-      const entry: Entry<Key> = { key, deadlineMs, place: this.#heap.length };
+      const entry: Entry<Key> = { key, deadlineMs, index: this.#heap.length };
       this.#entries.set(key, entry);
       this.#heap.push(entry);
       this.#siftUp(entry);
@@ -48,7 +48,7 @@ export class Deadlines<Key> {
     this.#entries.delete(key);
     const last = this.#heap.pop() as Entry<Key>; // the heap contains at least `entry`
     if (last === entry) return;
-    this.#put(last, entry.place);
+    this.#put(last, entry.index);
     this.#siftUp(last);
     this.#siftDown(last);
   }
@@ -79,30 +79,30 @@ export class Deadlines<Key> {
   }
 
   #siftUp(entry: Entry<Key>): void {
-    while (entry.place > 0) {
-      const parentIndex = (entry.place - 1) >> 1;
+    while (entry.index > 0) {
+      const parentIndex = (entry.index - 1) >> 1;
       const parent = this.#heap[parentIndex]!;
       if (parent.deadlineMs <= entry.deadlineMs) return;
-      this.#put(parent, entry.place);
+      this.#put(parent, entry.index);
       this.#put(entry, parentIndex);
     }
   }
 
   #siftDown(entry: Entry<Key>): void {
     for (;;) {
-      const left = this.#heap[entry.place * 2 + 1];
-      const right = this.#heap[entry.place * 2 + 2];
+      const left = this.#heap[entry.index * 2 + 1];
+      const right = this.#heap[entry.index * 2 + 2];
       const child =
         right !== undefined && left !== undefined && right.deadlineMs < left.deadlineMs ? right : left;
       if (child === undefined || child.deadlineMs >= entry.deadlineMs) return;
-      const { place: index } = child;
-      this.#put(child, entry.place);
+      const { index } = child;
+      this.#put(child, entry.index);
       this.#put(entry, index);
     }
   }
 
   #put(entry: Entry<Key>, index: number): void {
     this.#heap[index] = entry;
-    entry.place = index;
+    entry.index = index;
   }
 }

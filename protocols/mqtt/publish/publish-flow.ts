@@ -1,10 +1,10 @@
 // Tracks a client's publishes until they are stored, and acknowledges them in arrival order. The queue is bounded,
 // which applies backpressure to a client that publishes faster than the disk.
-import type { Published, Refused } from '../../port/index.ts';
+import type { AppendRejected, Published } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import type { QoS } from '../packets/publish.ts';
-import { isFailure, REASON, REFUSAL_REASON } from '../reason-codes.ts';
+import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 
 /** Payload bytes awaiting storage, across all connections. */
@@ -35,11 +35,11 @@ export class UnstoredBytes {
   }
 
   /** Calls `proceed` once, when usage falls below the limit. */
-  whenRoom(proceed: () => void): void {
+  waitForCapacity(proceed: () => void): void {
     this.#waiting.add(proceed);
   }
 
-  forget(proceed: () => void): void {
+  cancelWait(proceed: () => void): void {
     this.#waiting.delete(proceed);
   }
 }
@@ -49,7 +49,7 @@ const ENTRIES_MIN = 16;
 
 /** Consecutive publishes that share a flush, and therefore a promise. */
 interface Run {
-  readonly stored: Promise<Published | Refused> | undefined;
+  readonly stored: Promise<Published | AppendRejected> | undefined;
   /** Undefined while the flush is pending. */
   reasonCode: number | undefined;
   message: string;
@@ -69,9 +69,9 @@ export interface PublishCallbacks {
   /** Called after one or more publishes have completed. */
   onProgress(): void;
   /** MQTT 3 has no negative acknowledgement, so a rejected publish must close the connection [MQTT-3.3.5-2]. */
-  onUnanswerable(reasonCode: number, message: string): void;
+  onFatalRejection(reasonCode: number, message: string): void;
   /** Called for every rejection, at any QoS. */
-  onRefused(reasonCode: number, message: string): void;
+  onRejected(reasonCode: number, message: string): void;
 }
 
 export class PublishFlow {
@@ -107,7 +107,7 @@ export class PublishFlow {
   }
 
   /** Tracks a publish that has been appended to the log. */
-  add(stored: Promise<Published | Refused>, qos: QoS, packetId: number, bytes: number): void {
+  add(stored: Promise<Published | AppendRejected>, qos: QoS, packetId: number, bytes: number): void {
     this.#push(entryOf(qos, packetId));
     this.#bytes += bytes;
     this.#options.unstored.add(bytes);
@@ -122,25 +122,25 @@ export class PublishFlow {
   }
 
   /** Separate from {@link add}, which would otherwise allocate a closure context for every publish. */
-  #startRun(stored: Promise<Published | Refused>, bytes: number): void {
+  #startRun(stored: Promise<Published | AppendRejected>, bytes: number): void {
     const run: Run = { stored, reasonCode: undefined, message: '', count: 1, bytes };
     this.#runs.push(run);
     void stored.then((result) => {
-      run.reasonCode = result.refused === undefined ? REASON.SUCCESS : REFUSAL_REASON[result.refused];
+      run.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
       run.message = result.refused === undefined ? '' : result.message;
       this.#settle();
     });
   }
 
   /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
-  refuse(reasonCode: number, message: string, qos: QoS, packetId: number): void {
+  reject(reasonCode: number, message: string, qos: QoS, packetId: number): void {
     this.#push(entryOf(qos, packetId));
     this.#runs.push({ stored: undefined, reasonCode, message, count: 1, bytes: 0 });
     this.#settle();
   }
 
   /** Acknowledges a duplicate QoS 2 publish without storing it again [MQTT-4.3.3-10]. */
-  repeat(packetId: number): void {
+  acknowledgeDuplicate(packetId: number): void {
     const { session } = this.#options;
     if (session.received.get(packetId) !== 'stored') return;
     session.acknowledge(ACKNOWLEDGEMENT.PUBREC, packetId, REASON.SUCCESS);
@@ -184,7 +184,7 @@ export class PublishFlow {
     const failed = isFailure(reasonCode);
     if (failed) {
       this.#options.counters.publishesRefused += run.count;
-      this.#options.onRefused(reasonCode, run.message);
+      this.#options.onRejected(reasonCode, run.message);
     }
     let isFatal = false;
     for (let left = run.count; left > 0; left--) {
@@ -194,10 +194,10 @@ export class PublishFlow {
       if (this.#closed || isFatal) continue;
       if (failed && this.#options.session.version < 5) {
         isFatal = true;
-        this.#options.onUnanswerable(reasonCode, run.message);
+        this.#options.onFatalRejection(reasonCode, run.message);
       } else if (failed) {
         const qos = (entry >> 16) as QoS;
-        this.#options.session.refusePublish(qos, entry & 0xffff, reasonCode, run.message);
+        this.#options.session.rejectPublish(qos, entry & 0xffff, reasonCode, run.message);
       } else {
         this.#acknowledge(entry >> 16, entry & 0xffff, reasonCode);
       }

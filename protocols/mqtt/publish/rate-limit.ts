@@ -13,7 +13,7 @@ interface PublishRateLimiterOptions {
   onReady(): void;
 }
 
-export class PublishPace {
+export class PublishRateLimiter {
   readonly #options: PublishRateLimiterOptions;
   readonly #bucket: TokenBucket;
   #timer: Timer | undefined;
@@ -26,7 +26,7 @@ export class PublishPace {
   }
 
   /** Takes a token for the current publish. True if it has to wait for one. */
-  get isTooFast(): boolean {
+  get isThrottled(): boolean {
     if (this.#isCounted) return false;
     if (this.#timer !== undefined) return true;
     const { clock, counters, onReady } = this.#options;
@@ -52,14 +52,16 @@ export class PublishPace {
 }
 
 /** Returns undefined if the publish rate is unlimited. */
-export function publishPace(
+export function createPublishRateLimiter(
   {
     hub,
     options,
     counters,
   }: { readonly hub: Hub; readonly options: MqttOptions; readonly counters: MqttCounters },
   onReady: () => void,
-): PublishPace | undefined {
+): PublishRateLimiter | undefined {
   const perSecond = options.publishRateMax;
-  return perSecond > 0 ? new PublishPace({ perSecond, clock: hub.clock, counters, onReady }) : undefined;
+  return perSecond > 0
+    ? new PublishRateLimiter({ perSecond, clock: hub.clock, counters, onReady })
+    : undefined;
 }

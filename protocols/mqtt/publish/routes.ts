@@ -13,7 +13,7 @@ const SLOTS = 16_384;
 const TOPIC_BYTES_MAX = 512;
 
 /** Per-client variants of routes whose record key includes the client ID. */
-export type OwnRoutes = Map<Route, Route>;
+export type ClientRoutes = Map<Route, Route>;
 const CLIENT_ROUTES_MAX = 256;
 
 export class Route {
@@ -22,10 +22,10 @@ export class Route {
   readonly seed = 0;
   readonly kafkaTopic: string;
   /** The reason code for rejecting publishes to this topic; 0 if they are allowed. */
-  readonly refusal: number;
+  readonly rejection: number;
   readonly recordKey: Buffer;
   /** The record key depends on the client ID, so callers must use {@link forClient}. */
-  readonly namesClient: boolean;
+  readonly usesClientId: boolean;
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   readonly #hub: Hub;
@@ -38,19 +38,19 @@ export class Route {
     this.#mapped = mapped;
     this.key = key;
     this.kafkaTopic = mapped.kafkaTopic ?? '';
-    this.refusal = rejection;
-    this.namesClient = clientId === undefined && mapped.rule?.keyNamesClient === true;
+    this.rejection = rejection;
+    this.usesClientId = clientId === undefined && mapped.rule?.keyUsesClientId === true;
     this.ignoresRetain = mapped.rule?.rule.retain === 'ignore';
     const recordKey = mapped.keyOf(clientId ?? '');
     this.recordKey = recordKey === key.toString('utf8') ? key : Buffer.from(recordKey);
   }
 
   /** Returns this route with the record key for one client. */
-  ofClient(cache: OwnRoutes, clientId: string): Route {
+  forClient(cache: ClientRoutes, clientId: string): Route {
     const cached = cache.get(this);
     if (cached !== undefined) return cached;
     if (cache.size >= CLIENT_ROUTES_MAX) cache.clear();
-    const route = new Route(this.#hub, this.key, this.#mapped, this.refusal, clientId);
+    const route = new Route(this.#hub, this.key, this.#mapped, this.rejection, clientId);
     cache.set(this, route);
     return route;
   }
@@ -66,7 +66,7 @@ export class Route {
   }
 
   /** Drops references to a deleted topic. */
-  forget(topicId: string): void {
+  invalidate(topicId: string): void {
     if (this.#topic?.topicId !== topicId) return;
     this.#topic = undefined;
     this.#partition = undefined;
@@ -99,7 +99,7 @@ export class Routes {
     hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
       this.#last = undefined;
-      for (const route of this.#cache.values()) route.forget(topic.topicId);
+      for (const route of this.#cache.values()) route.invalidate(topic.topicId);
     });
   }
 
@@ -147,20 +147,17 @@ export class Routes {
 interface CachedRoutes {
   readonly session: { readonly clientId: string } | undefined;
   readonly attributes: Map<Route, unknown>;
-  readonly ownRoutes: OwnRoutes;
+  readonly clientRoutes: ClientRoutes;
   readonly aliases: Map<number, Route>;
 }
 
 /** Refreshes a connection's routes after the mapping rules change. Topic aliases keep their MQTT topics. */
-export function reroute(
-  { session, attributes, ownRoutes: clientRoutes, aliases }: CachedRoutes,
-  routes: Routes,
-): void {
+export function reroute({ session, attributes, clientRoutes, aliases }: CachedRoutes, routes: Routes): void {
   attributes.clear();
   clientRoutes.clear();
   if (session === undefined) return;
   for (const [alias, { key }] of aliases) {
     const route = routes.find(key, 0, key.length);
-    aliases.set(alias, route.namesClient ? route.ofClient(clientRoutes, session.clientId) : route);
+    aliases.set(alias, route.usesClientId ? route.forClient(clientRoutes, session.clientId) : route);
   }
 }

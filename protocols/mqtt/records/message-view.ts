@@ -3,7 +3,7 @@
 import type { RecordCursor } from '../../port/index.ts';
 import { copyBytes } from '../copy-bytes.ts';
 import { hasWildcard } from '../packets/message-properties.ts';
-import { NOTHING_OWN } from '../packets/own-properties.ts';
+import { NO_CLIENT_PROPERTIES } from '../packets/per-client-properties.ts';
 import { PROPERTY } from '../packets/properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import type { PublishParts } from '../packets/publish-writer.ts';
@@ -75,7 +75,7 @@ export class MessageView implements PublishParts {
    * Fast path for a record with no headers and the same attributes as the previous one. Returns false if the previous
    * record had properties; the caller must then use {@link read}.
    */
-  readLike(cursor: RecordCursor): boolean {
+  readWithSameAttributes(cursor: RecordCursor): boolean {
     if (this.#plainStart < 0) return false;
     const moved = cursor.attributesStart - this.#plainStart;
     this.#plainStart = cursor.attributesStart;
@@ -270,8 +270,16 @@ export interface StoredParts {
 }
 
 function encodeShared(message: MessageView, version: Version): Buffer {
-  const length = publishRemainingLength(message, version, 0, NO_IDENTIFIERS, NOTHING_OWN);
-  return encodePublish(firstByteOf(0, false), message, length, version, 0, NO_IDENTIFIERS, NOTHING_OWN);
+  const length = publishRemainingLength(message, version, 0, NO_IDENTIFIERS, NO_CLIENT_PROPERTIES);
+  return encodePublish(
+    firstByteOf(0, false),
+    message,
+    length,
+    version,
+    0,
+    NO_IDENTIFIERS,
+    NO_CLIENT_PROPERTIES,
+  );
 }
 
 const NO_IDENTIFIERS: readonly number[] = [];

@@ -8,9 +8,9 @@ export class RecordFill {
   timestampMs = 0;
   attributes: Uint8Array = EMPTY;
   /** The payload buffer stays unchanged until the record is stored. */
-  payloadLasts = false;
+  isPayloadStable = false;
   /** The attribute buffer is patched between records, so the same object may have different contents. */
-  attributesChange = false;
+  attributesAreMutable = false;
   payload: Buffer = EMPTY;
   payloadStart = 0;
   payloadEnd = 0;
@@ -26,8 +26,8 @@ export class RecordFill {
     this.offset = writer.nextOffset;
     const { properties, key, timestampMs, payload, payloadStart, payloadEnd, attributes } = this;
     const headers = properties === undefined ? 0 : this.#countHeaders(properties);
-    if (this.payloadLasts) writer.lastingSource = payload;
-    if (headers === 0 && !this.attributesChange) {
+    if (this.isPayloadStable) writer.lastingSource = payload;
+    if (headers === 0 && !this.attributesAreMutable) {
       if (writer.repeatRecord(timestampMs, key, payload, payloadStart, payloadEnd, attributes)) return;
     }
     writer.startRecord(timestampMs, key, 0, key.length, headers);

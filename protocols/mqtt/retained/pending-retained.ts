@@ -17,14 +17,14 @@ export interface UnsentTopic {
 export interface RetainedWork {
   readonly request: RetainedRequest;
   /** Undefined until delivery starts. */
-  place: TopicWalk | TableScan | undefined;
+  cursor: TopicWalk | TableScan | undefined;
   /** The index version when delivery started. */
   version: number;
   /** Holds no payloads, because it is kept for as long as the client is offline. */
   unsent: readonly UnsentTopic[];
 }
 
-export class RetainedLeft {
+export class PendingRetained {
   readonly #byClient = new Map<string, Promise<readonly RetainedWork[]>>();
 
   /** @param work resolves when the closed connection's delivery has stopped */

@@ -1,10 +1,10 @@
 // Sends a client the retained messages that match its new subscriptions. It works in small time-sliced batches under
 // the client's flow control, so memory use does not depend on the number of matches.
-import type { Clock, Log, Topics } from '../../port/index.ts';
+import type { Clock, Logger, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Routes } from '../publish/routes.ts';
 import { MessageView } from '../records/message-view.ts';
-import type { RetainedPart, RetainedRequest, Session } from '../session/session.ts';
+import type { RetainedRequest, RetainedSender, Session } from '../session/session.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
@@ -27,11 +27,11 @@ export interface RetainedDeliveryOptions {
   readonly routes: Routes;
   readonly topics: Topics;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   readonly counters: MqttCounters;
 }
 
-export class RetainedDelivery implements RetainedPart {
+export class RetainedDelivery implements RetainedSender {
   readonly #options: RetainedDeliveryOptions;
   /** Queue of filters. The first is in progress. */
   #work: RetainedWork[] = [];
@@ -44,7 +44,7 @@ export class RetainedDelivery implements RetainedPart {
 
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
-      if (this.#mayMatch(request)) this.#work.push({ request, place: undefined, version: 0, unsent: [] });
+      if (this.#mayMatch(request)) this.#work.push({ request, cursor: undefined, version: 0, unsent: [] });
     }
     this.#start();
   }
@@ -65,11 +65,11 @@ export class RetainedDelivery implements RetainedPart {
 
   suspend(): void {
     const { retained, session } = this.#options;
-    retained.left.keep(session.clientId, this.leave());
+    retained.pending.keep(session.clientId, this.remainingWork());
   }
 
   /** Resolves with the remaining QoS 1 and 2 work. Call after the session has closed. */
-  async leave(): Promise<readonly RetainedWork[]> {
+  async remainingWork(): Promise<readonly RetainedWork[]> {
     await this.#running;
     return this.#work.filter(({ request }) => request.qos > 0);
   }
@@ -107,9 +107,9 @@ export class RetainedDelivery implements RetainedPart {
 
   async #sendMatches(work: RetainedWork): Promise<void> {
     const { retained } = this.#options;
-    const { slices: slicer } = retained;
+    const { slicer } = retained;
     work.unsent = work.unsent.filter(({ topic, version }) => topic.version === version);
-    const cursor = work.place ?? (await this.#begin(work));
+    const cursor = work.cursor ?? (await this.#begin(work));
     while ((work.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(work)) {
       await slicer.begin();
       let found: readonly FoundMessage[] = [];
@@ -129,8 +129,8 @@ export class RetainedDelivery implements RetainedPart {
     await retained.settled();
     work.version = retained.version;
     const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(work));
-    work.place = useScan ? retained.scan() : retained.walk(filter);
-    return work.place;
+    work.cursor = useScan ? retained.scan() : retained.walk(filter);
+    return work.cursor;
   }
 
   /** Reads the next batch. Its topics stay in `work.unsent` until sent, in case the connection closes. */
@@ -148,7 +148,7 @@ export class RetainedDelivery implements RetainedPart {
 
   #scanNext(scan: TableScan, { request: { filter }, version }: RetainedWork): Promise<FoundMessage[]> {
     const nowMs = this.#options.clock.now();
-    return this.#options.retained.readOn(
+    return this.#options.retained.scanNext(
       scan,
       (topic, name) =>
         topic.version <= version && topic.entry!.expiresAtMs > nowMs && matchesFilter(filter, name),
@@ -158,7 +158,7 @@ export class RetainedDelivery implements RetainedPart {
   /** Returns the next unexpired topics that have not changed since `version`. */
   #nextOf(walk: TopicWalk, version: number): UnsentTopic[] {
     const { clock, retained } = this.#options;
-    const { slices: slicer } = retained;
+    const { slicer } = retained;
     const nowMs = clock.now();
     const topics: UnsentTopic[] = [];
     const stepsEnd = walk.steps + STEPS_PER_SLICE;
@@ -187,7 +187,7 @@ export class RetainedDelivery implements RetainedPart {
   /** @param found a prefix of `work.unsent` */
   async #send(work: RetainedWork, found: readonly FoundMessage[]): Promise<void> {
     const { session } = this.#options;
-    const { slices: slicer } = this.#options.retained;
+    const { slicer } = this.#options.retained;
     let sent = 0;
     try {
       while (sent < found.length && this.#isSubscribed(work)) {
@@ -198,8 +198,8 @@ export class RetainedDelivery implements RetainedPart {
           continue;
         }
         // A superseded message is skipped. Its replacement goes through normal delivery.
-        if (!isCurrent || (session.hasRoom && this.#deliver(message, work.request))) sent++;
-        else await session.whenRoom();
+        if (!isCurrent || (session.hasCapacity && this.#deliver(message, work.request))) sent++;
+        else await session.waitForCapacity();
         if (sent % SENDS_PER_TIME_CHECK !== 0 || !slicer.isOver) continue;
         await slicer.begin();
         slicer.end();
@@ -220,9 +220,9 @@ export class RetainedDelivery implements RetainedPart {
    */
   #isCurrent({ topic, version, stored }: FoundMessage): boolean | Promise<void> {
     if (stored === undefined || topic.entry === undefined || topic.version !== version) return false;
-    const tailer = this.#options.retained.behind(topic.entry.source);
+    const tailer = this.#options.retained.laggingTailer(topic.entry.source);
     const isNewer = tailer === undefined ? false : tailer.isNewer(stored.topic.toString());
-    return isNewer === undefined ? tailer!.looked() : !isNewer;
+    return isNewer === undefined ? tailer!.nextProgress() : !isNewer;
   }
 
   /** Sends a current message. Returns false if the client is blocked. */
@@ -251,7 +251,7 @@ export class RetainedDelivery implements RetainedPart {
 export function retainedDeliveryOf(
   session: Session,
   context: Omit<RetainedDeliveryOptions, 'session'>,
-): RetainedPart {
+): RetainedSender {
   session.retained ??= new RetainedDelivery({ ...context, session });
   return session.retained;
 }
@@ -262,7 +262,7 @@ export function resumeRetained(
   subscriptions: readonly StoredSubscription[],
   context: Omit<RetainedDeliveryOptions, 'session'>,
 ): void {
-  const remaining = context.retained.left.take(session.clientId);
+  const remaining = context.retained.pending.take(session.clientId);
   const pending = subscriptions.filter(({ isRetainedPending }) => isRetainedPending === true);
   if (remaining === undefined && pending.length === 0) return;
   const delivery = new RetainedDelivery({ ...context, session });

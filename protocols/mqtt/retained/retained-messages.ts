@@ -1,12 +1,12 @@
 // Retained messages (section 3.3.1.3). They are kept in a separate state table, independent of log retention, until
 // they are replaced, cleared or expired.
 import type {
+  AppendRejected,
   Hub,
   Partition,
   Published,
   RecordCursor,
   RecordWriter,
-  Refused,
   Timer,
 } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -16,14 +16,14 @@ import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { levelCount } from '../topic-filter.ts';
-import { RetainedLeft } from './pending-retained.ts';
+import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained } from './retained-record.ts';
 import type { Change, FoundMessage, StoredMessage } from './retained-table.ts';
 import { RetainedTable } from './retained-table.ts';
 import type { TableScan } from './table-scan.ts';
-import type { RetainFollower } from './tailer.ts';
-import { RetainFollowers } from './tailers.ts';
-import { Slices } from './time-slicer.ts';
+import type { RetainedTailer } from './tailer.ts';
+import { RetainedTailers } from './tailers.ts';
+import { TimeSlicer } from './time-slicer.ts';
 import type { RetainedTopic, Source, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
@@ -42,10 +42,10 @@ interface RetainedOptions {
 
 /** Publishes that share a flush, and therefore a promise. */
 interface PublishBatch {
-  readonly stored: Promise<Published | Refused>;
+  readonly stored: Promise<Published | AppendRejected>;
   readonly topics: string[];
   lastOffset: number;
-  readonly retained: Promise<Published | Refused>;
+  readonly retained: Promise<Published | AppendRejected>;
 }
 
 export class RetainedMessages {
@@ -54,10 +54,10 @@ export class RetainedMessages {
   readonly #topics: RecordTopics<Session>;
   readonly #limits: RetainedLimits;
   readonly #table: RetainedTable;
-  readonly #tailers: RetainFollowers;
+  readonly #tailers: RetainedTailers;
   /** Shared by all retained deliveries. */
-  readonly slices: Slices;
-  readonly left = new RetainedLeft();
+  readonly slicer: TimeSlicer;
+  readonly pending = new PendingRetained();
   readonly #message = new MessageView();
   /** Pending publishes by topic. They count towards the limits before they are indexed. */
   readonly #admitted = new Map<string, number>();
@@ -68,12 +68,12 @@ export class RetainedMessages {
 
   private constructor(options: RetainedOptions, table: RetainedTable) {
     this.#hub = options.hub;
-    this.slices = new Slices(options.hub.clock);
+    this.slicer = new TimeSlicer(options.hub.clock);
     this.#counters = options.counters;
     this.#topics = options.topics;
     this.#limits = options.limits;
     this.#table = table;
-    this.#tailers = new RetainFollowers(options.hub, table, {
+    this.#tailers = new RetainedTailers(options.hub, table, {
       nameOf: (kafkaTopic) => options.topics.nameOf(kafkaTopic),
       visibilityOf: (kafkaTopic) => options.topics.visibilityOf(kafkaTopic),
       retainedFrom: (topic) => table.index.find(topic)?.entry,
@@ -120,7 +120,7 @@ export class RetainedMessages {
   }
 
   /** Returns a reason code if a message of `byteLength` (payload and properties) would exceed a limit, else 0. */
-  refusalOf(topic: string, byteLength: number, isEmpty: boolean): number {
+  checkLimits(topic: string, byteLength: number, isEmpty: boolean): number {
     if (isEmpty) return 0;
     const { retainedSizeMax } = this.#limits;
     if (byteLength > retainedSizeMax) return REASON.QUOTA_EXCEEDED;
@@ -135,7 +135,7 @@ export class RetainedMessages {
     topic: string,
     partition: Partition,
     fill: (writer: RecordWriter) => void,
-  ): Promise<Published | Refused> {
+  ): Promise<Published | AppendRejected> {
     return this.append(topic, partition, fill).retained;
   }
 
@@ -144,7 +144,10 @@ export class RetainedMessages {
     topic: string,
     partition: Partition,
     fill: (writer: RecordWriter) => void,
-  ): { readonly stored: Promise<Published | Refused>; readonly retained: Promise<Published | Refused> } {
+  ): {
+    readonly stored: Promise<Published | AppendRejected>;
+    readonly retained: Promise<Published | AppendRejected>;
+  } {
     let offset = -1;
     const stored = this.#hub.publish(partition, (writer) => {
       offset = writer.nextOffset;
@@ -158,7 +161,7 @@ export class RetainedMessages {
     return { stored, retained: batch.retained };
   }
 
-  #startBatch(partition: Partition, stored: Promise<Published | Refused>): PublishBatch {
+  #startBatch(partition: Partition, stored: Promise<Published | AppendRejected>): PublishBatch {
     const topics: string[] = [];
     const retained = stored.then(async (result) => {
       if (this.#batch === batch) this.#batch = undefined;
@@ -179,7 +182,7 @@ export class RetainedMessages {
   }
 
   /** Returns the partition's tailer if the index lags behind normal delivery. */
-  behind(source: Source): RetainFollower | undefined {
+  laggingTailer(source: Source): RetainedTailer | undefined {
     return this.#tailers.behind(source);
   }
 
@@ -194,8 +197,11 @@ export class RetainedMessages {
   }
 
   /** Reads the next messages of a scan. Rejects if the log cannot be read. */
-  readOn(scan: TableScan, matches: (topic: RetainedTopic, name: string) => boolean): Promise<FoundMessage[]> {
-    return this.#table.readOn(scan, matches);
+  scanNext(
+    scan: TableScan,
+    matches: (topic: RetainedTopic, name: string) => boolean,
+  ): Promise<FoundMessage[]> {
+    return this.#table.scanNext(scan, matches);
   }
 
   find(topic: string): RetainedTopic | undefined {
@@ -207,7 +213,7 @@ export class RetainedMessages {
   }
 
   /** Durably deletes messages and returns their count. Skips topics with a write in flight. Never rejects. */
-  async forget(topics: readonly string[]): Promise<number | Refused> {
+  async delete(topics: readonly string[]): Promise<number | AppendRejected> {
     const changes = topics
       .filter((topic) => this.#table.index.find(topic) !== undefined && !this.#table.isWriting(topic))
       .map((topic) => ({ topic, value: null }));
@@ -242,7 +248,7 @@ export class RetainedMessages {
   }
 
   /** Returns the table change for the cursor's current record, if any. */
-  #changeOf(cursor: RecordCursor, tailer: RetainFollower): Change | undefined {
+  #changeOf(cursor: RecordCursor, tailer: RetainedTailer): Change | undefined {
     const message = this.#message;
     const match = this.#topics.match(cursor, tailer.name);
     message.read(cursor, match.encodedTopic, this.#hub.clock.now());
@@ -256,7 +262,7 @@ export class RetainedMessages {
     const properties = message.properties.subarray(0, message.propertiesLength);
     if (message.expiryAt >= 0) properties.writeUInt32BE(message.expirySeconds, message.expiryAt);
     const payload = message.payload.subarray(message.payloadStart, message.payloadEnd);
-    if (this.refusalOf(topic, properties.length + payload.length, false) !== 0) {
+    if (this.checkLimits(topic, properties.length + payload.length, false) !== 0) {
       this.#drop(topic);
       return undefined;
     }
@@ -274,7 +280,7 @@ export class RetainedMessages {
   }
 
   /** During recovery, the table may already have this record or a later one from another partition. */
-  #isOlder(topic: string, cursor: RecordCursor, { source, repairEnd: recoveryEnd }: RetainFollower): boolean {
+  #isOlder(topic: string, cursor: RecordCursor, { source, recoveryEnd }: RetainedTailer): boolean {
     if (cursor.offset >= recoveryEnd) return false;
     const entry = this.#table.index.find(topic)?.entry;
     if (entry === undefined) return false;

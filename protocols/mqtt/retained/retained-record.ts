@@ -111,7 +111,7 @@ export function expiresAtMs({ bytes, timestampMs, expiryAt, propertiesStart }: R
 export const MARKER_KEY = Buffer.from([INTERNAL_KEY, 0x6d]);
 export const MARKER_VALUE = Buffer.from([VERSION]);
 
-export function isOwnKey(key: Buffer): boolean {
+export function isInternalKey(key: Buffer): boolean {
   return key[0] === INTERNAL_KEY;
 }
 

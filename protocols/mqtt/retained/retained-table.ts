@@ -1,11 +1,11 @@
 // The state table of retained messages, with its in-memory index and message cache.
-import type { Clock, Hub, Refused, StateRecord, StateTable } from '../../port/index.ts';
+import type { AppendRejected, Clock, Hub, StateRecord, StateTable } from '../../port/index.ts';
 import {
   decodePosition,
   decodePositionKey,
   decodeRetained,
   expiresAtMs,
-  isOwnKey,
+  isInternalKey,
   MARKER_KEY,
   type RetainedMessage,
 } from './retained-record.ts';
@@ -110,7 +110,7 @@ export class RetainedTable {
   }
 
   /** Resolves when the changes are on disk and indexed, or with the first failure. Never rejects. */
-  async write(changes: readonly Change[]): Promise<undefined | Refused> {
+  async write(changes: readonly Change[]): Promise<undefined | AppendRejected> {
     for (const { topic } of changes) this.#writing.set(topic, (this.#writing.get(topic) ?? 0) + 1);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
       batchesOf(records).map((batch) => this.#opened.write(partition, batch)),
@@ -125,9 +125,9 @@ export class RetainedTable {
   }
 
   /** Writes checkpoints or the initialisation marker; see retained-record.ts. */
-  async writeOwn(
+  async writeInternal(
     records: readonly (StateRecord & { readonly partitionKey: string })[],
-  ): Promise<undefined | Refused> {
+  ): Promise<undefined | AppendRejected> {
     const byPartition = new Map<number, StateRecord[]>();
     for (const { partitionKey, key, value } of records) {
       const partition = this.#opened.partitionOf(partitionKey);
@@ -173,18 +173,18 @@ export class RetainedTable {
 
   /** Whether all messages fit in the cache. */
   get isCached(): boolean {
-    return this.index.retainedBytes <= this.#cache.keptBytesMax;
+    return this.index.retainedBytes <= this.#cache.guaranteedBytes;
   }
 
   /** Reads the next matching messages of a scan. Rejects if the log cannot be read. */
-  async readOn(
+  async scanNext(
     scan: TableScan,
     matches: (topic: RetainedTopic, name: string) => boolean,
   ): Promise<FoundMessage[]> {
     const { partition } = scan;
     const found: FoundMessage[] = [];
     const next = await this.#opened.scan(partition, scan.offset, SCAN_BYTES, (key, value, offset) => {
-      if (value === null || isOwnKey(key)) return;
+      if (value === null || isInternalKey(key)) return;
       const name = key.toString('utf8');
       const topic = this.index.find(name);
       // Skip superseded records.
@@ -219,7 +219,7 @@ export class RetainedTable {
 
   #apply(partition: number, key: Buffer, value: Buffer | null, offset: number): void {
     this.#updateStats(partition, key.length + (value?.length ?? 0), offset + 1);
-    if (isOwnKey(key)) this.#applyInternal(key, value);
+    if (isInternalKey(key)) this.#applyInternal(key, value);
     else if (value === null) this.#remove(key);
     else this.#set(partition, key, value, offset);
   }
@@ -300,7 +300,7 @@ class MessageCache {
   }
 
   /** A working set of this size is never evicted. */
-  get keptBytesMax(): number {
+  get guaranteedBytes(): number {
     return this.#generationBytes;
   }
 

@@ -1,5 +1,5 @@
 // Chooses between an index walk with random reads and a sequential table scan. The choice affects only speed.
-import type { Slices } from './time-slicer.ts';
+import type { TimeSlicer } from './time-slicer.ts';
 import type { TopicWalk } from './topic-index.ts';
 
 /** One random read costs as much as scanning this many records. */
@@ -8,23 +8,23 @@ const RECORDS_PER_READ = 16;
 const NODES_PER_MATCH = 32;
 const STEPS_PER_SLICE = 2000;
 
-export interface ScanGrounds {
+export interface ScanInputs {
   readonly count: number;
   /** The size of the table's log, including superseded records, relative to its live contents. */
   readonly logRatio: number;
   /** No message has to be read from the log. */
   readonly isCached: boolean;
-  readonly slices: Slices;
+  readonly slicer: TimeSlicer;
   walk(filter: string): TopicWalk;
 }
 
 /** Whether the filter matches enough messages to justify a scan. `shouldContinue` is checked between time slices. */
 export async function isScanCheaper(
   filter: string,
-  inputs: ScanGrounds,
+  inputs: ScanInputs,
   shouldContinue: () => boolean,
 ): Promise<boolean> {
-  const { count, logRatio, isCached, slices: slicer } = inputs;
+  const { count, logRatio, isCached, slicer } = inputs;
   if (!hasWildcard(filter) || isCached || logRatio > RECORDS_PER_READ) return false;
   const matchesMin = (count * logRatio) / RECORDS_PER_READ;
   const walk = inputs.walk(filter);

@@ -1,13 +1,13 @@
 // Tails one partition and copies its retained records (MQTT RETAIN, or the header `mqtt.retain: 1`) to the table.
 // Messages enter the table only this way, so log order decides which is retained, and recovery just resumes tailing.
 import type {
-  Followed,
+  AppendRejected,
   Hub,
   Partition,
   Published,
   RecordCursor,
   RecordRange,
-  Refused,
+  TailerHandle,
 } from '../../port/index.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
 import { ATTRIBUTE } from '../records/record-mapping.ts';
@@ -25,7 +25,7 @@ const CLEARED_AHEAD_MAX = 10_000;
 /** Every retained record contains these bytes, as an attribute or header name. */
 const NEEDLE = Buffer.from(ATTRIBUTE.RETAIN);
 
-export interface RetainFollowerOptions {
+export interface RetainedTailerOptions {
   readonly hub: Hub;
   readonly cursor: RecordCursor;
   nameOf(kafkaTopic: string): KafkaTopicName;
@@ -34,17 +34,17 @@ export interface RetainFollowerOptions {
   /** The source record of a topic's current retained message, if any. */
   retainedFrom(topic: string): { readonly source: Source; readonly sourceOffset: number } | undefined;
   /** The table change for the cursor's current record, if any. */
-  changeOf(cursor: RecordCursor, tailer: RetainFollower): Change | undefined;
-  write(changes: readonly Change[]): Promise<undefined | Refused>;
+  changeOf(cursor: RecordCursor, tailer: RetainedTailer): Change | undefined;
+  write(changes: readonly Change[]): Promise<undefined | AppendRejected>;
   /** Called when there are new records to process. */
-  onBehind(tailer: RetainFollower): void;
+  onBehind(tailer: RetainedTailer): void;
   /** Called when the position has advanced by `bytes`. */
-  onMoved(tailer: RetainFollower, bytes: number): void;
+  onMoved(tailer: RetainedTailer, bytes: number): void;
 }
 
 interface Waiter {
   readonly offset: number;
-  resolve(result: Published | Refused): void;
+  resolve(result: Published | AppendRejected): void;
 }
 
 interface PendingWrite {
@@ -53,23 +53,23 @@ interface PendingWrite {
   readonly topics: ReadonlySet<string>;
 }
 
-export class RetainFollower {
+export class RetainedTailer {
   readonly partition: Partition;
   readonly source: Source;
   /** The high watermark at startup. Records below it may already be in the table. */
-  readonly repairEnd: number;
-  readonly #options: RetainFollowerOptions;
+  readonly recoveryEnd: number;
+  readonly #options: RetainedTailerOptions;
   readonly #visibility: 'lastStable' | 'highWatermark';
   readonly #stopListening: () => void;
   #position: number;
   /** The partition's size at the last skip. */
   #byteSize: number;
-  #tailer: Followed | undefined;
+  #tailer: TailerHandle | undefined;
   #waiters: Waiter[] = [];
   /** The range being processed. The next range waits for it, in order to see its changes. */
   #processing: Promise<void> | undefined;
   /** The look-ahead tailer, which reads past an open transaction up to the high watermark. */
-  #ahead: Followed | undefined;
+  #ahead: TailerHandle | undefined;
   /** All non-transactional records below this offset have been processed. */
   #aheadPosition = 0;
   /** Topics cleared by look-ahead, with the offset of the clearing record. */
@@ -77,15 +77,15 @@ export class RetainFollower {
   #pendingWrite: PendingWrite | undefined;
   #progressWaiters: (() => void)[] = [];
   /** Set while table writes are failing. */
-  #failure: Refused | undefined;
+  #failure: AppendRejected | undefined;
   #wakeUp: (() => void) | undefined;
   #name: KafkaTopicName | undefined;
   #closed = false;
 
-  constructor(partition: Partition, source: Source, fromOffset: number, options: RetainFollowerOptions) {
+  constructor(partition: Partition, source: Source, fromOffset: number, options: RetainedTailerOptions) {
     this.partition = partition;
     this.source = source;
-    this.repairEnd = partition.highWatermark;
+    this.recoveryEnd = partition.highWatermark;
     this.#options = options;
     this.#visibility = options.visibilityOf(partition.topic);
     this.#position = fromOffset;
@@ -120,13 +120,13 @@ export class RetainFollower {
   }
 
   /** Resolves when the tailer makes progress, fails or closes. */
-  looked(): Promise<void> {
+  nextProgress(): Promise<void> {
     if (!this.isBehind) return Promise.resolve();
     return new Promise((resolve) => this.#progressWaiters.push(resolve));
   }
 
   /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
-  reached(offset: number): Promise<Published | Refused> {
+  reached(offset: number): Promise<Published | AppendRejected> {
     if (offset < this.#reached) return Promise.resolve(DONE);
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
     if (this.#closed) return Promise.resolve(CLOSED);
@@ -197,7 +197,7 @@ export class RetainFollower {
     return true;
   }
 
-  #startTailer(visibility: 'lastStable' | 'highWatermark', fromOffset: number): Followed {
+  #startTailer(visibility: 'lastStable' | 'highWatermark', fromOffset: number): TailerHandle {
     const isAhead = visibility !== this.#visibility;
     return this.#options.hub.follow(this.partition, {
       fromOffset,
@@ -337,12 +337,12 @@ export class RetainFollower {
     for (const { resolve } of reached) resolve(DONE);
   }
 
-  #failWaiters(failure: Refused): void {
+  #failWaiters(failure: AppendRejected): void {
     this.#notifyProgress();
     for (const { resolve } of this.#waiters.splice(0)) resolve(failure);
   }
 }
 
 const DONE: Published = {};
-const CLOSED: Refused = { refused: 'unknown-topic', message: 'The partition was deleted or closed' };
+const CLOSED: AppendRejected = { refused: 'unknown-topic', message: 'The partition was deleted or closed' };
 const NONE: readonly Change[] = [];

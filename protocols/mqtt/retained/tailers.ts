@@ -1,36 +1,36 @@
 // Runs a retained tailer for each partition. Their positions are checkpointed periodically and at shutdown, which
 // bounds the log that crash recovery reads again.
-import type { Hub, Partition, Refused, Timer, TopicView } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Timer, TopicView } from '../../port/index.ts';
 import { encodePosition, MARKER_KEY, MARKER_VALUE, positionKey } from './retained-record.ts';
 import type { RetainedTable } from './retained-table.ts';
-import type { RetainFollowerOptions } from './tailer.ts';
-import { RetainFollower } from './tailer.ts';
+import type { RetainedTailerOptions } from './tailer.ts';
+import { RetainedTailer } from './tailer.ts';
 import type { Source } from './topic-index.ts';
 
 /** A checkpoint is written after this much time or this many bytes, whichever comes first. */
 const CHECKPOINT_INTERVAL_MS = 10_000;
 const CHECKPOINT_BYTES = 256 * 1024 * 1024;
 
-export class RetainFollowers {
+export class RetainedTailers {
   readonly #hub: Hub;
   readonly #table: RetainedTable;
-  readonly #options: RetainFollowerOptions;
-  readonly #tailers = new Map<Partition, RetainFollower>();
-  readonly #bySource = new Map<Source, RetainFollower>();
+  readonly #options: RetainedTailerOptions;
+  readonly #tailers = new Map<Partition, RetainedTailer>();
+  readonly #bySource = new Map<Source, RetainedTailer>();
   /** Tailers that may have unprocessed records. */
-  readonly #behind = new Set<RetainFollower>();
+  readonly #behind = new Set<RetainedTailer>();
   /** Tailers that have advanced since the last checkpoint. */
-  readonly #moved = new Set<RetainFollower>();
+  readonly #moved = new Set<RetainedTailer>();
   #movedBytes = 0;
   #timer: Timer | undefined;
-  #writing: Promise<undefined | Refused> | undefined;
+  #writing: Promise<undefined | AppendRejected> | undefined;
   #stopListening: () => void = () => undefined;
   #closed = false;
 
   constructor(
     hub: Hub,
     table: RetainedTable,
-    options: Pick<RetainFollowerOptions, 'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'>,
+    options: Pick<RetainedTailerOptions, 'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'>,
   ) {
     this.#hub = hub;
     this.#table = table;
@@ -57,7 +57,7 @@ export class RetainFollowers {
   }
 
   /** Returns the partition's tailer, or undefined if its topic was deleted. */
-  of(partition: Partition): RetainFollower | undefined {
+  of(partition: Partition): RetainedTailer | undefined {
     return this.#tailers.get(partition);
   }
 
@@ -69,13 +69,13 @@ export class RetainFollowers {
   }
 
   /** Returns the source's tailer if it lags behind normal delivery. */
-  behind(source: Source): RetainFollower | undefined {
+  behind(source: Source): RetainedTailer | undefined {
     const tailer = this.#bySource.get(source);
     return tailer?.isBehind === true ? tailer : undefined;
   }
 
   /** Stores the current positions, so that recovery does not reapply earlier records. Never rejects. */
-  async checkpoint(): Promise<undefined | Refused> {
+  async checkpoint(): Promise<undefined | AppendRejected> {
     while (this.#writing !== undefined) await this.#writing;
     return this.#checkpoint();
   }
@@ -98,7 +98,7 @@ export class RetainFollowers {
       const source = this.#table.sourceOf(topic.topicId, partition.partition);
       const position = this.#table.positions.get(source) ?? partition.logStartOffset;
       const from = Math.min(position, partition.highWatermark);
-      const tailer = new RetainFollower(partition, source, from, this.#options);
+      const tailer = new RetainedTailer(partition, source, from, this.#options);
       this.#tailers.set(partition, tailer);
       this.#bySource.set(source, tailer);
     }
@@ -116,7 +116,7 @@ export class RetainFollowers {
       this.#behind.delete(tailer);
       if (this.#table.positions.has(tailer.source)) records.push(recordOf(tailer.source, null));
     }
-    if (records.length > 0) void this.#table.writeOwn(records); // on failure, the next start cleans up
+    if (records.length > 0) void this.#table.writeInternal(records); // on failure, the next start cleans up
   }
 
   /** A new table ignores existing records, except those from the first open transaction onwards. */
@@ -129,9 +129,9 @@ export class RetainFollowers {
         records.push(recordOf(this.#table.sourceOf(topic.topicId, partition), lastStableOffset));
       }
     }
-    const failure = await this.#table.writeOwn(records);
+    const failure = await this.#table.writeInternal(records);
     if (failure === undefined) {
-      await this.#table.writeOwn([{ partitionKey: '', key: MARKER_KEY, value: MARKER_VALUE }]);
+      await this.#table.writeInternal([{ partitionKey: '', key: MARKER_KEY, value: MARKER_VALUE }]);
     }
   }
 
@@ -140,10 +140,10 @@ export class RetainFollowers {
     for (const source of this.#table.positions.keys()) {
       if (!this.#bySource.has(source)) records.push(recordOf(source, null));
     }
-    if (records.length > 0) void this.#table.writeOwn(records); // on failure, the next start cleans up
+    if (records.length > 0) void this.#table.writeInternal(records); // on failure, the next start cleans up
   }
 
-  #onMoved(tailer: RetainFollower, bytes: number): void {
+  #onMoved(tailer: RetainedTailer, bytes: number): void {
     if (!tailer.isBehind) this.#behind.delete(tailer);
     this.#moved.add(tailer);
     this.#movedBytes += bytes;
@@ -155,7 +155,7 @@ export class RetainFollowers {
   }
 
   /** Only one write is in flight, so that an older position never overwrites a newer one. */
-  async #checkpoint(): Promise<undefined | Refused> {
+  async #checkpoint(): Promise<undefined | AppendRejected> {
     if (this.#writing !== undefined) return undefined;
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -163,7 +163,9 @@ export class RetainFollowers {
     const moved = [...this.#moved];
     this.#moved.clear();
     this.#movedBytes = 0;
-    this.#writing = this.#table.writeOwn(moved.map(({ source, position }) => recordOf(source, position)));
+    this.#writing = this.#table.writeInternal(
+      moved.map(({ source, position }) => recordOf(source, position)),
+    );
     const failure = await this.#writing;
     this.#writing = undefined;
     // A stale checkpoint only makes the next start slower.

@@ -6,7 +6,7 @@ const SLICE_MS = 4;
 /** Slices that may wait on disk reads at once. More would delay writes. */
 const ACTIVE_MAX = 2;
 
-export class Slices {
+export class TimeSlicer {
   readonly #clock: Clock;
   readonly #waiting: (() => void)[] = [];
   #active = 0;

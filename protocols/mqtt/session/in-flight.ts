@@ -1,12 +1,15 @@
 // A client's outbound in-flight messages: packet ID, expected acknowledgement and send order. A hash table over typed
 // arrays avoids the garbage that a Map would create for every message.
-import type { Awaited, StoredExchange } from '../state-records/delivery-record.ts';
+import type { ExpectedAck, StoredInFlight } from '../state-records/delivery-record.ts';
 
 /** The acknowledgement that an in-flight message is waiting for. */
 export const AWAIT = { PUBACK: 1, PUBREC: 2, PUBCOMP: 3 } as const;
 export type Awaiting = (typeof AWAIT)[keyof typeof AWAIT];
 
-const STORED_NAME = { 1: 'puback', 2: 'pubrec', 3: 'pubcomp' } as const satisfies Record<Awaiting, Awaited>;
+const STORED_NAME = { 1: 'puback', 2: 'pubrec', 3: 'pubcomp' } as const satisfies Record<
+  Awaiting,
+  ExpectedAck
+>;
 const AWAIT_OF = { puback: AWAIT.PUBACK, pubrec: AWAIT.PUBREC, pubcomp: AWAIT.PUBCOMP } as const;
 
 /** Must be a power of two. */
@@ -14,7 +17,7 @@ const SLOTS_MIN = 16;
 /** A larger table is released when it becomes empty. */
 const SLOTS_KEPT_MAX = 4096;
 
-export class Exchanges {
+export class InFlightMessages {
   /** Packet IDs, with linear probing and a load factor of at most 1/2. 0 marks a free slot. */
   #ids = new Uint16Array(0);
   #awaiting = new Uint8Array(0);
@@ -58,7 +61,7 @@ export class Exchanges {
   }
 
   /** Allocates the next unused packet ID [MQTT-2.2.1-4]. Fewer than 65,535 must be in use. */
-  take(awaited: Awaiting): number {
+  allocate(awaited: Awaiting): number {
     let packetId = this.#lastPacketId;
     do packetId = packetId === 65_535 ? 1 : packetId + 1;
     while (this.#slotOf(packetId) >= 0);
@@ -68,7 +71,7 @@ export class Exchanges {
   }
 
   /** Restores the previous connection's in-flight messages. Call before sending anything. */
-  restore(messages: readonly StoredExchange[], lastPacketId: number): void {
+  restore(messages: readonly StoredInFlight[], lastPacketId: number): void {
     for (const { packetId, awaited } of messages) {
       this.set(packetId, AWAIT_OF[awaited]);
       this.#dormant.add(packetId);
@@ -77,14 +80,14 @@ export class Exchanges {
   }
 
   /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */
-  takeUp(packetId: number): Awaited | undefined {
+  reactivate(packetId: number): ExpectedAck | undefined {
     this.#dormant.delete(packetId);
     const awaited = this.get(packetId);
     return awaited && STORED_NAME[awaited];
   }
 
   /** Lists the in-flight messages in original send order. */
-  awaited(): (readonly [packetId: number, awaited: Awaited])[] {
+  awaited(): (readonly [packetId: number, awaited: ExpectedAck])[] {
     const slots: number[] = [];
     for (let slot = 0; slot < this.#ids.length; slot++) if (this.#ids[slot] !== 0) slots.push(slot);
     slots.sort((left, right) => this.#sendOrder[left]! - this.#sendOrder[right]!);

@@ -1,13 +1,13 @@
 // The state of a connected client: subscriptions, outbound in-flight messages and inbound QoS 2 packet IDs. Each
 // connection has its own Session; a persistent one is restored from disk and saved through `durable`.
-import type { Access, Clock, Log, Partition, Principal, Timer } from '../../port/index.ts';
+import type { Access, Clock, Logger, Partition, Principal, Timer } from '../../port/index.ts';
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
 import { protocolError } from '../errors.ts';
-import { OwnPart, writeMessage } from '../output/message-output.ts';
+import { PerClientState, writeMessage } from '../output/message-output.ts';
 import type { Output } from '../output/output.ts';
 import { ACKNOWLEDGEMENT, acknowledgementLength, writeAcknowledgement } from '../packets/acknowledgement.ts';
-import { encodeRefusedPublish } from '../packets/cold-packets.ts';
+import { encodePublishRejection } from '../packets/cold-packets.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import { REMAINING_LENGTH_MAX } from '../packets/publish.ts';
 import {
@@ -19,12 +19,12 @@ import {
 } from '../packets/publish-writer.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
-import { type Lag, type LogSource, type Origin, placeOf } from '../subscriptions/log-source.ts';
+import { type Lag, type LogSource, type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
-import { AWAIT, Exchanges } from './in-flight.ts';
+import { AWAIT, InFlightMessages } from './in-flight.ts';
 
 /** CONNECT details reported by the admin API. */
 interface ConnectInfo {
@@ -38,9 +38,9 @@ export interface SessionOptions {
   readonly version: Version;
   readonly principal: Principal;
   /** Absent for a shared group. */
-  readonly opening?: ConnectInfo;
+  readonly connectInfo?: ConnectInfo;
   readonly access: Access;
-  readonly log: Log;
+  readonly log: Logger;
   readonly output: Output;
   readonly counters: MqttCounters;
   /** The smaller of the client's Receive Maximum and the broker's in-flight limit. */
@@ -57,16 +57,16 @@ export interface SessionOptions {
 }
 
 /** Notifies a session's shared subscriptions; see share/share-membership.ts. */
-export interface SharedPart {
+export interface SharedListener {
   readonly groups: Map<string, unknown>;
   /** An in-flight message has completed. */
   freed(packetId: number): void;
-  roomMade(): void;
-  left(): void;
+  onCapacity(): void;
+  onDisconnect(): void;
 }
 
 /** Sends retained messages for new subscriptions; see retained/retained-delivery.ts. */
-export interface RetainedPart {
+export interface RetainedSender {
   add(requests: readonly RetainedRequest[]): void;
   isPending(filter: string): boolean;
   /** Saves the unsent retained messages for the client's next connection. */
@@ -90,8 +90,8 @@ export interface SessionPersistence {
   readonly isHolding: boolean;
   readonly heldBytes: number;
   hold(packet: Buffer): void;
-  sent(packetId: number, position: Place, retain: boolean, source: LogSource | undefined): void;
-  proceeded(): void;
+  sent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void;
+  pubrecReceived(): void;
   freed(packetId: number): void;
   moved(source: LogSource): void;
   subscribed(filters: readonly string[]): void;
@@ -113,28 +113,28 @@ export class Session {
   readonly clientIdBytes: Buffer;
   readonly version: Version;
   readonly principal: Principal;
-  readonly opening: ConnectInfo | undefined;
+  readonly connectInfo: ConnectInfo | undefined;
   readonly packetBytesMax: number;
   readonly subscriptions = new Map<string, SessionSubscription>();
   /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. */
   readonly received = new Map<number, 'storing' | 'stored'>();
   lag: Lag | undefined;
-  retained: RetainedPart | undefined;
-  shared: SharedPart | undefined;
+  retained: RetainedSender | undefined;
+  shared: SharedListener | undefined;
   /** Undefined for a session that ends with its connection. */
   durable: SessionPersistence | undefined;
-  readonly own: OwnPart;
+  readonly perClient: PerClientState;
   /** Whether acknowledgements may include reason strings [MQTT-3.1.2-29]. */
   readonly wantsReasons: boolean;
 
   readonly #access: Access;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #output: Output;
   readonly #mayForward: ((topic: string) => boolean) | undefined;
   readonly #counters: MqttCounters;
   readonly #inflightMax: number;
   readonly #outputBytesMax: number;
-  readonly exchanges = new Exchanges();
+  readonly inFlight = new InFlightMessages();
   readonly #capacityWaiters: (() => void)[] = [];
   /** Limits the slow-client warning to once until the socket drains. */
   #isDropping = false;
@@ -147,7 +147,7 @@ export class Session {
     this.clientIdBytes = Buffer.from(options.clientId);
     this.version = options.version;
     this.principal = options.principal;
-    this.opening = options.opening;
+    this.connectInfo = options.connectInfo;
     this.#access = options.access;
     this.#log = options.log;
     this.#output = options.output;
@@ -157,11 +157,11 @@ export class Session {
     this.packetBytesMax = options.packetBytesMax;
     this.#outputBytesMax = options.outputBytesMax;
     this.wantsReasons = options.version === 5 && options.wantsProblemInformation !== false;
-    this.own = new OwnPart(options.version, options.topicAliasMaximum);
+    this.perClient = new PerClientState(options.version, options.topicAliasMaximum);
   }
 
   get inflightCount(): number {
-    return this.exchanges.size;
+    return this.inFlight.size;
   }
 
   get closed(): boolean {
@@ -169,13 +169,13 @@ export class Session {
   }
 
   /** Whether the in-flight window has space and pending output is at most half its limit. */
-  get hasRoom(): boolean {
-    return this.exchanges.size < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax >> 1;
+  get hasCapacity(): boolean {
+    return this.inFlight.size < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax >> 1;
   }
 
   /** Resolves when capacity may be available or the session has closed. The caller must check again. */
-  whenRoom(): Promise<void> {
-    if (this.hasRoom || this.#closed) return Promise.resolve();
+  waitForCapacity(): Promise<void> {
+    if (this.hasCapacity || this.#closed) return Promise.resolve();
     return new Promise((resolve) => this.#capacityWaiters.push(resolve));
   }
 
@@ -184,7 +184,7 @@ export class Session {
   }
 
   /** Records that a partition's cursor advanced without a delivery. */
-  passedOver(source: LogSource): void {
+  noteSkipped(source: LogSource): void {
     this.durable?.moved(source);
   }
 
@@ -193,7 +193,7 @@ export class Session {
     this.#resumeTimer?.cancel();
     this.lag?.close();
     this.#wakeWaiting();
-    this.shared?.left();
+    this.shared?.onDisconnect();
   }
 
   /**
@@ -209,28 +209,29 @@ export class Session {
       return true;
     }
     const qos = Math.min(message.qos, delivery.qos) as QoS;
-    if (qos > 0 && this.exchanges.size >= this.#inflightMax) return false;
+    if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
     if (this.#pendingBytes() > this.#outputBytesMax) {
       if (qos > 0) return false;
       this.#dropSlow();
       return true;
     }
     const retain = message.retain && delivery.retainAsPublished;
-    const perClient = this.own.propertiesOf(message);
+    const perClient = this.perClient.propertiesOf(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) return true;
     this.#counters.messagesDelivered++;
     const { durable } = this;
     if (perClient.length > 0) {
-      this.own.noteSent(message, perClient);
+      this.perClient.noteSent(message, perClient);
     } else if (qos === 0 && message.isShared && !retain && delivery.identifiers.length === 0) {
       const packet = message.sharedPacket(this.version);
       if (durable?.isHolding) durable.hold(packet);
       else this.#output.writeShared(packet);
       return true;
     }
-    const packetId = qos === 0 ? 0 : this.exchanges.take(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
-    if (qos > 0 && origin !== undefined) durable?.sent(packetId, placeOf(origin), retain, origin.logSource);
+    const packetId = qos === 0 ? 0 : this.inFlight.allocate(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
+    if (qos > 0 && origin !== undefined)
+      durable?.sent(packetId, positionOfOrigin(origin), retain, origin.logSource);
     // A QoS 2 packet ID is stored before it is sent, so that it is not reused for another message after a crash.
     if (durable === undefined || (qos < 2 && !durable.isHolding)) {
       writeMessage(
@@ -282,27 +283,27 @@ export class Session {
   }
 
   /** Whether flow control allows resending another message from the previous connection. */
-  get canTakeUp(): boolean {
-    return this.exchanges.active < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax;
+  get canResend(): boolean {
+    return this.inFlight.active < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax;
   }
 
   /** Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. */
   redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
-    const qos: QoS = this.exchanges.get(packetId) === AWAIT.PUBACK ? 1 : 2;
-    const perClient = this.own.propertiesOf(message);
+    const qos: QoS = this.inFlight.get(packetId) === AWAIT.PUBACK ? 1 : 2;
+    const perClient = this.perClient.propertiesOf(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) {
       this.#free(packetId);
       return;
     }
     this.#counters.messagesDelivered++;
-    if (perClient.length > 0) this.own.noteSent(message, perClient);
+    if (perClient.length > 0) this.perClient.noteSent(message, perClient);
     const first = firstByteOf(qos, retain) | DUP;
     this.send(encodePublish(first, message, length, this.version, packetId, delivery.identifiers, perClient));
   }
 
   /** [MQTT-4.4.0-1] */
-  releaseAgain(packetId: number): void {
+  resendPubrel(packetId: number): void {
     this.acknowledge(ACKNOWLEDGEMENT.PUBREL, packetId, REASON.SUCCESS);
   }
 
@@ -324,7 +325,7 @@ export class Session {
 
   /** Completes a QoS 1 delivery. An unknown packet ID is ignored. */
   puback(packetId: number): void {
-    const awaited = this.exchanges.get(packetId);
+    const awaited = this.inFlight.get(packetId);
     if (awaited === undefined) return;
     if (awaited !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
     this.#free(packetId);
@@ -332,15 +333,15 @@ export class Session {
 
   /** Responds with PUBREL, unless an error reason code ends the delivery (section 4.3.3). */
   pubrec(packetId: number, reasonCode: number): void {
-    const awaited = this.exchanges.get(packetId);
+    const awaited = this.inFlight.get(packetId);
     if (awaited === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
     if (isFailure(reasonCode)) {
       if (awaited === AWAIT.PUBREC) this.#free(packetId);
       return;
     }
     if (awaited === AWAIT.PUBREC) {
-      this.exchanges.set(packetId, AWAIT.PUBCOMP);
-      this.durable?.proceeded();
+      this.inFlight.set(packetId, AWAIT.PUBCOMP);
+      this.durable?.pubrecReceived();
     }
     // Store first: after PUBREL, the client would treat a resent message as a new one.
     this.#acknowledgeDurably(
@@ -352,7 +353,7 @@ export class Session {
 
   /** Completes a QoS 2 delivery. */
   pubcomp(packetId: number): void {
-    const awaited = this.exchanges.get(packetId);
+    const awaited = this.inFlight.get(packetId);
     if (awaited === undefined) return;
     if (awaited !== AWAIT.PUBCOMP) throw protocolError(`PUBCOMP before PUBREC for packet ${packetId}`);
     this.#free(packetId);
@@ -371,9 +372,9 @@ export class Session {
   }
 
   /** Sends a negative acknowledgement, with a reason string if the client wants one and it fits. */
-  refusePublish(qos: QoS, packetId: number, reasonCode: number, message: string): void {
+  rejectPublish(qos: QoS, packetId: number, reasonCode: number, message: string): void {
     const packet = this.wantsReasons
-      ? encodeRefusedPublish(qos === 1 ? 'puback' : 'pubrec', packetId, reasonCode, message)
+      ? encodePublishRejection(qos === 1 ? 'puback' : 'pubrec', packetId, reasonCode, message)
       : undefined;
     if (packet !== undefined && packet.length <= this.packetBytesMax) {
       this.#counters.sent[packet[0]! >> 4]!++;
@@ -416,17 +417,17 @@ export class Session {
   }
 
   #free(packetId: number): void {
-    this.exchanges.delete(packetId);
+    this.inFlight.delete(packetId);
     this.durable?.freed(packetId);
     this.shared?.freed(packetId);
     this.#onCapacity();
   }
 
   #onCapacity(): void {
-    if (this.#capacityWaiters.length > 0 && (this.hasRoom || this.canTakeUp)) this.#wakeWaiting();
+    if (this.#capacityWaiters.length > 0 && (this.hasCapacity || this.canResend)) this.#wakeWaiting();
     this.#capacityFreed = true;
     // With half of the window free, a log read is worthwhile without waiting for more acknowledgements.
-    if (this.exchanges.size <= this.#inflightMax >> 1) this.#resumeDelivery();
+    if (this.inFlight.size <= this.#inflightMax >> 1) this.#resumeDelivery();
   }
 
   /**
@@ -434,7 +435,7 @@ export class Session {
    * the client's other acknowledgements would wait 40 ms for our delayed TCP ACK. Resuming at once would cost one log
    * read per message for clients that acknowledge one at a time.
    */
-  pieceEnded(clock: Clock): void {
+  afterInput(clock: Clock): void {
     if (!this.#capacityFreed || this.#closed) return;
     this.#resumeTimer ??= clock.setTimer(RESUME_DELAY_MS, () => {
       this.#resumeTimer = undefined;
@@ -443,10 +444,10 @@ export class Session {
   }
 
   #resumeDelivery(): void {
-    if (!this.#capacityFreed || !this.hasRoom) return;
+    if (!this.#capacityFreed || !this.hasCapacity) return;
     this.#capacityFreed = false;
     this.lag?.resume();
-    this.shared?.roomMade();
+    this.shared?.onCapacity();
   }
 
   #wakeWaiting(): void {

@@ -8,10 +8,10 @@ import type { MessageView } from '../records/message-view.ts';
 import type { SessionOptions, SessionSubscription } from '../session/session.ts';
 import { Session } from '../session/session.ts';
 import type { CursorChanges } from '../state-records/cursor-changes.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
-import type { LendingGroup, SharedMembership } from './share-membership.ts';
+import type { LeaseOwner, SharedMembership } from './share-membership.ts';
 
 /** A read always returns at least one whole batch. */
 const READ_BYTES = 1;
@@ -24,9 +24,9 @@ interface SharedGroupOptions {
   readonly dispatchers: Dispatchers;
   readonly reader: RecordReader;
   /** Messages that previous members did not acknowledge. */
-  readonly owed: readonly Place[];
+  readonly unacknowledged: readonly LogPosition[];
   /** Called when the group's cursors or unacknowledged messages change. */
-  onTouched(group: SharedGroup): void;
+  onDirty(group: SharedGroup): void;
 }
 
 interface Member {
@@ -35,21 +35,21 @@ interface Member {
   readonly delivery: Delivery<Session>;
 }
 
-export class SharedGroup extends Session implements LendingGroup {
+export class SharedGroup extends Session implements LeaseOwner {
   readonly #options: SharedGroupOptions;
   changes: CursorChanges | undefined;
   #members: Member[] = [];
   /** Round-robin index of the next member. */
   #next = 0;
   /** Unacknowledged messages of departed members. */
-  readonly #redeliveries: Place[];
+  readonly #redeliveries: LogPosition[];
   #isRedelivering = false;
   #kafkaTopic = '';
 
   constructor(options: SharedGroupOptions) {
     super(options.session);
     this.#options = options;
-    this.#redeliveries = [...options.owed];
+    this.#redeliveries = [...options.unacknowledged];
   }
 
   get memberCount(): number {
@@ -67,7 +67,7 @@ export class SharedGroup extends Session implements LendingGroup {
     const delivery = { subscriber: session, qos, retainAsPublished, identifiers, own: undefined };
     const others = this.#members.filter((member) => member.session !== session);
     this.#members = [...others, { session, membership, delivery }];
-    this.memberHasRoom();
+    this.onMemberCapacity();
   }
 
   /** Removes a member and queues its unacknowledged messages for redelivery. */
@@ -75,44 +75,44 @@ export class SharedGroup extends Session implements LendingGroup {
     const member = this.#members.find((candidate) => candidate.session === session);
     if (member === undefined) return;
     this.#members = this.#members.filter((candidate) => candidate !== member);
-    for (const delivery of member.membership.takeBack(this)) this.#redeliveries.push(delivery);
-    this.#options.onTouched(this);
+    for (const delivery of member.membership.revokeLeases(this)) this.#redeliveries.push(delivery);
+    this.#options.onDirty(this);
     void this.#redeliverAll(); // never rejects
   }
 
   /**
    * Next offset per partition. Earlier messages are delivered, {@link unacknowledged}, or owned by a member at QoS 2.
    */
-  cursors(): Place[] {
+  cursors(): LogPosition[] {
     return this.#options.dispatchers.cursorsOf(this);
   }
 
   /** Positions of QoS 1 messages that are in flight or awaiting redelivery. */
-  owed(): Place[] {
+  unacknowledged(): LogPosition[] {
     const positions = [...this.#redeliveries];
     for (const { membership } of this.#members) {
-      for (const { group, place: position } of membership.leases.values())
+      for (const { group, position } of membership.leases.values())
         if (group === this) positions.push(position);
     }
     return positions;
   }
 
-  memberHasRoom(): void {
+  onMemberCapacity(): void {
     if (this.#redeliveries.length === 0) this.lag?.resume();
     else void this.#redeliverAll(); // never rejects
   }
 
   acknowledged(): void {
-    this.#options.onTouched(this);
+    this.#options.onDirty(this);
   }
 
-  override get hasRoom(): boolean {
-    return this.#members.some(({ session }) => session.hasRoom);
+  override get hasCapacity(): boolean {
+    return this.#members.some(({ session }) => session.hasCapacity);
   }
 
-  override passedOver(source: LogSource): void {
+  override noteSkipped(source: LogSource): void {
     this.changes?.moved(source);
-    this.#options.onTouched(this);
+    this.#options.onDirty(this);
   }
 
   /** Only records the topic; access is checked per member on delivery. */
@@ -131,7 +131,7 @@ export class SharedGroup extends Session implements LendingGroup {
       if (!this.#deliverTo(members[index]!, message, origin)) continue;
       this.#next = index + 1;
       if (origin?.logSource !== undefined) this.changes?.moved(origin.logSource);
-      this.#options.onTouched(this);
+      this.#options.onDirty(this);
       return true;
     }
     return false;
@@ -144,16 +144,17 @@ export class SharedGroup extends Session implements LendingGroup {
   ): boolean {
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     // Skip blocked members even at QoS 0. If all are blocked, the message waits in the log.
-    if (session.closed || !session.mayRead(this.#kafkaTopic) || (qos === 0 && !session.hasRoom)) return false;
-    const before = session.exchanges.lastPacketId;
+    if (session.closed || !session.mayRead(this.#kafkaTopic) || (qos === 0 && !session.hasCapacity))
+      return false;
+    const before = session.inFlight.lastPacketId;
     // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
     if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return false;
-    const packetId = session.exchanges.lastPacketId;
+    const packetId = session.inFlight.lastPacketId;
     if (qos === 1 && packetId !== before && origin !== undefined) {
       const { topicId, partition } = origin.source;
       membership.leases.set(packetId, {
         group: this,
-        place: { topicId, partition, offset: origin.sourceOffset },
+        position: { topicId, partition, offset: origin.sourceOffset },
       });
     }
     return true;
@@ -163,7 +164,7 @@ export class SharedGroup extends Session implements LendingGroup {
     if (this.#isRedelivering) return;
     this.#isRedelivering = true;
     try {
-      while (this.#redeliveries.length > 0 && this.hasRoom && !this.closed) {
+      while (this.#redeliveries.length > 0 && this.hasCapacity && !this.closed) {
         if (!(await this.#redeliverAt(this.#redeliveries[0]!))) break;
         this.#redeliveries.shift();
       }
@@ -173,11 +174,11 @@ export class SharedGroup extends Session implements LendingGroup {
     } finally {
       this.#isRedelivering = false;
     }
-    if (this.#redeliveries.length === 0 && !this.closed && this.hasRoom) this.lag?.resume();
+    if (this.#redeliveries.length === 0 && !this.closed && this.hasCapacity) this.lag?.resume();
   }
 
   /** Returns false if no member can accept the message now. */
-  async #redeliverAt(position: Place): Promise<boolean> {
+  async #redeliverAt(position: LogPosition): Promise<boolean> {
     const { hub, dispatchers, reader } = this.#options;
     const source = dispatchers.sourceOf(position);
     const range = await source?.partition.read({

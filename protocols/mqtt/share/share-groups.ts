@@ -1,6 +1,6 @@
 // Manages shared subscriptions (section 4.8.2). A group is active while a member is connected; otherwise only its
 // cursors are kept. It is deleted when its last member unsubscribes or that member's session ends.
-import type { Hub, Partition, Refused, Timer } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { LagLimits } from '../delivery/catch-up.ts';
 import { CatchUp } from '../delivery/catch-up.ts';
@@ -12,8 +12,8 @@ import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredCursors } from '../state-records/delivery-record.ts';
-import type { Place } from '../state-records/log-positions.ts';
-import { decodePlaces, encodePlaces } from '../state-records/log-positions.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
+import { decodePositions, encodePositions } from '../state-records/log-positions.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import { decodeGroup, encodeGroup } from '../state-records/share-record.ts';
 import { isShared, sharedFilterOf } from '../topic-filter.ts';
@@ -27,7 +27,7 @@ const FLUSH_INTERVAL_MS = 1000;
 const FULL_WRITE_INTERVAL_MS = 60_000;
 /** The base snapshot ID after a failed write, when the snapshot on disk is unknown. */
 const UNKNOWN_BASE = '';
-const NO_CURSORS = encodePlaces([]);
+const NO_CURSORS = encodePositions([]);
 
 interface SharedGroupsOptions {
   readonly hub: Hub;
@@ -43,12 +43,12 @@ interface SharedGroupsOptions {
 
 interface GroupState {
   /** All cursors, encoded, while no member is connected. */
-  places: Buffer;
+  encodedCursors: Buffer;
   /** ID of the stored base snapshot. */
   baseId: string | undefined;
   /** Cursors that differ from the base snapshot. */
-  named: readonly Place[];
-  owed: readonly Place[];
+  overrides: readonly LogPosition[];
+  unacknowledged: readonly LogPosition[];
   /** Client IDs of members with persistent sessions. */
   readonly memberIds: Set<string>;
   isStored: boolean;
@@ -71,10 +71,10 @@ export class SharedGroups {
       try {
         const stored = decodeGroup(group, base);
         this.#states.set(filter, {
-          places: encodePlaces(stored.cursors),
+          encodedCursors: encodePositions(stored.cursors),
           baseId: stored.base?.id,
-          named: stored.named,
-          owed: stored.owed,
+          overrides: stored.overrides,
+          unacknowledged: stored.unacknowledged,
           memberIds: new Set(stored.memberIds),
           isStored: true,
         });
@@ -90,7 +90,7 @@ export class SharedGroups {
   }
 
   /** Creates the group at the log end if needed. Returns a promise if a persistent member must be stored first. */
-  prepare(filter: string, session: Session): undefined | Promise<undefined | Refused> {
+  prepare(filter: string, session: Session): undefined | Promise<undefined | AppendRejected> {
     const state = this.#states.get(filter) ?? this.#create(filter);
     if (session.durable === undefined || state.memberIds.has(session.clientId)) return undefined;
     state.memberIds.add(session.clientId);
@@ -127,7 +127,7 @@ export class SharedGroups {
   }
 
   /** Removes an ended session from all groups. */
-  forgetClient(clientId: string): void {
+  removeClient(clientId: string): void {
     for (const [filter, state] of this.#states) {
       if (!state.memberIds.delete(clientId)) continue;
       this.#releaseIfIdle(filter);
@@ -155,16 +155,16 @@ export class SharedGroups {
   }
 
   #create(filter: string): GroupState {
-    const cursors: Place[] = [];
+    const cursors: LogPosition[] = [];
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
       for (const partition of topic.partitions) cursors.push(endOf(partition));
     }
     const state: GroupState = {
-      places: encodePlaces(cursors),
+      encodedCursors: encodePositions(cursors),
       baseId: undefined,
-      named: cursors,
-      owed: [],
+      overrides: cursors,
+      unacknowledged: [],
       memberIds: new Set(),
       isStored: false,
     };
@@ -175,7 +175,7 @@ export class SharedGroups {
   #open(filter: string): SharedGroup {
     const { hub, dispatchers, counters, mappings, reader, followBytesMax } = this.#options;
     const state = this.#states.get(filter) ?? this.#create(filter);
-    const cursors = decodePlaces(state.places);
+    const cursors = decodePositions(state.encodedCursors);
     const group = new SharedGroup({
       session: {
         clientId: filter,
@@ -193,8 +193,8 @@ export class SharedGroups {
       hub,
       dispatchers,
       reader,
-      owed: state.owed,
-      onTouched: () => this.#markDirty(filter),
+      unacknowledged: state.unacknowledged,
+      onDirty: () => this.#markDirty(filter),
     });
     const { queueLimits: limits } = this.#options;
     group.lag = new CatchUp(group, { hub, reader, counters, mappings, followBytesMax, limits });
@@ -209,11 +209,11 @@ export class SharedGroups {
     } as const;
     dispatchers.restore(group, [subscription], cursors);
     const base: StoredCursors | undefined =
-      state.baseId === undefined ? undefined : { id: state.baseId, places: [] };
-    group.changes = new CursorChanges(dispatchers.cursorsFor(group), base, state.named);
-    if (state.baseId === UNKNOWN_BASE) group.changes.forgetBase();
-    state.places = NO_CURSORS;
-    state.named = [];
+      state.baseId === undefined ? undefined : { id: state.baseId, positions: [] };
+    group.changes = new CursorChanges(dispatchers.cursorsFor(group), base, state.overrides);
+    if (state.baseId === UNKNOWN_BASE) group.changes.invalidateBase();
+    state.encodedCursors = NO_CURSORS;
+    state.overrides = [];
     // `CatchUp` applies the queue limits before it sends anything.
     group.lag.start();
     return group;
@@ -228,9 +228,9 @@ export class SharedGroups {
     this.#dirty.delete(filter);
     if (group !== undefined) {
       if (state.memberIds.size > 0) this.#write(filter, true);
-      state.places = encodePlaces(group.cursors());
+      state.encodedCursors = encodePositions(group.cursors());
       group.close();
-      this.#options.dispatchers.forget(group);
+      this.#options.dispatchers.removeSession(group);
       this.#groups.delete(filter);
     }
     if (state.memberIds.size > 0) return;
@@ -252,25 +252,26 @@ export class SharedGroups {
   }
 
   /** @param writeAll whether to write every cursor; see state-records/cursor-changes.ts */
-  #write(filter: string, writeAll = false): Promise<undefined | Refused> {
+  #write(filter: string, writeAll = false): Promise<undefined | AppendRejected> {
     const state = this.#states.get(filter);
     if (state === undefined) return Promise.resolve(undefined);
     const group = this.#groups.get(filter);
-    state.owed = group?.owed() ?? state.owed;
+    state.unacknowledged = group?.unacknowledged() ?? state.unacknowledged;
     state.isStored = true;
     const change = group?.changes && takeChange(group.changes, writeAll, this.#options.hub.clock.monotonic());
     const base = change?.base;
     if (base !== undefined) state.baseId = base?.id;
     // An inactive group with an unknown base writes every cursor as an override, which is valid against any base.
-    if (group === undefined && state.baseId === UNKNOWN_BASE) state.named = decodePlaces(state.places);
-    const { owed: unacknowledged, memberIds } = state;
-    const overrides = change?.cursors ?? state.named;
-    if (writeAll) state.named = overrides;
-    const value = encodeGroup({ named: overrides, owed: unacknowledged, memberIds });
+    if (group === undefined && state.baseId === UNKNOWN_BASE)
+      state.overrides = decodePositions(state.encodedCursors);
+    const { unacknowledged, memberIds } = state;
+    const overrides = change?.cursors ?? state.overrides;
+    if (writeAll) state.overrides = overrides;
+    const value = encodeGroup({ overrides, unacknowledged, memberIds });
     return this.#track(this.#options.records.write(filter, { group: value, cursors: base?.encode() }), state);
   }
 
-  #track(write: Promise<undefined | Refused>, state: GroupState): Promise<undefined | Refused> {
+  #track(write: Promise<undefined | AppendRejected>, state: GroupState): Promise<undefined | AppendRejected> {
     const { log } = this.#options.hub;
     const tracked = write.then((failure) => {
       this.#writes.delete(tracked);
@@ -278,7 +279,7 @@ export class SharedGroups {
       // A stale cursor only causes redelivery.
       log.error('mqtt-shared-not-stored', failure);
       state.baseId = UNKNOWN_BASE;
-      for (const group of this.#groups.values()) group.changes?.forgetBase();
+      for (const group of this.#groups.values()) group.changes?.invalidateBase();
       return failure;
     });
     this.#writes.add(tracked);
@@ -290,7 +291,7 @@ function takeChange(changes: CursorChanges, writeAll: boolean, nowMs: number): C
   return changes.take(writeAll || changes.isOlderThan(nowMs, FULL_WRITE_INTERVAL_MS), nowMs);
 }
 
-function endOf({ topicId, partition, highWatermark }: Partition): Place {
+function endOf({ topicId, partition, highWatermark }: Partition): LogPosition {
   return { topicId, partition, offset: highWatermark };
 }
 

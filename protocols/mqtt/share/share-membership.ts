@@ -1,20 +1,20 @@
 // A connected client's shared groups, and the in-flight messages that return to those groups if it leaves.
-import type { SharedPart } from '../session/session.ts';
-import type { Place } from '../state-records/log-positions.ts';
+import type { SharedListener } from '../session/session.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 
 /** Implemented by share-group.ts. */
-export interface LendingGroup {
-  memberHasRoom(): void;
+export interface LeaseOwner {
+  onMemberCapacity(): void;
   acknowledged(): void;
 }
 
 interface Lease {
-  readonly group: LendingGroup;
-  readonly place: Place;
+  readonly group: LeaseOwner;
+  readonly position: LogPosition;
 }
 
-export class SharedMembership implements SharedPart {
-  readonly groups = new Map<string, LendingGroup>();
+export class SharedMembership implements SharedListener {
+  readonly groups = new Map<string, LeaseOwner>();
   /** Unacknowledged QoS 1 messages by packet ID. */
   readonly leases = new Map<number, Lease>();
   readonly #onLeft: (membership: SharedMembership) => void;
@@ -32,21 +32,21 @@ export class SharedMembership implements SharedPart {
     lease.group.acknowledged();
   }
 
-  roomMade(): void {
-    for (const group of this.groups.values()) group.memberHasRoom();
+  onCapacity(): void {
+    for (const group of this.groups.values()) group.onMemberCapacity();
   }
 
-  left(): void {
+  onDisconnect(): void {
     this.#onLeft(this);
   }
 
   /** Removes a group's leases and returns their positions. */
-  takeBack(group: LendingGroup): Place[] {
-    const positions: Place[] = [];
+  revokeLeases(group: LeaseOwner): LogPosition[] {
+    const positions: LogPosition[] = [];
     for (const [packetId, lease] of this.leases) {
       if (lease.group !== group) continue;
       this.leases.delete(packetId);
-      positions.push(lease.place);
+      positions.push(lease.position);
     }
     return positions;
   }

@@ -3,9 +3,9 @@
 // causes no duplicates, since no record there matched. New mapping rules can change that, so they force a full write.
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { StoredCursors } from './delivery-record.ts';
-import type { Place } from './log-positions.ts';
+import type { LogPosition } from './log-positions.ts';
 import type { PositionSnapshot } from './position-snapshot.ts';
-import { placeOf } from './position-snapshot.ts';
+import { positionIn } from './position-snapshot.ts';
 
 /** Up to this many cursors are stored without a base snapshot. */
 const OVERRIDES_MIN = 64;
@@ -16,7 +16,7 @@ const OVERRIDES_FRACTION = 1 / 4;
 export interface CursorSources {
   readonly all: ReadonlyMap<unknown, LogSource>;
   cursorOf(source: LogSource): number;
-  sourceOf(position: Place): LogSource | undefined;
+  sourceOf(position: LogPosition): LogSource | undefined;
   snapshot(): PositionSnapshot;
   readonly latestSnapshot: PositionSnapshot | undefined;
   /** Monotonic time at which the mapping rules last changed. */
@@ -27,7 +27,7 @@ export interface CursorChange {
   /** A new base snapshot. `null` deletes the base; absent keeps it. */
   readonly base?: PositionSnapshot | null;
   /** Cursors that differ from the base; undefined if there are no subscriptions. */
-  readonly cursors: readonly Place[] | undefined;
+  readonly cursors: readonly LogPosition[] | undefined;
 }
 
 export class CursorChanges {
@@ -41,7 +41,7 @@ export class CursorChanges {
   /** The snapshot that was current at the last full write. */
   #fullWriteSnapshot: PositionSnapshot | undefined;
 
-  constructor(sources: CursorSources, stored: StoredCursors | undefined, overrides: readonly Place[]) {
+  constructor(sources: CursorSources, stored: StoredCursors | undefined, overrides: readonly LogPosition[]) {
     this.#sources = sources;
     if (stored !== undefined) {
       const { latestSnapshot } = sources;
@@ -59,7 +59,7 @@ export class CursorChanges {
   }
 
   /** Forces a new base on the next write. Call when a write of the base may have failed. */
-  forgetBase(): void {
+  invalidateBase(): void {
     this.#base = 'lost';
     this.#fullWriteSnapshot = undefined;
   }
@@ -119,7 +119,7 @@ export class CursorChanges {
   }
 
   /** Recomputes the overrides by comparing every cursor with the base. */
-  #diff(base: PositionSnapshot | undefined, nowMs: number): Place[] {
+  #diff(base: PositionSnapshot | undefined, nowMs: number): LogPosition[] {
     this.#fullWriteMs = nowMs;
     this.#fullWriteSnapshot = this.#sources.snapshot();
     const overrides = new Set<LogSource>();
@@ -130,11 +130,11 @@ export class CursorChanges {
     return this.#positionsOf(overrides);
   }
 
-  #positionsOf(overrides: Set<LogSource>): Place[] {
-    const positions: Place[] = [];
+  #positionsOf(overrides: Set<LogSource>): LogPosition[] {
+    const positions: LogPosition[] = [];
     for (const source of overrides) {
       if (source.closed) overrides.delete(source);
-      else positions.push(placeOf(source, this.#sources.cursorOf(source)));
+      else positions.push(positionIn(source, this.#sources.cursorOf(source)));
     }
     return positions;
   }

@@ -6,7 +6,14 @@
 //   c: version = 2; has-subscriptions flag; positions if set; last packet ID; topic IDs; in-flight messages
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
-import { openRecord, type Place, readList, readPlaces, skipPlaces, writePlaces } from './log-positions.ts';
+import {
+  type LogPosition,
+  openRecord,
+  readList,
+  readPositions,
+  skipPositions,
+  writePositions,
+} from './log-positions.ts';
 import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
 const CURSORS_VERSION = 1;
@@ -15,7 +22,7 @@ const DELIVERY_VERSION = 2;
 export interface StoredCursors {
   /** The snapshot ID. Equal IDs mean equal positions, across all sessions. */
   readonly id: string;
-  readonly places: readonly Place[];
+  readonly positions: readonly LogPosition[];
 }
 
 export interface StoredDelivery {
@@ -23,48 +30,48 @@ export interface StoredDelivery {
    * Next offsets that differ from the base; undefined if the session has no subscriptions. A partition in neither
    * record is delivered from its beginning.
    */
-  readonly cursors: readonly Place[] | undefined;
+  readonly cursors: readonly LogPosition[] | undefined;
   readonly lastPacketId: number;
   /** In original send order. */
-  readonly exchanges: readonly StoredExchange[];
+  readonly inFlight: readonly StoredInFlight[];
 }
 
-export type Awaited = 'puback' | 'pubrec' | 'pubcomp';
+export type ExpectedAck = 'puback' | 'pubrec' | 'pubcomp';
 
-export interface StoredExchange extends Place {
+export interface StoredInFlight extends LogPosition {
   readonly packetId: number;
-  readonly awaited: Awaited;
+  readonly awaited: ExpectedAck;
   /** The RETAIN flag as sent, which cannot be derived from the record. */
   readonly retain: boolean;
 }
 
-export function encodeCursors({ id, places: positions }: StoredCursors): Buffer {
+export function encodeCursors({ id, positions }: StoredCursors): Buffer {
   const writer = new RecordWriter();
   writer.byte(CURSORS_VERSION);
   writer.topicId(id);
-  writePlaces(writer, positions);
+  writePositions(writer, positions);
   return writer.finish();
 }
 
 export function decodeCursors(value: Buffer): StoredCursors {
   const { parser } = openRecord(value, CURSORS_VERSION);
-  return { id: parser.topicId(), places: readPlaces(parser) };
+  return { id: parser.topicId(), positions: readPositions(parser) };
 }
 
-const AWAITED: readonly Awaited[] = ['puback', 'pubrec', 'pubcomp'];
+const AWAITED: readonly ExpectedAck[] = ['puback', 'pubrec', 'pubcomp'];
 
 export function encodeDelivery(delivery: StoredDelivery): Buffer {
   const writer = new RecordWriter();
   writer.byte(DELIVERY_VERSION);
   writer.byte(delivery.cursors === undefined ? 0 : 1);
-  if (delivery.cursors !== undefined) writePlaces(writer, delivery.cursors);
+  if (delivery.cursors !== undefined) writePositions(writer, delivery.cursors);
   writer.integer(delivery.lastPacketId);
-  const topicIds = [...new Set(delivery.exchanges.map(({ topicId }) => topicId))];
+  const topicIds = [...new Set(delivery.inFlight.map(({ topicId }) => topicId))];
   const indexOf = new Map(topicIds.map((topicId, index) => [topicId, index]));
   writer.integer(topicIds.length);
   for (const topicId of topicIds) writer.topicId(topicId);
-  writer.integer(delivery.exchanges.length);
-  for (const { packetId, awaited, retain, topicId, partition, offset } of delivery.exchanges) {
+  writer.integer(delivery.inFlight.length);
+  for (const { packetId, awaited, retain, topicId, partition, offset } of delivery.inFlight) {
     writer.integer(packetId);
     writer.byte(AWAITED.indexOf(awaited) | (retain ? 4 : 0));
     writer.integer(indexOf.get(topicId) as number);
@@ -75,9 +82,9 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
 }
 
 /** Counts the in-flight messages without allocating them or the cursors. */
-export function countExchanges(value: Buffer): number {
+export function countInFlight(value: Buffer): number {
   const { parser } = openRecord(value, DELIVERY_VERSION);
-  if (parser.byte() !== 0) skipPlaces(parser);
+  if (parser.byte() !== 0) skipPositions(parser);
   parser.integer();
   for (let rest = parser.count(1); rest > 0; rest--) parser.topicId();
   return parser.integer();
@@ -85,7 +92,7 @@ export function countExchanges(value: Buffer): number {
 
 export function decodeDelivery(value: Buffer): StoredDelivery {
   const { parser } = openRecord(value, DELIVERY_VERSION);
-  const cursors = parser.byte() === 0 ? undefined : readPlaces(parser);
+  const cursors = parser.byte() === 0 ? undefined : readPositions(parser);
   const lastPacketId = parser.integer();
   const topicIds = readList(parser, 1, () => parser.topicId());
   const inFlight = readList(parser, 5, () => {
@@ -98,5 +105,5 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
       throw new RecordUnreadable('State record has an invalid in-flight message');
     return { packetId, awaited, retain, topicId, partition: parser.integer(), offset: parser.integer() };
   });
-  return { cursors, lastPacketId, exchanges: inFlight };
+  return { cursors, lastPacketId, inFlight };
 }

@@ -2,7 +2,7 @@
 import { RecordParser, RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
 /** A topic-partition and offset. The topic ID distinguishes a recreated topic from its predecessor. */
-export interface Place {
+export interface LogPosition {
   readonly topicId: string;
   readonly partition: number;
   readonly offset: number;
@@ -11,19 +11,19 @@ export interface Place {
 /** Version of records that contain only positions. */
 const VERSION = 1;
 
-export function keyOf({ topicId, partition }: Omit<Place, 'offset'>): string {
+export function keyOf({ topicId, partition }: Omit<LogPosition, 'offset'>): string {
   return `${partition}/${topicId}`;
 }
 
-export function encodePlaces(positions: readonly Place[]): Buffer {
+export function encodePositions(positions: readonly LogPosition[]): Buffer {
   const writer = new RecordWriter();
   writer.byte(VERSION);
-  writePlaces(writer, positions);
+  writePositions(writer, positions);
   return writer.finish();
 }
 
-export function decodePlaces(value: Buffer): Place[] {
-  return readPlaces(openRecord(value, VERSION).parser);
+export function decodePositions(value: Buffer): LogPosition[] {
+  return readPositions(openRecord(value, VERSION).parser);
 }
 
 /** Reads the version byte that starts every state record. Throws if the version is unsupported. */
@@ -41,8 +41,8 @@ export function openRecord(
   return { version, parser };
 }
 
-export function writePlaces(writer: RecordWriter, positions: readonly Place[]): void {
-  const byTopic = new Map<string, Place[]>();
+export function writePositions(writer: RecordWriter, positions: readonly LogPosition[]): void {
+  const byTopic = new Map<string, LogPosition[]>();
   for (const position of positions) {
     const topicPositions = byTopic.get(position.topicId);
     if (topicPositions) topicPositions.push(position);
@@ -59,14 +59,14 @@ export function writePlaces(writer: RecordWriter, positions: readonly Place[]): 
   }
 }
 
-export function readPlaces(parser: RecordParser): Place[] {
+export function readPositions(parser: RecordParser): LogPosition[] {
   return readList(parser, 3, () => {
     const topicId = parser.topicId();
     return readList(parser, 2, () => ({ topicId, partition: parser.integer(), offset: parser.integer() }));
   }).flat();
 }
 
-export function skipPlaces(parser: RecordParser): void {
+export function skipPositions(parser: RecordParser): void {
   for (let topics = parser.count(3); topics > 0; topics--) {
     parser.topicId();
     for (let integers = parser.count(2) * 2; integers > 0; integers--) parser.integer();
@@ -78,7 +78,7 @@ export function readList<Item>(parser: RecordParser, itemBytesMin: number, readI
 }
 
 /** Returns `base` with the positions in `changed` added or replaced. */
-export function mergePlaces(base: readonly Place[], changed: readonly Place[]): Place[] {
+export function mergePositions(base: readonly LogPosition[], changed: readonly LogPosition[]): LogPosition[] {
   const merged = new Map(base.map((position) => [keyOf(position), position]));
   for (const position of changed) merged.set(keyOf(position), position);
   return [...merged.values()];

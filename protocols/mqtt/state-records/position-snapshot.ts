@@ -1,7 +1,7 @@
 // A snapshot of all dispatcher positions. Live sessions have the same cursors, so they share it as their base.
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { encodeCursors } from './delivery-record.ts';
-import type { Place } from './log-positions.ts';
+import type { LogPosition } from './log-positions.ts';
 
 /** A snapshot is replaced at this age if any position has moved. */
 const AGE_MAX_MS = 10_000;
@@ -32,8 +32,8 @@ export class PositionSnapshot {
 
   encode(): Buffer {
     if (this.#encoded === undefined) {
-      const positions = [...this.#offsets].map(([source, offset]) => placeOf(source, offset));
-      this.#encoded = encodeCursors({ id: this.id, places: positions });
+      const positions = [...this.#offsets].map(([source, offset]) => positionIn(source, offset));
+      this.#encoded = encodeCursors({ id: this.id, positions });
     }
     return this.#encoded;
   }
@@ -56,7 +56,7 @@ export class PositionSnapshots {
     return this.latest;
   }
 
-  forget(): void {
+  clear(): void {
     this.latest = undefined;
   }
 
@@ -70,6 +70,6 @@ export class PositionSnapshots {
   }
 }
 
-export function placeOf({ partition }: LogSource, offset: number): Place {
+export function positionIn({ partition }: LogSource, offset: number): LogPosition {
   return { topicId: partition.topicId, partition: partition.partition, offset };
 }

@@ -10,8 +10,8 @@
 //   g, h  shared groups, keyed by filter (share-record.ts)
 import type { Principal } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
-import type { Place } from './log-positions.ts';
-import { openRecord, readList, readPlaces, writePlaces } from './log-positions.ts';
+import type { LogPosition } from './log-positions.ts';
+import { openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import type { RecordParser } from './record-bytes.ts';
 import { RecordWriter } from './record-bytes.ts';
 import type { StoredSubscription } from './subscription-record.ts';
@@ -60,11 +60,11 @@ export interface StoredWill {
 
 export interface StoredReceived {
   /** Every publish of the session below these positions has been released or is listed in `publishes`. */
-  readonly known: readonly Place[];
+  readonly known: readonly LogPosition[];
   readonly publishes: readonly ReceivedPublish[];
 }
 
-export interface ReceivedPublish extends Place {
+export interface ReceivedPublish extends LogPosition {
   readonly packetId: number;
 }
 
@@ -151,7 +151,7 @@ function readPrincipal(parser: RecordParser): Principal | undefined {
 export function encodeReceived(received: StoredReceived): Buffer {
   const writer = new RecordWriter();
   writer.byte(RECEIVED_VERSION);
-  writePlaces(writer, received.known);
+  writePositions(writer, received.known);
   writer.integer(received.publishes.length);
   for (const { packetId, topicId, partition, offset } of received.publishes) {
     writer.integer(packetId);
@@ -164,7 +164,7 @@ export function encodeReceived(received: StoredReceived): Buffer {
 
 export function decodeReceived(value: Buffer): StoredReceived {
   const { parser } = openRecord(value, RECEIVED_VERSION);
-  const known = readPlaces(parser);
+  const known = readPositions(parser);
   const publishes = readList(parser, 5, () => ({
     packetId: parser.integer(),
     topicId: parser.topicId(),

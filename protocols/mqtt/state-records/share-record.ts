@@ -4,11 +4,11 @@
 //   h: base cursors, in the format of delivery-record.ts
 //
 // Version 1 lists every cursor in `g`, and its earliest form has no unacknowledged messages.
-import type { Refused } from '../../port/index.ts';
+import type { AppendRejected } from '../../port/index.ts';
 import type { StoredCursors } from './delivery-record.ts';
 import { decodeCursors } from './delivery-record.ts';
-import type { Place } from './log-positions.ts';
-import { decodePlaces, encodePlaces, mergePlaces, openRecord } from './log-positions.ts';
+import type { LogPosition } from './log-positions.ts';
+import { decodePositions, encodePositions, mergePositions, openRecord } from './log-positions.ts';
 import type { RecordParser } from './record-bytes.ts';
 import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
@@ -26,22 +26,22 @@ export interface GroupChanges {
 }
 
 export interface GroupRecord {
-  readonly named: readonly Place[];
-  readonly owed: readonly Place[];
+  readonly overrides: readonly LogPosition[];
+  readonly unacknowledged: readonly LogPosition[];
   readonly memberIds: ReadonlySet<string>;
 }
 
 interface StoredGroup extends GroupRecord {
   /** The base merged with the overrides. */
-  readonly cursors: readonly Place[];
+  readonly cursors: readonly LogPosition[];
   readonly base: StoredCursors | undefined;
 }
 
-export function encodeGroup({ named: overrides, owed: unacknowledged, memberIds }: GroupRecord): Buffer {
+export function encodeGroup({ overrides, unacknowledged, memberIds }: GroupRecord): Buffer {
   const writer = new RecordWriter();
   writer.byte(VERSION);
-  writer.bytes(encodePlaces(overrides));
-  writer.bytes(encodePlaces(unacknowledged));
+  writer.bytes(encodePositions(overrides));
+  writer.bytes(encodePositions(unacknowledged));
   writer.integer(memberIds.size);
   for (const clientId of memberIds) writer.string(clientId);
   return writer.finish();
@@ -51,22 +51,22 @@ export function encodeGroup({ named: overrides, owed: unacknowledged, memberIds 
 export function decodeGroup(value: Buffer, cursors: Buffer | undefined): StoredGroup {
   const group = readGroup(value);
   const base = cursors === undefined ? undefined : decodeCursors(cursors);
-  return { ...group, base, cursors: mergePlaces(base?.places ?? [], group.named) };
+  return { ...group, base, cursors: mergePositions(base?.positions ?? [], group.overrides) };
 }
 
 function readGroup(value: Buffer): GroupRecord {
   const { version, parser } = openRecord(value, VERSION);
-  const overrides = decodePlaces(parser.bytes());
+  const overrides = decodePositions(parser.bytes());
   if (version > 1)
-    return { named: overrides, owed: decodePlaces(parser.bytes()), memberIds: readMembers(parser) };
+    return { overrides, unacknowledged: decodePositions(parser.bytes()), memberIds: readMembers(parser) };
   try {
-    return { named: overrides, owed: decodePlaces(parser.bytes()), memberIds: readMembers(parser) };
+    return { overrides, unacknowledged: decodePositions(parser.bytes()), memberIds: readMembers(parser) };
   } catch (error) {
     if (!(error instanceof RecordUnreadable)) throw error;
   }
   const { parser: legacy } = openRecord(value, VERSION);
   legacy.bytes();
-  return { named: overrides, owed: [], memberIds: readMembers(legacy) };
+  return { overrides, unacknowledged: [], memberIds: readMembers(legacy) };
 }
 
 function readMembers(parser: RecordParser): Set<string> {
@@ -81,5 +81,5 @@ export interface GroupRecords {
   /** Returns the records loaded at startup. Later calls return nothing. */
   take(): Iterable<readonly [filter: string, values: GroupValues]>;
   /** `null` deletes a record and `undefined` leaves it unchanged. Never rejects. */
-  write(filter: string, changes: GroupChanges): Promise<undefined | Refused>;
+  write(filter: string, changes: GroupChanges): Promise<undefined | AppendRejected>;
 }

@@ -3,8 +3,8 @@
 //   key: `u`; two-byte chunk number; client ID
 //   value: version = 1; count; per subscription: filter, QoS and option bits, identifier, start positions
 import type { QoS } from '../packets/publish.ts';
-import type { Place } from './log-positions.ts';
-import { openRecord, readList, readPlaces, writePlaces } from './log-positions.ts';
+import type { LogPosition } from './log-positions.ts';
+import { openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import type { RecordParser } from './record-bytes.ts';
 import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
@@ -20,7 +20,7 @@ export interface StoredSubscription {
   /** Retained messages of the filter have not all been sent. */
   readonly isRetainedPending?: boolean;
   /** The subscription's first offset in partitions where the session's cursor may be earlier. */
-  readonly starts: readonly Place[];
+  readonly starts: readonly LogPosition[];
 }
 
 /** Chunk numbers are two bytes. */
@@ -35,7 +35,7 @@ export function subscriptionsKey(kind: number, number: number, clientId: string)
   return key;
 }
 
-export function placeOfSubscriptionsKey(key: Buffer): { readonly number: number; readonly clientId: string } {
+export function decodeSubscriptionsKey(key: Buffer): { readonly number: number; readonly clientId: string } {
   if (key.length < KEY_HEAD_BYTES) throw new RecordUnreadable('Subscription record key is truncated');
   return { number: key.readUInt16BE(1), clientId: key.toString('utf8', KEY_HEAD_BYTES) };
 }
@@ -62,14 +62,14 @@ function writeSubscription(writer: RecordWriter, subscription: StoredSubscriptio
   writer.string(subscription.filter);
   writer.byte(qos | (noLocal ? 4 : 0) | (retainAsPublished ? 8 : 0) | (isRetainedPending ? 16 : 0));
   writer.integer(subscription.identifier);
-  writePlaces(writer, subscription.starts);
+  writePositions(writer, subscription.starts);
 }
 
 export function readSubscription(parser: RecordParser): StoredSubscription {
   const filter = parser.string();
   const bits = parser.byte();
   const identifier = parser.integer();
-  const starts = readPlaces(parser);
+  const starts = readPositions(parser);
   return {
     filter,
     qos: qosOf(bits),

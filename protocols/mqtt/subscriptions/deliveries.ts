@@ -32,7 +32,7 @@ export interface Match<Subscriber> {
   /** True if the mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   /** QoS of records that were not published over MQTT. */
-  readonly foreignQos: QoS;
+  readonly defaultQos: QoS;
   /** The subscription tree's version at the time of the match. */
   readonly version: number;
   /** Lazily built index of `deliveries`. */
@@ -40,7 +40,7 @@ export interface Match<Subscriber> {
 }
 
 /** QoS of records not published over MQTT, unless a mapping rule sets one. */
-export const FOREIGN_QOS = 1;
+export const DEFAULT_QOS = 1;
 const SLOTS = 16_384;
 const TOPIC_BYTES_MAX = 512;
 /** The cache is cleared after this many deliveries have been added. */
@@ -59,7 +59,7 @@ export class Matches<Subscriber> {
   }
 
   /** Returns the cached match, or undefined if the caller must use {@link find}. */
-  recall(bytes: Uint8Array, start: number, end: number): Match<Subscriber> | undefined {
+  getCached(bytes: Uint8Array, start: number, end: number): Match<Subscriber> | undefined {
     const match = this.#cache.get(bytes, start, end, 0);
     return match !== undefined && this.isCurrent(match) ? match : undefined;
   }
@@ -86,7 +86,7 @@ export class Matches<Subscriber> {
       deliveries: delivers ? mergeSubscriptions(this.#tree.match(topic)) : [],
       delivers,
       ignoresRetain: rule?.retain === 'ignore',
-      foreignQos: rule?.qos ?? FOREIGN_QOS,
+      defaultQos: rule?.qos ?? DEFAULT_QOS,
       version: this.#tree.version,
       bySubscriber: undefined,
     };

@@ -39,6 +39,6 @@ export interface Origin {
   readonly logSource?: LogSource | undefined;
 }
 
-export function placeOf({ source, sourceOffset }: Origin) {
+export function positionOfOrigin({ source, sourceOffset }: Origin) {
   return { topicId: source.topicId, partition: source.partition, offset: sourceOffset };
 }

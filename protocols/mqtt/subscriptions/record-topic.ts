@@ -3,7 +3,7 @@
 import type { RecordCursor } from '../../port/index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
-import type { KafkaTopicName, WayBack } from '../mapping/reverse-mapping.ts';
+import type { KafkaTopicName, ReverseMapping } from '../mapping/reverse-mapping.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
 import { nameIs } from '../records/message-view.ts';
 import { ATTRIBUTE, isReservedTopic } from '../records/record-mapping.ts';
@@ -38,7 +38,7 @@ export class RecordTopics<Subscriber> {
     }
     return (
       (cursor.headerCount > 0 ? this.#fromHeader(cursor) : undefined) ??
-      (name.wayBack === undefined ? undefined : this.#fromRules(cursor, name.wayBack)) ??
+      (name.reverseMapping === undefined ? undefined : this.#fromRules(cursor, name.reverseMapping)) ??
       this.#fromKey(cursor, name) ??
       this.#trusted(name.bytes, 0, name.bytes.length)
     );
@@ -64,7 +64,7 @@ export class RecordTopics<Subscriber> {
 
   #fromRules(
     { bytes, keyStart, keyEnd }: RecordCursor,
-    reverseMapping: WayBack,
+    reverseMapping: ReverseMapping,
   ): Match<Subscriber> | undefined {
     const topic = this.#mappings.mqttTopicOf(reverseMapping, bytes, keyStart, keyEnd);
     return topic === undefined ? undefined : this.#untrusted(topic, 0, topic.length);
@@ -81,23 +81,23 @@ export class RecordTopics<Subscriber> {
   }
 
   #trusted(bytes: Buffer, start: number, end: number): Match<Subscriber> {
-    return this.#matches.recall(bytes, start, end) ?? this.#matches.find(bytes, start, end);
+    return this.#matches.getCached(bytes, start, end) ?? this.#matches.find(bytes, start, end);
   }
 
   /** Returns undefined if the bytes are not a publishable topic name. */
   #untrusted(bytes: Buffer, start: number, end: number): Match<Subscriber> | undefined {
-    const cached = this.#matches.recall(bytes, start, end);
+    const cached = this.#matches.getCached(bytes, start, end);
     if (cached) return cached;
     return this.#isTopic(bytes, start, end) ? this.#matches.find(bytes, start, end) : undefined;
   }
 
   #isTopic(bytes: Buffer, start: number, end: number): boolean {
-    return mayNameTopic(bytes, start, end, this.#levelsMax);
+    return isPublishableTopic(bytes, start, end, this.#levelsMax);
   }
 }
 
 /** Whether the bytes are a topic name that a client could publish to. */
-export function mayNameTopic(bytes: Buffer, start: number, end: number, levelsMax: number): boolean {
+export function isPublishableTopic(bytes: Buffer, start: number, end: number, levelsMax: number): boolean {
   if (end - start > TOPIC_BYTES_MAX || !isMqttUtf8(bytes, start, end, 'refused')) return false;
   const topic = bytes.toString('utf8', start, end);
   return isTopicName(topic) && !isReservedTopic(topic) && levelCount(topic) <= levelsMax;

@@ -1,8 +1,8 @@
 // Publishes a will or an admin API message, with the same routing, access rules and limits as a client's PUBLISH.
-import type { Hub, Partition, Principal, Published, Refused } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { Route, Routes } from '../publish/routes.ts';
-import { REASON, REFUSAL_REASON } from '../reason-codes.ts';
+import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { RecordFill } from '../records/record-fill.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
@@ -30,9 +30,9 @@ interface DirectlyPublished {
   readonly partition: Partition;
   readonly offset: number;
   /** Resolves when the log write has succeeded or failed. Never rejects. */
-  readonly stored: Promise<Published | Refused>;
+  readonly stored: Promise<Published | AppendRejected>;
   /** Like `stored`, but also waits for the retained table if the message is retained. */
-  readonly settled: Promise<Published | Refused>;
+  readonly settled: Promise<Published | AppendRejected>;
 }
 
 type Outcome = DirectlyPublished | DirectRejection;
@@ -48,7 +48,8 @@ export function publishDirectly(
 ): Outcome | Promise<Outcome> {
   const { hub } = target;
   const route = routeOf(target, author, message.topic);
-  if (route.refusal !== 0) return rejection(route.refusal, `Publishing to "${message.topic}" is not allowed`);
+  if (route.rejection !== 0)
+    return rejection(route.rejection, `Publishing to "${message.topic}" is not allowed`);
   if (!hub.access.allows(author.principal, 'write', 'topic', route.kafkaTopic)) {
     return rejection(
       REASON.NOT_AUTHORIZED,
@@ -72,14 +73,14 @@ function publishTo(
   const { payload, bytes } = message;
   if (bytes.length + payload.length > route.messageBytesMax) {
     const reason = `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`;
-    return { ...rejection(REFUSAL_REASON['too-large'], reason), isTooLarge: true };
+    return { ...rejection(REASON_BY_ERROR['too-large'], reason), isTooLarge: true };
   }
   const record = recordOf(hub, author, message, route);
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
     return { partition, offset: record.offset, stored, settled: stored };
   }
-  const reasonCode = retained.refusalOf(message.topic, bytes.length + payload.length, payload.length === 0);
+  const reasonCode = retained.checkLimits(message.topic, bytes.length + payload.length, payload.length === 0);
   if (reasonCode !== 0) return rejection(reasonCode, 'Retained message limit exceeded');
   const appended = retained.append(message.topic, partition, record.fill);
   return { partition, offset: record.offset, stored: appended.stored, settled: appended.retained };
@@ -92,7 +93,7 @@ function rejection(reasonCode: number, message: string): DirectRejection {
 function routeOf({ routes }: DirectTarget, { clientId }: Author, name: string): Route {
   const topic = Buffer.from(name);
   const found = routes.find(topic, 0, topic.length);
-  return found.namesClient ? found.ofClient(new Map(), clientId) : found;
+  return found.usesClientId ? found.forClient(new Map(), clientId) : found;
 }
 
 async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Partition | DirectRejection> {
@@ -100,9 +101,10 @@ async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Part
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
   const result = await hub.topics.ensure(route.kafkaTopic);
-  if ('error' in result) return rejection(REFUSAL_REASON[result.error], result.message);
+  if ('error' in result) return rejection(REASON_BY_ERROR[result.error], result.message);
   return (
-    route.partition() ?? rejection(REFUSAL_REASON['unknown-topic'], `Topic "${route.kafkaTopic}" was deleted`)
+    route.partition() ??
+    rejection(REASON_BY_ERROR['unknown-topic'], `Topic "${route.kafkaTopic}" was deleted`)
   );
 }
 

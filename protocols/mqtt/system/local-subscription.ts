@@ -2,14 +2,14 @@
 // replay, shared subscriptions and flow control therefore behave exactly as they do for a network client.
 import { Duplex, PassThrough } from 'node:stream';
 import mqttPacket, { type Packet } from 'mqtt-packet';
-import type { LocalSubscription, SubscriptionRefused } from '../../port/index.ts';
+import type { LocalSubscription, SubscriptionRejected } from '../../port/index.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
 import { FROM_PROPERTY } from '../replay.ts';
 
 const MQTT_5 = { protocolVersion: 5 } as const;
 const FILTER_BYTES_MAX = 65_535;
 
-const ERROR_BY_REASON: Readonly<Record<number, SubscriptionRefused['refused']>> = {
+const ERROR_BY_REASON: Readonly<Record<number, SubscriptionRejected['refused']>> = {
   [REASON.NOT_AUTHORIZED]: 'forbidden',
   [REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED]: 'forbidden',
   [REASON.QUOTA_EXCEEDED]: 'limit',
@@ -20,7 +20,7 @@ export async function subscribeLocally(
   serve: (stream: Duplex) => void,
   filter: string,
   from: 'earliest' | Date | undefined,
-): Promise<LocalSubscription | SubscriptionRefused> {
+): Promise<LocalSubscription | SubscriptionRejected> {
   if (Buffer.byteLength(filter) > FILTER_BYTES_MAX) {
     return { refused: 'invalid', message: `A topic filter is limited to ${FILTER_BYTES_MAX} bytes` };
   }

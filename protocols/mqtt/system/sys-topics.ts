@@ -50,7 +50,7 @@ export class SysTopics {
   }
 
   /** Sends the current values to new subscriptions, like retained messages. */
-  greet(session: Session, requests: readonly RetainedRequest[]): void {
+  sendCurrent(session: Session, requests: readonly RetainedRequest[]): void {
     if (this.#sources.intervalMs === 0) return;
     for (const { filter, identifier } of requests) {
       if (!filter.startsWith('$SYS/')) continue;

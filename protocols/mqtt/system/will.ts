@@ -5,8 +5,8 @@ import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
-import { PLACE } from '../packets/properties.ts';
-import { isFailure, REASON, REFUSAL_REASON } from '../reason-codes.ts';
+import { PROPERTY_SCOPE } from '../packets/properties.ts';
+import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Author, DirectTarget } from './direct-publish.ts';
@@ -17,7 +17,7 @@ interface WillTarget extends DirectTarget {
   readonly hooks: Hooks;
 }
 
-export function absentAuthor(clientId: string, { principal = ANONYMOUS }: StoredWill): Author {
+export function storedWillAuthor(clientId: string, { principal = ANONYMOUS }: StoredWill): Author {
   return { clientId, principal };
 }
 
@@ -26,7 +26,7 @@ const ANONYMOUS: Principal = { name: 'ANONYMOUS', listener: '', remoteAddress: '
 
 export function willPacketOf({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
   const properties = new MessageProperties();
-  properties.read(bytes, 0, bytes.length, PLACE.WILL);
+  properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.WILL);
   return { topic, payload, qos, retain, bytes, properties };
 }
 
@@ -83,5 +83,5 @@ async function publishWill(target: WillTarget, author: Author, will: WillPacket)
   const direct = await publishDirectly(target, author, will);
   if (direct.reasonCode !== undefined) return direct.reasonCode;
   const stored = await direct.stored;
-  return stored.refused === undefined ? REASON.SUCCESS : REFUSAL_REASON[stored.refused];
+  return stored.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[stored.refused];
 }

@@ -4,10 +4,10 @@ import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import type { AddressCounts } from '../../net/address-counts.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
-import type { Clock, ListenerOptions, Log, Timer } from '../../port/index.ts';
+import type { Clock, ListenerOptions, Logger, Timer } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
-import type { Unwelcome } from './rejection.ts';
+import type { ConnectRejection } from './rejection.ts';
 import { type WebSocketUpgrade, webSocketUpgrade } from './websocket-server.ts';
 import { WebSocketStream } from './websocket-stream.ts';
 
@@ -23,7 +23,7 @@ export interface Incoming {
   readonly listener: string;
   readonly remoteAddress: string;
   /** If set, the CONNECT is rejected for this reason. */
-  readonly unwelcome: Unwelcome | undefined;
+  readonly rejection: ConnectRejection | undefined;
 }
 
 interface ConnectState {
@@ -31,7 +31,7 @@ interface ConnectState {
 }
 
 interface ListenerContext {
-  readonly log: Log;
+  readonly log: Logger;
   readonly clock: Clock;
   readonly counters: MqttCounters;
   readonly options: MqttOptions;
@@ -133,7 +133,7 @@ export class MqttListener {
       isWebSocket,
       listener,
       remoteAddress,
-      unwelcome: exceededLimit,
+      rejection: exceededLimit,
     });
     if (connection === undefined) stream.destroy();
     return connection;

@@ -3,9 +3,9 @@ import type { MqttCounters } from '../counters.ts';
 import { MqttError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 
-export type Unwelcome = 'address-limit' | 'connect-rate';
+export type ConnectRejection = 'address-limit' | 'connect-rate';
 
-export function unwelcomeError(limit: Unwelcome, counters: MqttCounters): MqttError {
+export function connectRejectionError(limit: ConnectRejection, counters: MqttCounters): MqttError {
   if (limit === 'connect-rate') {
     counters.connectRateRefused++;
     return new MqttError(limit, REASON.CONNECTION_RATE_EXCEEDED, 'Connection rate exceeded');

@@ -1,5 +1,5 @@
 // Maps group coordinator errors to HTTP errors.
-import type { GroupDirectory, GroupError, GroupView } from '../../../protocols/port/index.ts';
+import type { GroupAdmin, GroupError, GroupView } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 
 const GROUP_CODES: Readonly<Record<GroupError['error'], ErrorCode>> = {
@@ -21,7 +21,7 @@ export function groupError({ error, message }: GroupError): AdminError {
 }
 
 /** @throws AdminError not_found */
-export function knownGroup(groups: GroupDirectory, groupId: string): GroupView {
+export function requireGroup(groups: GroupAdmin, groupId: string): GroupView {
   const group = groups.get(groupId);
   if (group !== undefined) return group;
   throw new AdminError('not_found', `group "${groupId}" does not exist`, { field: 'group' });

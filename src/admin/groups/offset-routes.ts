@@ -3,7 +3,7 @@ import * as z from 'zod';
 import type {
   GroupMemberView,
   GroupOffset,
-  GroupPlace,
+  GroupTopicPartition,
   Partition,
   Topics,
 } from '../../../protocols/port/index.ts';
@@ -14,8 +14,8 @@ import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownPartition, knownTopic } from '../topics/errors.ts';
-import { groupError, knownGroup } from './errors.ts';
+import { requirePartition, requireTopic } from '../topics/errors.ts';
+import { groupError, requireGroup } from './errors.ts';
 import { parseResetTarget, RESET_FORMS, type ResetTarget, targetOffset } from './reset-target.ts';
 import { groupStateSchema } from './routes.ts';
 
@@ -94,7 +94,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
     handler: (request) => {
       const groupId = request.params.group;
       requireAccess(hub.access, request.principal, 'describe', 'group', groupId);
-      const { state, members } = knownGroup(target.groups, groupId);
+      const { state, members } = requireGroup(target.groups, groupId);
       return {
         groupId,
         state,
@@ -127,7 +127,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         });
       // Like kafka-consumer-groups, this can set offsets for a group that does not exist yet.
       const isNew = target.groups.get(groupId) === undefined && hasSelection(request.body);
-      if (!isNew && knownGroup(target.groups, groupId).members.length > 0)
+      if (!isNew && requireGroup(target.groups, groupId).members.length > 0)
         throw groupError({ error: 'not-empty', message: `group "${groupId}" has active members` });
       const committed = committedByPartition(target.groups.offsets(groupId) ?? []);
       const partitions = partitionsToReset(request.body, committed, hub.topics);
@@ -161,7 +161,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
     handler: async (request, reply) => {
       const { group: groupId, topic } = request.params;
       requireAccess(hub.access, request.principal, 'delete', 'group', groupId);
-      knownGroup(target.groups, groupId);
+      requireGroup(target.groups, groupId);
       const topicPartitions = (target.groups.offsets(groupId) ?? []).filter((entry) => entry.topic === topic);
       if (topicPartitions.length === 0) {
         const message = `group "${groupId}" has no committed offsets for topic "${topic}"`;
@@ -196,9 +196,9 @@ function partitionsToReset(
   committed: ReadonlyMap<string, number>,
   topics: Topics,
 ): Partition[] {
-  const topicPartitions: GroupPlace[] = [...(body.partitions ?? [])];
+  const topicPartitions: GroupTopicPartition[] = [...(body.partitions ?? [])];
   for (const name of body.topics ?? [])
-    for (const partition of knownTopic(topics, name).partitions) topicPartitions.push(partition);
+    for (const partition of requireTopic(topics, name).partitions) topicPartitions.push(partition);
   if (body.partitions === undefined && body.topics === undefined) {
     for (const key of committed.keys()) topicPartitions.push(parsePartitionKey(key));
   }
@@ -210,7 +210,7 @@ function partitionsToReset(
     throw new AdminError('invalid_request', message, { field: 'topics', hint: 'split the request' });
   }
   return [...selected.values()].map(({ topic, partition }) =>
-    knownPartition(knownTopic(topics, topic), partition),
+    requirePartition(requireTopic(topics, topic), partition),
   );
 }
 
@@ -286,11 +286,11 @@ function partitionItem(
   };
 }
 
-function partitionKey({ topic, partition }: GroupPlace): string {
+function partitionKey({ topic, partition }: GroupTopicPartition): string {
   return `${topic}/${partition}`;
 }
 
-function parsePartitionKey(key: string): GroupPlace {
+function parsePartitionKey(key: string): GroupTopicPartition {
   const slash = key.lastIndexOf('/');
   return { topic: key.slice(0, slash), partition: Number(key.slice(slash + 1)) };
 }

@@ -3,10 +3,10 @@ import * as z from 'zod';
 import type { GroupMemberView, GroupView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { groupError, knownGroup } from './errors.ts';
+import { groupError, requireGroup } from './errors.ts';
 
 export const groupStateSchema = z.enum([
   'empty',
@@ -30,7 +30,7 @@ const groupItemSchema = z
   .strictObject({ ...commonSchema.shape, members: count })
   .meta({ id: 'GroupSummary', description: 'A consumer group.' });
 
-const groupPage = pageOf(groupItemSchema, 'GroupPage', 'A page of groups, sorted by ID.');
+const groupPage = pageSchema(groupItemSchema, 'GroupPage', 'A page of groups, sorted by ID.');
 
 const memberSchema = z
   .strictObject({
@@ -71,7 +71,7 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
         .list()
         .filter(({ groupId }) => hub.access.allows(request.principal, 'describe', 'group', groupId))
         .sort((left, right) => (left.groupId < right.groupId ? -1 : 1));
-      const page = pageFrom(visible, ({ groupId }) => groupId, request.query);
+      const page = paginate(visible, ({ groupId }) => groupId, request.query);
       const items = page.items.map((group) => ({ ...commonFields(group), members: group.members.length }));
       return { items, next: page.next };
     },
@@ -89,7 +89,7 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
     handler: (request) => {
       const groupId = request.params.group;
       requireAccess(hub.access, request.principal, 'describe', 'group', groupId);
-      const group = knownGroup(target.groups, groupId);
+      const group = requireGroup(target.groups, groupId);
       const coordinator = hub.cluster.coordinatorOf('group', groupId);
       return { ...commonFields(group), coordinator, members: group.members.map(memberItem) };
     },

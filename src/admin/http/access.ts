@@ -27,7 +27,7 @@ export function anonymous(listener: string, remoteAddress: string): Principal {
   return { name: 'ANONYMOUS', listener, remoteAddress };
 }
 
-export const letEveryoneIn: Authorize = () => {};
+export const allowAll: Authorize = () => {};
 
 /** Applies the access rules shared by all protocols. @throws AdminError `forbidden` */
 export function requireAccess(

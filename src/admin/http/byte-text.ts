@@ -12,13 +12,13 @@ export interface ByteText {
 }
 
 /** Falls back to base64 if the bytes are not valid UTF-8. */
-export function textOf(bytes: Buffer, preferred: TextEncoding = 'utf8'): ByteText {
+export function bytesToText(bytes: Buffer, preferred: TextEncoding = 'utf8'): ByteText {
   const encoding = preferred === 'utf8' && isUtf8(bytes) ? 'utf8' : 'base64';
   return { text: bytes.toString(encoding), encoding };
 }
 
 /** @throws AdminError if `text` is not valid in `encoding` */
-export function bytesOf(text: string, encoding: TextEncoding, field: string): Buffer {
+export function textToBytes(text: string, encoding: TextEncoding, field: string): Buffer {
   const bytes = Buffer.from(text, encoding);
   const isExact = bytes.toString(encoding) === text;
   if (isExact) return bytes;

@@ -40,7 +40,7 @@ export class HttpCounters {
 }
 
 /** Records the duration of each request by route. */
-export function watchRequests(server: HttpServer, counters: HttpCounters): void {
+export function measureRequests(server: HttpServer, counters: HttpCounters): void {
   server.decorate('counters', counters);
   server.addHook('onResponse', async ({ method, routeOptions: { url } }, { elapsedTime }) => {
     // Unmatched paths would let clients create unbounded label values.

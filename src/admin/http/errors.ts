@@ -78,7 +78,7 @@ export function errorBody({ code, message, field, hint, partial }: AdminError): 
 }
 
 /** Converts an expected error to an AdminError. Returns undefined for an internal error, which must not be exposed. */
-export function knownError(error: unknown): AdminError | undefined {
+export function toAdminError(error: unknown): AdminError | undefined {
   if (error instanceof AdminError) return error;
   if (hasZodFastifySchemaValidationErrors(error)) return fromValidation(error);
   return error instanceof Error ? fromFastify(error as FastifyError) : undefined;

@@ -5,7 +5,7 @@ import { isLoopback, isWildcard } from '../../config/address.ts';
 import type { ListenerConfig } from '../../config/broker-config.ts';
 
 /** Checks a Host header. A missing header is allowed, because browsers always send one. */
-export function isOwnHost(
+export function isHostAllowed(
   header: string | undefined,
   { host, hosts }: Pick<ListenerConfig, 'host' | 'hosts'>,
 ): boolean {

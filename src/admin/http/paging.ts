@@ -26,7 +26,7 @@ export const pageQuery = z.strictObject({
 export type PageQuery = z.output<typeof pageQuery>;
 
 /** Builds a page schema. `id` is its unique name in the OpenAPI document. */
-export function pageOf<Item extends z.ZodType>(item: Item, id: string, description: string) {
+export function pageSchema<Item extends z.ZodType>(item: Item, id: string, description: string) {
   return z
     .strictObject({
       items: z.array(item),
@@ -41,16 +41,16 @@ export interface Page<T> {
 }
 
 /** Returns one page of `sorted`, which must be ordered by `nameOf` in code unit order. */
-export function pageFrom<T>(sorted: readonly T[], nameOf: (item: T) => string, query: PageQuery): Page<T> {
+export function paginate<T>(sorted: readonly T[], nameOf: (item: T) => string, query: PageQuery): Page<T> {
   const limit = query.limit ?? PAGE_DEFAULT;
-  const after = query.cursor === undefined ? undefined : readCursor(query.cursor);
+  const after = query.cursor === undefined ? undefined : decodeCursor(query.cursor);
   const search = query.search?.toLowerCase();
   const items: T[] = [];
   for (const item of sorted) {
     const name = nameOf(item);
     if (after !== undefined && name <= after) continue;
     if (search !== undefined && !name.toLowerCase().includes(search)) continue;
-    if (items.length === limit) return { items, next: writeCursor(nameOf(items[limit - 1]!)) };
+    if (items.length === limit) return { items, next: encodeCursor(nameOf(items[limit - 1]!)) };
     items.push(item);
   }
   return { items, next: null };
@@ -58,29 +58,29 @@ export function pageFrom<T>(sorted: readonly T[], nameOf: (item: T) => string, q
 
 /** Converts the query for a source that paginates by itself. */
 export function nameQuery(query: PageQuery): NameQuery {
-  const after = query.cursor === undefined ? undefined : readCursor(query.cursor);
+  const after = query.cursor === undefined ? undefined : decodeCursor(query.cursor);
   return { limit: query.limit ?? PAGE_DEFAULT, after, search: query.search };
 }
 
-export function cursorBehind({ names, hasMore }: NamePage): string | null {
+export function nextCursor({ names, hasMore }: NamePage): string | null {
   const last = names.at(-1);
-  return hasMore && last !== undefined ? writeCursor(last) : null;
+  return hasMore && last !== undefined ? encodeCursor(last) : null;
 }
 
-export function writeCursor(name: string): string {
+export function encodeCursor(name: string): string {
   return Buffer.from(name, 'utf8').toString('base64url');
 }
 
 /** @throws AdminError */
-export function readCursor(cursor: string): string {
+export function decodeCursor(cursor: string): string {
   const name = Buffer.from(cursor, 'base64url').toString('utf8');
-  if (writeCursor(name) !== cursor) {
-    throw unknownCursor();
+  if (encodeCursor(name) !== cursor) {
+    throw invalidCursorError();
   }
   return name;
 }
 
-export function unknownCursor(): AdminError {
+export function invalidCursorError(): AdminError {
   return new AdminError('invalid_request', 'cursor: is not valid for this request', {
     field: 'cursor',
     hint: 'omit it to get the first page',

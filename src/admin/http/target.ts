@@ -1,11 +1,11 @@
 // The admin API's view of a running broker.
 import type {
-  GroupDirectory,
+  GroupAdmin,
   Hub,
   ListenerView,
   MessagingDirectory,
   MetricSink,
-  TransactionDirectory,
+  TransactionAdmin,
 } from '../../../protocols/port/index.ts';
 import type { StoreCounters } from '../../../storage/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
@@ -17,8 +17,8 @@ export interface AdminTarget {
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;
-  readonly groups: GroupDirectory;
-  readonly transactions: TransactionDirectory;
+  readonly groups: GroupAdmin;
+  readonly transactions: TransactionAdmin;
   /** Undefined if the MQTT front end is not running. */
   readonly messaging?: MessagingDirectory | undefined;
   /** Adds the front ends' metrics. */

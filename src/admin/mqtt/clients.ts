@@ -3,14 +3,14 @@ import * as z from 'zod';
 import type { ClientView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageOf, pageQuery } from '../http/paging.ts';
+import { pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   clientParams,
   finiteOrNull,
-  messagingFor,
   pageOfViews,
+  requireMqttAdmin,
   subscriptionItem,
   subscriptionSchema,
 } from './mqtt-admin.ts';
@@ -34,7 +34,7 @@ const itemSchema = z
   })
   .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });
 
-const clientPage = pageOf(itemSchema, 'MqttClientPage', 'A page of clients, sorted by client ID.');
+const clientPage = pageSchema(itemSchema, 'MqttClientPage', 'A page of clients, sorted by client ID.');
 
 const clientSchema = z
   .strictObject({ ...itemSchema.shape, filters: z.array(subscriptionSchema) })
@@ -51,7 +51,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       response: { 200: clientPage, ...errorResponses },
     },
     handler: (request) => {
-      const { clients } = messagingFor(target, request.principal, 'describe');
+      const { clients } = requireMqttAdmin(target, request.principal, 'describe');
       return pageOfViews(clients, request.query, itemOf);
     },
   });
@@ -66,7 +66,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       response: { 200: clientSchema, ...errorResponses },
     },
     handler: (request) => {
-      const { clients } = messagingFor(target, request.principal, 'describe');
+      const { clients } = requireMqttAdmin(target, request.principal, 'describe');
       const { client: clientId } = request.params;
       const view = clients.get(clientId);
       if (view === undefined) throw notConnected(clientId);
@@ -84,7 +84,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       response: { 204: z.null().meta({ description: 'The client was disconnected.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { clients } = messagingFor(target, request.principal, 'alter');
+      const { clients } = requireMqttAdmin(target, request.principal, 'alter');
       const { client: clientId } = request.params;
       if (!(await clients.disconnect(clientId))) throw notConnected(clientId);
       reply.code(204);

@@ -1,13 +1,13 @@
 // Routes that list the MQTT-to-Kafka mapping rules and resolve topics through them.
 import * as z from 'zod';
-import type { MappingDirectory, MappingView } from '../../../protocols/port/index.ts';
-import { bytesOf, textEncoding } from '../http/byte-text.ts';
+import type { MappingView, MqttMappingAdmin } from '../../../protocols/port/index.ts';
+import { textEncoding, textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageOf } from '../http/paging.ts';
+import { pageSchema } from '../http/paging.ts';
 import { count, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { messagingFor } from './mqtt-admin.ts';
+import { requireMqttAdmin } from './mqtt-admin.ts';
 
 const TEXT_MAX = 65_535;
 const KEY_MAX = 1_000_000;
@@ -31,7 +31,7 @@ const mappingSchema = z
   })
   .meta({ id: 'MappingRule', description: 'A rule that maps MQTT topics to Kafka topics.' });
 
-const mappingPage = pageOf(mappingSchema, 'MappingRulePage', 'All rules, in priority order.');
+const mappingPage = pageSchema(mappingSchema, 'MappingRulePage', 'All rules, in priority order.');
 
 const querySchema = z
   .strictObject({
@@ -124,7 +124,7 @@ export function mappingRoutes(server: HttpServer, target: AdminTarget): void {
       response: { 200: mappingPage, ...errorResponses },
     },
     handler: (request) => {
-      const { mappings } = messagingFor(target, request.principal, 'describe');
+      const { mappings } = requireMqttAdmin(target, request.principal, 'describe');
       return { items: mappings.list().map(itemOf), next: null };
     },
   });
@@ -140,13 +140,13 @@ export function mappingRoutes(server: HttpServer, target: AdminTarget): void {
       response: { 200: resolvedSchema, ...errorResponses },
     },
     handler: (request) => {
-      const { mappings } = messagingFor(target, request.principal, 'describe');
+      const { mappings } = requireMqttAdmin(target, request.principal, 'describe');
       return resolveQuery(request.body, mappings);
     },
   });
 }
 
-function resolveQuery(query: MappingQuery, mappings: MappingDirectory): ResolvedMapping {
+function resolveQuery(query: MappingQuery, mappings: MqttMappingAdmin): ResolvedMapping {
   const { topic, filter, kafkaTopic } = query;
   if ([topic, filter, kafkaTopic].filter((value) => value !== undefined).length !== 1) {
     throw new AdminError('invalid_request', 'specify exactly one of topic, filter and kafkaTopic', {
@@ -159,7 +159,7 @@ function resolveQuery(query: MappingQuery, mappings: MappingDirectory): Resolved
   return resolveRecord(kafkaTopic!, query, mappings);
 }
 
-function resolveTopic(mqttTopic: string, clientId: string, mappings: MappingDirectory): ResolvedMapping {
+function resolveTopic(mqttTopic: string, clientId: string, mappings: MqttMappingAdmin): ResolvedMapping {
   const mapping = mappings.ofTopic(mqttTopic, clientId);
   if (typeof mapping === 'string') {
     throw new AdminError('invalid_request', `topic: ${mapping}`, { field: 'topic' });
@@ -177,7 +177,7 @@ function resolveTopic(mqttTopic: string, clientId: string, mappings: MappingDire
   };
 }
 
-function resolveFilter(filter: string, mappings: MappingDirectory): ResolvedMapping {
+function resolveFilter(filter: string, mappings: MqttMappingAdmin): ResolvedMapping {
   const mapping = mappings.ofFilter(filter);
   if (typeof mapping === 'string') {
     throw new AdminError('invalid_request', `filter: ${mapping}`, { field: 'filter' });
@@ -188,9 +188,9 @@ function resolveFilter(filter: string, mappings: MappingDirectory): ResolvedMapp
   return { asked: 'filter', filter, topics };
 }
 
-function resolveRecord(kafkaTopic: string, query: MappingQuery, mappings: MappingDirectory): ResolvedMapping {
+function resolveRecord(kafkaTopic: string, query: MappingQuery, mappings: MqttMappingAdmin): ResolvedMapping {
   const { key = null, keyEncoding = 'utf8', mqttTopicHeader } = query;
-  const bytes = key === null ? null : bytesOf(key, keyEncoding, 'key');
+  const bytes = key === null ? null : textToBytes(key, keyEncoding, 'key');
   const header = mqttTopicHeader === undefined ? undefined : Buffer.from(mqttTopicHeader);
   const { messageTopic, by, rule, delivers, qos } = mappings.ofRecord(kafkaTopic, bytes, header);
   return {

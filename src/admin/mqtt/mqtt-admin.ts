@@ -9,12 +9,12 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
-import { cursorBehind, nameQuery, type Page, type PageQuery } from '../http/paging.ts';
+import { nameQuery, nextCursor, type Page, type PageQuery } from '../http/paging.ts';
 import { count } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
 /** @throws AdminError if the caller is not authorized or the MQTT front end is not running */
-export function messagingFor(
+export function requireMqttAdmin(
   { hub, messaging }: AdminTarget,
   principal: Principal,
   operation: 'describe' | 'alter',
@@ -90,5 +90,5 @@ export function pageOfViews<View, Item>(
 ): Page<Item> {
   const page = source.ids(nameQuery(query));
   const views = page.names.flatMap((clientId) => source.get(clientId) ?? []);
-  return { items: views.map(itemOf), next: cursorBehind(page) };
+  return { items: views.map(itemOf), next: nextCursor(page) };
 }

@@ -1,12 +1,12 @@
 // The route that publishes an MQTT message over HTTP.
 import * as z from 'zod';
 import type { MessageNotPublished } from '../../../protocols/port/index.ts';
-import { bytesOf, textEncoding } from '../http/byte-text.ts';
+import { textEncoding, textToBytes } from '../http/byte-text.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { messagingFor } from './mqtt-admin.ts';
+import { requireMqttAdmin } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
@@ -77,7 +77,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       response: { 200: publishedSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const { publisher } = messagingFor(target, request.principal, 'describe');
+      const { publisher } = requireMqttAdmin(target, request.principal, 'describe');
       const {
         topic,
         payload,
@@ -88,14 +88,16 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       } = request.body;
       const published = await publisher.publish(request.principal, {
         topic,
-        payload: bytesOf(payload, payloadEncoding, 'payload'),
+        payload: textToBytes(payload, payloadEncoding, 'payload'),
         qos: rest.qos ?? 0,
         retain: rest.retain ?? false,
         userProperties: (rest.userProperties ?? []).map(({ name, value }) => [name, value] as const),
         contentType: rest.contentType,
         responseTopic: rest.responseTopic,
         correlationData:
-          correlationData === undefined ? undefined : bytesOf(correlationData, 'base64', 'correlationData'),
+          correlationData === undefined
+            ? undefined
+            : textToBytes(correlationData, 'base64', 'correlationData'),
         expirySeconds: rest.expirySeconds,
         isText: payloadFormat === undefined ? undefined : payloadFormat === 'utf8',
       });

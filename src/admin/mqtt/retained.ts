@@ -1,13 +1,13 @@
 // Routes that list and clear retained messages.
 import * as z from 'zod';
-import type { RetainedDirectory, RetainedMessageView } from '../../../protocols/port/index.ts';
-import { type TextEncoding, textEncoding, textOf } from '../http/byte-text.ts';
+import type { MqttRetainedAdmin, RetainedMessageView } from '../../../protocols/port/index.ts';
+import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { cursorBehind, nameQuery, pageOf, pageQuery } from '../http/paging.ts';
+import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { finiteOrNull, messagingFor } from './mqtt-admin.ts';
+import { finiteOrNull, requireMqttAdmin } from './mqtt-admin.ts';
 
 /** A page ends with the message that brings its payloads to this size. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
@@ -31,7 +31,7 @@ const clearedSchema = z
   .strictObject({ cleared: count })
   .meta({ id: 'ClearedMessages', description: 'The number of messages cleared.' });
 
-const retainedPage = pageOf(itemSchema, 'RetainedMessagePage', 'A page of retained messages, by topic.');
+const retainedPage = pageSchema(itemSchema, 'RetainedMessagePage', 'A page of retained messages, by topic.');
 
 export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/retained', {
@@ -50,7 +50,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       response: { 200: retainedPage, ...errorResponses },
     },
     handler: async (request) => {
-      const { retained } = messagingFor(target, request.principal, 'describe');
+      const { retained } = requireMqttAdmin(target, request.principal, 'describe');
       const { filter = '#', valueEncoding, ...paging } = request.query;
       checkFilter(retained, filter);
       const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX };
@@ -60,7 +60,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       const names = page.items.map(({ topic }) => topic);
       return {
         items: page.items.map((message) => itemOf(message, valueEncoding)),
-        next: cursorBehind({ names, hasMore: page.hasMore }),
+        next: nextCursor({ names, hasMore: page.hasMore }),
       };
     },
   });
@@ -75,7 +75,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       response: { 200: clearedSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const { retained } = messagingFor(target, request.principal, 'alter');
+      const { retained } = requireMqttAdmin(target, request.principal, 'alter');
       const { filter } = request.query;
       checkFilter(retained, filter);
       const cleared = await retained.clear(filter);
@@ -85,7 +85,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
   });
 }
 
-function checkFilter(retained: RetainedDirectory, filter: string): void {
+function checkFilter(retained: MqttRetainedAdmin, filter: string): void {
   const problem = retained.illegalFilter(filter);
   if (problem !== undefined)
     throw new AdminError('invalid_request', `filter: ${problem}`, { field: 'filter' });
@@ -93,7 +93,7 @@ function checkFilter(retained: RetainedDirectory, filter: string): void {
 
 function itemOf(message: RetainedMessageView, preferred?: TextEncoding): z.output<typeof itemSchema> {
   const { topic, qos, payload, timestampMs, expiresAtMs, clientId } = message;
-  const { text, encoding } = textOf(payload, preferred);
+  const { text, encoding } = bytesToText(payload, preferred);
   return {
     topic,
     qos,

@@ -1,17 +1,17 @@
 // Routes that list, describe and delete persistent MQTT sessions.
 import * as z from 'zod';
-import type { MappingDirectory, SessionDetail, SessionView, Topics } from '../../../protocols/port/index.ts';
+import type { MqttMappingAdmin, SessionDetail, SessionView, Topics } from '../../../protocols/port/index.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageOf, pageQuery } from '../http/paging.ts';
+import { pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   clientParams,
   finiteOrNull,
-  messagingFor,
   pageOfViews,
+  requireMqttAdmin,
   subscriptionItem,
   subscriptionSchema,
 } from './mqtt-admin.ts';
@@ -29,7 +29,7 @@ const itemSchema = z
   })
   .meta({ id: 'MqttSessionSummary', description: 'A persistent MQTT session.' });
 
-const sessionPage = pageOf(itemSchema, 'MqttSessionPage', 'A page of sessions, by client identifier.');
+const sessionPage = pageSchema(itemSchema, 'MqttSessionPage', 'A page of sessions, by client identifier.');
 
 const sessionSchema = z
   .strictObject({
@@ -53,7 +53,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       response: { 200: sessionPage, ...errorResponses },
     },
     handler: (request) => {
-      const { sessions } = messagingFor(target, request.principal, 'describe');
+      const { sessions } = requireMqttAdmin(target, request.principal, 'describe');
       return pageOfViews(sessions, request.query, itemOf);
     },
   });
@@ -68,7 +68,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       response: { 200: sessionSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const { sessions, mappings } = messagingFor(target, request.principal, 'describe');
+      const { sessions, mappings } = requireMqttAdmin(target, request.principal, 'describe');
       const { client: clientId } = request.params;
       const detail = await sessions.read(clientId).catch((error: unknown) => {
         throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
@@ -89,7 +89,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       response: { 204: z.null().meta({ description: 'The session was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { sessions } = messagingFor(target, request.principal, 'alter');
+      const { sessions } = requireMqttAdmin(target, request.principal, 'alter');
       const { client: clientId } = request.params;
       const ended = await sessions.end(clientId);
       if (ended === false) throw noSession(clientId);
@@ -123,7 +123,7 @@ const FILTERS_MAX = 64;
 
 function subscribedPartitions(
   { filters }: SessionDetail,
-  mappings: MappingDirectory,
+  mappings: MqttMappingAdmin,
 ): ReadonlyMap<string, ReadonlySet<number>> | undefined {
   if (filters.length > FILTERS_MAX) return undefined;
   const subscribed = new Map<string, Set<number>>();

@@ -3,12 +3,19 @@ import * as z from 'zod';
 import type { SubscriptionKey } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { nameQuery, pageOf, pageQuery, readCursor, unknownCursor, writeCursor } from '../http/paging.ts';
+import {
+  decodeCursor,
+  encodeCursor,
+  invalidCursorError,
+  nameQuery,
+  pageQuery,
+  pageSchema,
+} from '../http/paging.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { messagingFor, subscriptionItem, subscriptionSchema } from './mqtt-admin.ts';
+import { requireMqttAdmin, subscriptionItem, subscriptionSchema } from './mqtt-admin.ts';
 
-const subscriptionPage = pageOf(
+const subscriptionPage = pageSchema(
   subscriptionSchema,
   'MqttSubscriptionPage',
   'A page of subscriptions, by client and filter.',
@@ -37,14 +44,14 @@ export function mqttSubscriptionRoutes(server: HttpServer, target: AdminTarget):
       response: { 200: subscriptionPage, ...errorResponses },
     },
     handler: async (request) => {
-      const { subscriptions } = messagingFor(target, request.principal, 'describe');
+      const { subscriptions } = requireMqttAdmin(target, request.principal, 'describe');
       const { matches, ...paging } = request.query;
       const { limit } = nameQuery(paging);
-      const after = paging.cursor === undefined ? undefined : parseKey(readCursor(paging.cursor));
+      const after = paging.cursor === undefined ? undefined : parseKey(decodeCursor(paging.cursor));
       const page = await subscriptions.find({ topic: matches, after, limit }).catch((error: unknown) => {
         throw new AdminError('storage', 'offline sessions cannot be read', { cause: error });
       });
-      const next = page.next && writeCursor(JSON.stringify([page.next.clientId, page.next.filter]));
+      const next = page.next && encodeCursor(JSON.stringify([page.next.clientId, page.next.filter]));
       return { items: page.items.map(subscriptionItem), next: next ?? null };
     },
   });
@@ -57,6 +64,6 @@ function parseKey(text: string): SubscriptionKey {
     const [clientId, filter] = keySchema.parse(JSON.parse(text));
     return { clientId, filter };
   } catch {
-    throw unknownCursor();
+    throw invalidCursorError();
   }
 }

@@ -4,7 +4,7 @@ import type { ReloadResult, ValueInEffect } from '../../config/configuration.ts'
 import { type ConfigIssue, formatSource } from '../../config/sources.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { configurationOf, type Operations } from '../http/operations.ts';
+import { type ProcessControls, requireConfiguration } from '../http/process-controls.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 
 const TEXT_BYTES_MAX = 4 * 1024 * 1024;
@@ -71,7 +71,7 @@ declare module 'fastify' {
   }
 }
 
-export function configRoutes(server: HttpServer, operations: Operations): void {
+export function configRoutes(server: HttpServer, operations: ProcessControls): void {
   server.addContentTypeParser(TOML, { parseAs: 'string' }, (request, body, done) => {
     if (request.routeOptions.config.acceptsToml === true) done(null, body);
     else done(new AdminError('unsupported_media_type', 'the body must be JSON'));
@@ -86,7 +86,7 @@ export function configRoutes(server: HttpServer, operations: Operations): void {
       response: { 200: configSchema, ...errorResponses },
     },
     handler: () => {
-      const configuration = configurationOf(operations);
+      const configuration = requireConfiguration(operations);
       return { file: configuration.file, values: configuration.values().map(valueItem) };
     },
   });
@@ -104,7 +104,7 @@ export function configRoutes(server: HttpServer, operations: Operations): void {
       body: z.string(),
       response: { 200: outcomeSchema, ...errorResponses },
     },
-    handler: (request) => outcomeOf(configurationOf(operations).check(request.body)),
+    handler: (request) => outcomeOf(requireConfiguration(operations).check(request.body)),
   });
 
   server.post('/api/v1/config::reload', {
@@ -116,7 +116,7 @@ export function configRoutes(server: HttpServer, operations: Operations): void {
       response: { 200: outcomeSchema, ...errorResponses },
     },
     handler: async () => {
-      const configuration = configurationOf(operations);
+      const configuration = requireConfiguration(operations);
       if (configuration.isFile) return outcomeOf(await configuration.reload());
       throw new AdminError('conflict', 'an embedded hub has no configuration file to reload');
     },

@@ -1,7 +1,7 @@
 // Routes that describe the node and its listeners.
 import * as z from 'zod';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageOf } from '../http/paging.ts';
+import { pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
@@ -41,7 +41,7 @@ const listenerSchema = z
     examples: [{ name: 'kafka', protocol: 'kafka', host: '127.0.0.1', port: 9092, connections: 3 }],
   });
 
-const listenerPage = pageOf(listenerSchema, 'ListenerPage', 'All listeners.');
+const listenerPage = pageSchema(listenerSchema, 'ListenerPage', 'All listeners.');
 
 export function infoRoutes(server: HttpServer, target: AdminTarget, version: string): void {
   const { hub } = target;

@@ -3,13 +3,13 @@ import type { MetricSink } from '../../../protocols/port/index.ts';
 import { EventLoopDelay } from '../../metrics/event-loop-delay.ts';
 import type { Metrics } from '../../metrics/metrics.ts';
 import type { HttpCounters } from '../http/counters.ts';
-import type { Operations } from '../http/operations.ts';
+import type { ProcessControls } from '../http/process-controls.ts';
 import type { AdminTarget } from '../http/target.ts';
 
 export interface LazyMetricsOptions {
   readonly target: AdminTarget;
   readonly version: string;
-  readonly operations: Operations | undefined;
+  readonly operations: ProcessControls | undefined;
   readonly counters: HttpCounters;
 }
 

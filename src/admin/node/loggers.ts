@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { LEVEL_NAMES, LEVELS, type LevelView } from '../../logging/levels.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { levelsOf, type Operations } from '../http/operations.ts';
+import { type ProcessControls, requireLogLevels } from '../http/process-controls.ts';
 import { errorResponses, milliseconds } from '../http/schemas.ts';
 
 const OVERRIDE_SECONDS_MAX = 7 * 86_400;
@@ -44,7 +44,7 @@ const changeSchema = z
     examples: [{ level: 'debug', forSeconds: 600 }],
   });
 
-export function loggerRoutes(server: HttpServer, operations: Operations): void {
+export function loggerRoutes(server: HttpServer, operations: ProcessControls): void {
   server.get('/api/v1/loggers', {
     config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
@@ -57,7 +57,7 @@ export function loggerRoutes(server: HttpServer, operations: Operations): void {
       },
     },
     handler: () => {
-      const levels = levelsOf(operations);
+      const levels = requireLogLevels(operations);
       return { items: LEVEL_NAMES.map((name) => loggerOf(levels.view(name))), next: null };
     },
   });
@@ -71,7 +71,7 @@ export function loggerRoutes(server: HttpServer, operations: Operations): void {
       params,
       response: { 200: loggerSchema, ...errorResponses },
     },
-    handler: (request) => loggerOf(levelsOf(operations).view(request.params.name)),
+    handler: (request) => loggerOf(requireLogLevels(operations).view(request.params.name)),
   });
 
   server.put('/api/v1/loggers/:name', {
@@ -87,7 +87,7 @@ export function loggerRoutes(server: HttpServer, operations: Operations): void {
     handler: (request) => {
       const { level, forSeconds } = request.body;
       const durationMs = forSeconds === undefined ? undefined : forSeconds * 1_000;
-      return loggerOf(levelsOf(operations).set(request.params.name, level ?? undefined, durationMs));
+      return loggerOf(requireLogLevels(operations).set(request.params.name, level ?? undefined, durationMs));
     },
   });
 }

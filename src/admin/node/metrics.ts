@@ -5,7 +5,7 @@ import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownTopic } from '../topics/errors.ts';
+import { requireTopic } from '../topics/errors.ts';
 import type { LazyMetrics } from './lazy-metrics.ts';
 
 const TOPICS_MAX = 100;
@@ -57,7 +57,7 @@ export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics:
       const { query, principal } = request;
       const requested = query.topic?.map((name) => {
         requireAccess(hub.access, principal, 'describe', 'topic', name);
-        return knownTopic(hub.topics, name);
+        return requireTopic(hub.topics, name);
       });
       const topics = requested ?? metrics.detailedTopics.flatMap((name) => hub.topics.get(name) ?? []);
       const visible = topics.filter(({ name }: TopicView) =>

@@ -8,7 +8,7 @@ import {
   type ZodTypeProvider,
 } from 'fastify-type-provider-zod';
 import { compileWithZod, type HttpServer } from '../http/http-server.ts';
-import { answersOf, type DocumentedRoute, type JsonSchema } from './responses.ts';
+import { type DocumentedRoute, describeResponses, type JsonSchema } from './responses.ts';
 
 export interface OpenApiDocument {
   readonly openapi: string;
@@ -59,7 +59,10 @@ export async function openApiDocument(
       const { response } = schema as { readonly response?: Readonly<Record<string, JsonSchema>> };
       if (response === undefined) return { schema, url };
       // fastify's route type is less specific than DocumentedRoute.
-      return { schema: { ...schema, response: answersOf(response, input.route as DocumentedRoute) }, url };
+      return {
+        schema: { ...schema, response: describeResponses(response, input.route as DocumentedRoute) },
+        url,
+      };
     },
     transformObject: jsonSchemaTransformObject,
   });

@@ -40,7 +40,7 @@ const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, string>> = {
 };
 
 /** @param schemas the route's response schemas by status, as JSON Schema */
-export function answersOf(
+export function describeResponses(
   schemas: Readonly<Record<string, JsonSchema>>,
   route: DocumentedRoute,
 ): Record<string, JsonSchema> {

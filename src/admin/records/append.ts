@@ -2,14 +2,14 @@
 // or several if they exceed `max.message.bytes`.
 import type {
   Appended,
+  AppendRejected,
   Hub,
   Partition,
   RecordWriter,
-  Refused,
   TopicView,
 } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
-import { knownPartition, refusalError } from '../topics/errors.ts';
+import { rejectionError, requirePartition } from '../topics/errors.ts';
 import type { RecordInput } from './input.ts';
 
 export type RecordOutcome =
@@ -81,7 +81,7 @@ function groupByPartition(
     const byKey = input.key === null ? keylessPartition : hub.partitionFor(input.key, length);
     const requested = input.partition ?? byKey;
     // Wrapping keeps the records of each source partition together and in order.
-    const partition = knownPartition(topic, input.isCopy ? requested % length : requested);
+    const partition = requirePartition(topic, input.isCopy ? requested % length : requested);
     const byteLength = byteLengthOf(input);
     if (byteLength + BATCH_OVERHEAD_BYTES > topic.config.maxMessageBytes) {
       const field = inputs.length === 1 ? 'value' : `records.${index}.value`;
@@ -132,7 +132,7 @@ class PartitionAppender {
     return pending;
   }
 
-  #appendBatch(batch: readonly SizedRecord[], byteLengthHint: number): Appended | Refused {
+  #appendBatch(batch: readonly SizedRecord[], byteLengthHint: number): Appended | AppendRejected {
     const logAppendTime = this.#topic.config.messageTimestampType === 'LogAppendTime';
     return this.#partition.append({ acks: 'flushed', logAppendTime, byteLengthHint }, (writer) => {
       for (const { input } of batch)
@@ -143,7 +143,7 @@ class PartitionAppender {
   #settle(
     batch: readonly SizedRecord[],
     { baseOffset }: Appended,
-    outcome: Refused | { refused?: undefined },
+    outcome: AppendRejected | { refused?: undefined },
   ): void {
     if (outcome.refused !== undefined) {
       this.#reject(batch, outcome);
@@ -154,8 +154,8 @@ class PartitionAppender {
       this.#outcomes[index] = { partition, offset: baseOffset + offsetDelta };
   }
 
-  #reject(records: readonly SizedRecord[], refused: Refused): void {
-    const { code, message } = refusalError(refused);
+  #reject(records: readonly SizedRecord[], refused: AppendRejected): void {
+    const { code, message } = rejectionError(refused);
     const { partition } = this.#partition;
     for (const { index } of records) this.#outcomes[index] = { partition, error: { code, message } };
   }

@@ -1,7 +1,7 @@
 // The opaque cursor that continues a range read. It encodes the topic ID and each partition's remaining offsets.
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import * as z from 'zod';
-import { unknownCursor } from '../http/paging.ts';
+import { invalidCursorError } from '../http/paging.ts';
 
 /** The unread offsets of a partition. `to` is exclusive. */
 export interface PartitionSpan {
@@ -24,7 +24,7 @@ export function writeRecordCursor(topicId: string, spans: readonly PartitionSpan
 /** @throws AdminError if the cursor is malformed or belongs to another topic */
 export function readRecordCursor(cursor: string, topicId: string): readonly PartitionSpan[] {
   const parsed = cursorSchema.safeParse(decompress(cursor));
-  if (!parsed.success || parsed.data[0] !== topicId) throw unknownCursor();
+  if (!parsed.success || parsed.data[0] !== topicId) throw invalidCursorError();
   return parsed.data[1].map(([partition, from, to]) => ({ partition, from, to }));
 }
 
@@ -33,6 +33,6 @@ function decompress(cursor: string): unknown {
     const bytes = Buffer.from(cursor, 'base64url');
     return JSON.parse(inflateRawSync(bytes, { maxOutputLength: CURSOR_BYTES_MAX }).toString());
   } catch {
-    throw unknownCursor();
+    throw invalidCursorError();
   }
 }

@@ -4,10 +4,10 @@ import type { Partition, RecordCursor, RecordRange } from '../../../protocols/po
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
 import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
-import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownPartition, knownTopic, offsetRangeHint, refusalError } from '../topics/errors.ts';
+import { offsetRangeHint, rejectionError, requirePartition, requireTopic } from '../topics/errors.ts';
 import { encodingQueries, recordJson, recordSchema } from './json.ts';
 
 const recordWithBatchSchema = z
@@ -17,7 +17,7 @@ const recordWithBatchSchema = z
   })
   .meta({ id: 'RecordInBatch', description: 'A record and its batch.' });
 
-export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: HubSlots): void {
+export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: RequestLimits): void {
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
     config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     schema: {
@@ -48,8 +48,8 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
     handler: async (request, reply) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
-      const partition = knownPartition(knownTopic(hub.topics, params.topic), params.partition);
-      reply.raw.once('close', singleReads.take());
+      const partition = requirePartition(requireTopic(hub.topics, params.topic), params.partition);
+      reply.raw.once('close', singleReads.acquire());
       const range = await rangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();
@@ -74,7 +74,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
 async function rangeAt(partition: Partition, offset: number): Promise<RecordRange> {
   const range = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });
   if (range.refused !== undefined)
-    throw refusalError(range, { field: 'offset', hint: offsetRangeHint(partition) });
+    throw rejectionError(range, { field: 'offset', hint: offsetRangeHint(partition) });
   return range;
 }
 

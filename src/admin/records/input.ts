@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { decodeBody } from '../http/body-text.ts';
-import { bytesOf } from '../http/byte-text.ts';
+import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { jsonLine, memberTexts } from '../http/json-text.ts';
 import { type ByteEncoding, byteEncoding } from './json.ts';
@@ -80,7 +80,7 @@ export interface RecordInput {
 }
 
 /** Parses one record, or one per line. @throws AdminError naming the invalid record and field */
-export async function readRecords(body: Buffer, isNdjson: boolean): Promise<RecordInput[]> {
+export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<RecordInput[]> {
   const text = decodeBody(body);
   if (!isNdjson) return [parseRecord(text, '')];
   const records: RecordInput[] = [];
@@ -168,15 +168,15 @@ function bytesOfInput(
       hint: 'omit the encoding or use json to store a JSON value',
     });
   }
-  return bytesOf(value, encoding ?? 'utf8', field);
+  return textToBytes(value, encoding ?? 'utf8', field);
 }
 
 function headerOf(
   { name, value = null, valueEncoding }: NonNullable<z.output<typeof recordInputSchema>['headers']>[number],
   field: string,
 ): HeaderInput {
-  const nameBytes = bytesOf(name, 'utf8', `${field}.name`);
-  const valueBytes = value === null ? EMPTY : bytesOf(value, valueEncoding ?? 'utf8', `${field}.value`);
+  const nameBytes = textToBytes(name, 'utf8', `${field}.name`);
+  const valueBytes = value === null ? EMPTY : textToBytes(value, valueEncoding ?? 'utf8', `${field}.value`);
   const bytes = Buffer.concat([nameBytes, valueBytes]);
   return { bytes, nameEnd: nameBytes.length, isNull: value === null };
 }

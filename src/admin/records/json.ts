@@ -92,7 +92,7 @@ const PLAIN_BYTES_MAX = 512;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
-export interface ShownAs {
+export interface RecordEncodings {
   readonly keyEncoding?: ByteEncoding | undefined;
   readonly valueEncoding?: ByteEncoding | undefined;
 }
@@ -102,7 +102,7 @@ export function recordJson(
   cursor: RecordCursor,
   topicJson: string,
   partition: number,
-  { keyEncoding, valueEncoding }: ShownAs,
+  { keyEncoding, valueEncoding }: RecordEncodings,
 ): string {
   const { bytes } = cursor;
   const timestampType = cursor.batchIsLogAppendTime ? 'LogAppendTime' : 'CreateTime';

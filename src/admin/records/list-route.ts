@@ -5,19 +5,19 @@ import * as z from 'zod';
 import type { Hub, Partition, TopicView, Visibility } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
-import { bytesOf } from '../http/byte-text.ts';
+import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
 import { errorResponses, partitionsQuery, topicParam } from '../http/schemas.ts';
-import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { chosenPartitions, knownPartition, knownTopic } from '../topics/errors.ts';
+import { requirePartition, requireTopic, selectPartitions } from '../topics/errors.ts';
 import { type PartitionSpan, readRecordCursor } from './cursor.ts';
 import { RecordFilter } from './filter.ts';
 import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
-import { offsetOfPlace, PLACE_FORMS, parseRecordPlace, type RecordPlace } from './position.ts';
+import { POSITION_FORMS, parseReadPosition, type ReadPosition, resolveReadPosition } from './position.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 
 /** Limits on the log bytes that one response scans and buffers. */
@@ -48,7 +48,7 @@ const recordsQuery = z.strictObject({
     .string()
     .max(64)
     .optional()
-    .meta({ description: `Start position: ${PLACE_FORMS}. Default: start.` }),
+    .meta({ description: `Start position: ${POSITION_FORMS}. Default: start.` }),
   to: z
     .string()
     .max(64)
@@ -71,7 +71,7 @@ const recordsQuery = z.strictObject({
 
 type RecordsQuery = z.output<typeof recordsQuery>;
 
-export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: HubSlots): void {
+export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
   server.get('/api/v1/topics/:topic/records', {
     config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
     // HEAD would scan the log and discard the result.
@@ -93,10 +93,10 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: H
     handler: async (request, reply) => {
       const { query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
-      const topic = knownTopic(hub.topics, request.params.topic);
-      const filter = filterOf(query);
+      const topic = requireTopic(hub.topics, request.params.topic);
+      const filter = createRecordFilter(query);
       const bounds = parseBounds(query, hub.clock.now());
-      const release = limits.reads.take();
+      const release = limits.reads.acquire();
       const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
       reply.raw.once('close', () => {
         budget.isCancelled = true;
@@ -128,10 +128,12 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: H
 }
 
 /** @throws AdminError */
-export function filterOf(query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding'>): RecordFilter {
+export function createRecordFilter(
+  query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding'>,
+): RecordFilter {
   const { key, contains, keyEncoding } = query;
   const keyBytes =
-    key === undefined ? undefined : bytesOf(key, keyEncoding === 'base64' ? 'base64' : 'utf8', 'key');
+    key === undefined ? undefined : textToBytes(key, keyEncoding === 'base64' ? 'base64' : 'utf8', 'key');
   return new RecordFilter(keyBytes, contains === undefined ? undefined : Buffer.from(contains));
 }
 
@@ -140,46 +142,46 @@ export function visibilityOf({ isolation }: Pick<RecordsQuery, 'isolation'>): 'l
 }
 
 /** @throws AdminError */
-export function readPlace(text: string, field: string, nowMs: number): RecordPlace {
-  const position = parseRecordPlace(text, nowMs);
+export function parsePositionParam(text: string, field: string, nowMs: number): ReadPosition {
+  const position = parseReadPosition(text, nowMs);
   if (!('message' in position)) return position;
   throw new AdminError('invalid_request', `${field}: ${position.message}`, { field, hint: position.hint });
 }
 
 function parseBounds({ from = 'start', to = 'end' }: RecordsQuery, nowMs: number) {
-  return { from: readPlace(from, 'from', nowMs), to: readPlace(to, 'to', nowMs) };
+  return { from: parsePositionParam(from, 'from', nowMs), to: parsePositionParam(to, 'to', nowMs) };
 }
 
 /** Captures all end offsets before any asynchronous lookup. */
 async function resolveSpans(
   topic: TopicView,
   query: RecordsQuery,
-  { from, to }: { readonly from: RecordPlace; readonly to: RecordPlace },
+  { from, to }: { readonly from: ReadPosition; readonly to: ReadPosition },
 ): Promise<readonly PartitionSpan[]> {
   if (query.cursor !== undefined) return readRecordCursor(query.cursor, topic.topicId);
   const upTo = visibilityOf(query);
-  const ends = chosenPartitions(topic, query.partition).map((partition) => ({
+  const ends = selectPartitions(topic, query.partition).map((partition) => ({
     partition,
-    end: endOf(partition, upTo),
+    end: visibleEndOffset(partition, upTo),
   }));
   return mapConcurrently(ends, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
       return {
         partition: partition.partition,
-        from: await offsetOfPlace(partition, from, end, upTo),
-        to: await offsetOfPlace(partition, to, end, upTo),
+        from: await resolveReadPosition(partition, from, end, upTo),
+        to: await resolveReadPosition(partition, to, end, upTo),
       };
     } catch (error) {
-      throw unreadable(partition, error);
+      throw partitionReadError(partition, error);
     }
   });
 }
 
-export function endOf(partition: Partition, upTo: Visibility): number {
+export function visibleEndOffset(partition: Partition, upTo: Visibility): number {
   return upTo === 'lastStable' ? partition.lastStableOffset : partition.highWatermark;
 }
 
-export function unreadable(partition: Partition, cause: unknown): AdminError {
+export function partitionReadError(partition: Partition, cause: unknown): AdminError {
   if (partition.deleted) {
     return new AdminError('not_found', `topic ${partition.topic} was deleted`, { field: 'topic' });
   }
@@ -200,7 +202,7 @@ function createSources(
   const share = Math.floor(HELD_BYTES_MAX / Math.max(1, spans.length));
   const readBytes = Math.max(READ_BYTES_MIN, Math.min(READ_BYTES_MAX, share));
   return spans.map((span) => {
-    const partition = knownPartition(topic, span.partition);
+    const partition = requirePartition(topic, span.partition);
     return new RecordSource(partition, span, { ...options, readBytes, cursor: hub.cursor() });
   });
 }

@@ -42,7 +42,7 @@ export class RecordMerge {
   }
 
   /** The unread offsets of each unfinished partition. */
-  get places(): { readonly partition: number; readonly from: number; readonly to: number }[] {
+  get remaining(): { readonly partition: number; readonly from: number; readonly to: number }[] {
     return this.#sources
       .filter(({ hasEnded }) => !hasEnded)
       .map(({ partition, offset, end }) => ({ partition: partition.partition, from: offset, to: end }));
@@ -60,12 +60,12 @@ export class RecordMerge {
   /** Consumes the current record without searching for the next. */
   stop(): void {
     const source = this.#heap[0];
-    source?.pass();
+    source?.consume();
     this.#stoppedAt ??= source;
   }
 
   close(): void {
-    for (const source of this.#sources) source.letGo();
+    for (const source of this.#sources) source.release();
     this.#heap.length = 0;
   }
 
@@ -98,7 +98,7 @@ export class RecordMerge {
     for (let index = sources.length - 1; index >= 0; index--) {
       if (this.#budget.heldBytes <= this.#heldBytesMax) return;
       const source = sources[index]!;
-      if (source !== kept) source.letGo();
+      if (source !== kept) source.release();
     }
   }
 

@@ -6,7 +6,7 @@ import type { HttpCounters } from '../http/counters.ts';
 import { AdminError } from '../http/errors.ts';
 import { count } from '../http/schemas.ts';
 import { writeRecordCursor } from './cursor.ts';
-import { recordJson, recordSchema, type ShownAs } from './json.ts';
+import { type RecordEncodings, recordJson, recordSchema } from './json.ts';
 import type { RecordMerge } from './merge.ts';
 import type { ReadBudget } from './source.ts';
 
@@ -34,7 +34,7 @@ export const recordLineSchema = z
   .union([recordSchema, endSchema])
   .meta({ id: 'RecordLine', description: 'A record or the final summary.' });
 
-export interface RecordLines {
+export interface RecordLinesOptions {
   readonly counters: Pick<HttpCounters, 'recordsDelivered'>;
   readonly topic: string;
   readonly topicId: string;
@@ -44,12 +44,12 @@ export interface RecordLines {
   readonly bytesMax: number;
   /** Maximum records to return. */
   readonly limit: number;
-  readonly encodings: ShownAs;
+  readonly encodings: RecordEncodings;
   onError(error: unknown): void;
 }
 
 /** Yields chunks of lines. */
-export async function* recordLines(options: RecordLines): AsyncGenerator<string, void> {
+export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<string, void> {
   const { merge, budget, limit } = options;
   const topicJson = JSON.stringify(options.topic);
   let records = 0;
@@ -81,7 +81,7 @@ export async function* recordLines(options: RecordLines): AsyncGenerator<string,
     // Also runs when the client disconnects.
     merge.close();
   }
-  const remaining = merge.places;
+  const remaining = merge.remaining;
   const end = {
     records,
     scannedBytes: options.bytesMax - budget.bytesLeft,

@@ -3,17 +3,17 @@ import type { Partition, Visibility } from '../../../protocols/port/index.ts';
 import type { InvalidTime } from '../../../protocols/time-spec.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
-export type RecordPlace =
+export type ReadPosition =
   | { readonly kind: 'start' | 'end' }
   | { readonly kind: 'offset' | 'before-end'; readonly count: number }
   | { readonly kind: 'time'; readonly timestampMs: number };
 
-export const PLACE_FORMS =
+export const POSITION_FORMS =
   'start, end, 100 (an offset), -10 (relative to the end), @-1h, @2026-09-01T00:00:00Z, @1764000000000';
 
-const POSITION_HINT = `one of ${PLACE_FORMS}`;
+const POSITION_HINT = `one of ${POSITION_FORMS}`;
 
-export function parseRecordPlace(text: string, nowMs: number): RecordPlace | Required<InvalidTime> {
+export function parseReadPosition(text: string, nowMs: number): ReadPosition | Required<InvalidTime> {
   if (/^-?\d+$/.test(text)) return parseOffset(text);
   const query = parseTimeQuery(text, nowMs);
   if ('message' in query) return { hint: POSITION_HINT, ...query };
@@ -23,7 +23,7 @@ export function parseRecordPlace(text: string, nowMs: number): RecordPlace | Req
   return { message: `Invalid position "${text}"`, hint: POSITION_HINT };
 }
 
-function parseOffset(text: string): RecordPlace | Required<InvalidTime> {
+function parseOffset(text: string): ReadPosition | Required<InvalidTime> {
   const count = Math.abs(Number(text));
   if (!Number.isSafeInteger(count))
     return { message: `Offset ${text} is too large`, hint: `at most ${Number.MAX_SAFE_INTEGER}` };
@@ -31,9 +31,9 @@ function parseOffset(text: string): RecordPlace | Required<InvalidTime> {
 }
 
 /** Resolves a position to an offset between the log start and `end`, which is the end offset for `upTo`. */
-export async function offsetOfPlace(
+export async function resolveReadPosition(
   partition: Partition,
-  position: RecordPlace,
+  position: ReadPosition,
   end: number,
   upTo: Visibility,
 ): Promise<number> {

@@ -4,12 +4,12 @@ import type { Principal, TopicView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
 import { count, partialErrors, topicParam } from '../http/schemas.ts';
-import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { topicError } from '../topics/errors.ts';
 import { appendRecords, type RecordOutcome } from './append.ts';
-import { readRecords, recordInputSchema } from './input.ts';
+import { parseRecordBody, recordInputSchema } from './input.ts';
 
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
 const NDJSON = 'application/x-ndjson';
@@ -35,7 +35,7 @@ const appendErrors = partialErrors(
   'An append error. After a partial failure, `records` has the result of each record.',
 );
 
-export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies }: HubSlots): void {
+export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies }: RequestLimits): void {
   server.post('/api/v1/topics/:topic/records', {
     config: {
       role: 'operator',
@@ -55,7 +55,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
     onRequest: async (request, reply) => {
       const contentLength = Number(request.headers['content-length'] ?? BODY_BYTES_MAX);
       // The body limit rejects larger requests.
-      const release = bodies.take(Math.min(contentLength, BODY_BYTES_MAX));
+      const release = bodies.acquire(Math.min(contentLength, BODY_BYTES_MAX));
       reply.raw.once('close', release);
     },
     schema: {
@@ -75,7 +75,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       const body = request.body as unknown as Buffer | undefined;
       const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
       const bytes = body ?? Buffer.alloc(0);
-      const outcomes = await appendRecords(hub, topic, await readRecords(bytes, isNdjson));
+      const outcomes = await appendRecords(hub, topic, await parseRecordBody(bytes, isNdjson));
       server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
       server.counters.bytesAppended += bytes.length;
       return toResponse(outcomes);

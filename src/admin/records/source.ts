@@ -3,7 +3,7 @@
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { AdminError } from '../http/errors.ts';
-import { refusalError } from '../topics/errors.ts';
+import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
 
 export interface ReadBudget {
@@ -66,12 +66,12 @@ export class RecordSource {
 
   /** Advances within the buffer. If it returns false, call `load`. */
   next(): boolean {
-    this.pass();
+    this.consume();
     return !this.hasEnded && this.#nextInRange();
   }
 
   /** Consumes the current record. */
-  pass(): void {
+  consume(): void {
     this.offset = this.cursor.offset + 1;
     this.state = 'between';
     if (this.offset >= this.end) this.#end();
@@ -112,7 +112,7 @@ export class RecordSource {
   }
 
   /** Releases the buffer and keeps the position for `load`. */
-  letGo(): void {
+  release(): void {
     const range = this.#range;
     if (range === undefined) return;
     this.#budget.heldBytes -= range.end - range.start;
@@ -141,12 +141,12 @@ export class RecordSource {
     }
     // Skips any filtered records at the end of the range.
     if (this.#range !== undefined) this.offset = Math.max(this.offset, this.#range.nextOffset);
-    this.letGo();
+    this.release();
     return false;
   }
 
   #end(): void {
-    this.letGo();
+    this.release();
     this.offset = this.end;
     this.state = 'ended';
   }
@@ -165,8 +165,8 @@ export class RecordSource {
     }
   }
 
-  #failure(result: Parameters<typeof refusalError>[0]): AdminError {
-    return refusalError(result, {
+  #failure(result: Parameters<typeof rejectionError>[0]): AdminError {
+    return rejectionError(result, {
       field: 'partition',
       hint: 'use partition= to select the other partitions',
     });

@@ -5,14 +5,14 @@ import { AdminError } from '../http/errors.ts';
 /** Partition → the next offset. */
 export type TailPosition = Map<number, number>;
 
-export function positionText(position: TailPosition): string {
+export function formatEventId(position: TailPosition): string {
   let text = '';
   for (const [partition, offset] of position) text += `${text === '' ? '' : ','}${partition}:${offset}`;
   return text;
 }
 
 /** @throws AdminError if the ID is malformed or names an unknown partition */
-export function readPosition(text: string, topic: TopicView): TailPosition {
+export function parseEventId(text: string, topic: TopicView): TailPosition {
   const position: TailPosition = new Map();
   for (const part of text.split(',')) {
     const match = /^(\d{1,9}):(\d{1,16})$/.exec(part);

@@ -7,7 +7,7 @@ export interface TailRates {
 }
 
 /** Limits the records and bytes per second that one tail stream sends. */
-export class TailPace {
+export class TailRateLimiter {
   readonly #clock: Clock;
   readonly #rows: TokenBucket;
   readonly #bytes: TokenBucket;
@@ -19,7 +19,7 @@ export class TailPace {
   }
 
   /** Whether a record may be sent now. A record larger than the byte budget is sent and delays later records. */
-  get isOpen(): boolean {
+  get canSend(): boolean {
     const nowMs = this.#clock.monotonic();
     return this.#rows.waitMs(nowMs) + this.#bytes.waitMs(nowMs) === 0;
   }

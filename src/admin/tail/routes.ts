@@ -6,22 +6,22 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
 import { errorResponses, partitionsQuery, topicParam } from '../http/schemas.ts';
-import type { HubSlots } from '../http/slots.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { encodingQueries, recordSchema } from '../records/json.ts';
 import {
-  endOf,
-  filterOf,
+  createRecordFilter,
   filterQueries,
-  readPlace,
-  unreadable,
+  parsePositionParam,
+  partitionReadError,
   visibilityOf,
+  visibleEndOffset,
 } from '../records/list-route.ts';
-import { offsetOfPlace, PLACE_FORMS } from '../records/position.ts';
-import { chosenPartitions, knownTopic } from '../topics/errors.ts';
-import { readPosition, type TailPosition } from './position.ts';
-import { TailPace, type TailRates } from './rate-limit.ts';
+import { POSITION_FORMS, resolveReadPosition } from '../records/position.ts';
+import { requireTopic, selectPartitions } from '../topics/errors.ts';
+import { parseEventId, type TailPosition } from './position.ts';
+import { TailRateLimiter, type TailRates } from './rate-limit.ts';
 import { Tail } from './tail.ts';
 
 const RATES: TailRates = {
@@ -39,7 +39,7 @@ const tailQuery = z.strictObject({
     .max(64)
     .optional()
     .meta({
-      description: `Start position: ${PLACE_FORMS}. Default: end. Last-Event-ID takes precedence.`,
+      description: `Start position: ${POSITION_FORMS}. Default: end. Last-Event-ID takes precedence.`,
     }),
   partition: partitionsQuery,
   ...filterQueries,
@@ -56,7 +56,7 @@ const lastEventId = z.looseObject({
     .meta({ description: 'Resumes after this event ID: comma-separated partition:offset pairs.' }),
 });
 
-export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: HubSlots): void {
+export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
   const tails = new Set<Tail>();
   server.addHook('preClose', async () => {
     for (const tail of tails) tail.end('the hub is shutting down');
@@ -85,9 +85,9 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: HubS
     handler: async (request, reply) => {
       const { query, principal, headers } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
-      const topic = knownTopic(hub.topics, request.params.topic);
-      const filter = filterOf(query);
-      reply.raw.once('close', limits.tails.take());
+      const topic = requireTopic(hub.topics, request.params.topic);
+      const filter = createRecordFilter(query);
+      reply.raw.once('close', limits.tails.acquire());
       const position = await startPosition(topic, query, headers['last-event-id']);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);
       const output = new PassThrough();
@@ -105,7 +105,7 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: HubS
           includesNewPartitions: query.partition === undefined,
           visibility: visibilityOf(query),
           overflow: query.overflow ?? 'drop',
-          rateLimit: new TailPace(RATES, hub.clock),
+          rateLimit: new TailRateLimiter(RATES, hub.clock),
         },
         () => tails.delete(tail),
       );
@@ -133,7 +133,7 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: HubS
     query: z.output<typeof tailQuery>,
     eventId: string | undefined,
   ): Promise<TailPosition> {
-    const partitions = chosenPartitions(topic, query.partition);
+    const partitions = selectPartitions(topic, query.partition);
     if (partitions.length > PARTITIONS_MAX) {
       throw new AdminError('invalid_request', `cannot tail more than ${PARTITIONS_MAX} partitions`, {
         field: 'partition',
@@ -141,19 +141,19 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: HubS
       });
     }
     if (eventId !== undefined && eventId !== '') {
-      const position = readPosition(eventId, topic);
+      const position = parseEventId(eventId, topic);
       // Partitions added since that event start at offset 0.
       for (const { partition } of partitions) if (!position.has(partition)) position.set(partition, 0);
       return position;
     }
-    const from = readPlace(query.from ?? 'end', 'from', hub.clock.now());
+    const from = parsePositionParam(query.from ?? 'end', 'from', hub.clock.now());
     const upTo = visibilityOf(query);
-    const ends = partitions.map((partition) => ({ partition, end: endOf(partition, upTo) }));
+    const ends = partitions.map((partition) => ({ partition, end: visibleEndOffset(partition, upTo) }));
     const offsets = await mapConcurrently(ends, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
       try {
-        return [partition.partition, await offsetOfPlace(partition, from, end, upTo)] as const;
+        return [partition.partition, await resolveReadPosition(partition, from, end, upTo)] as const;
       } catch (error) {
-        throw unreadable(partition, error);
+        throw partitionReadError(partition, error);
       }
     });
     return new Map(offsets);

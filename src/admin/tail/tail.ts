@@ -2,19 +2,19 @@
 // records are dropped and counted, or delayed if `overflow` is `wait`.
 import type { PassThrough } from 'node:stream';
 import type {
-  Followed,
   Hub,
   Partition,
   RecordCursor,
   RecordRange,
+  TailerHandle,
   Timer,
   TopicView,
 } from '../../../protocols/port/index.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { RecordFilter } from '../records/filter.ts';
-import { recordJson, type ShownAs } from '../records/json.ts';
-import { positionText, type TailPosition } from './position.ts';
-import type { TailPace } from './rate-limit.ts';
+import { type RecordEncodings, recordJson } from '../records/json.ts';
+import { formatEventId, type TailPosition } from './position.ts';
+import type { TailRateLimiter } from './rate-limit.ts';
 
 export interface TailOptions {
   readonly counters: Pick<HttpCounters, 'recordsDelivered'>;
@@ -26,9 +26,9 @@ export interface TailOptions {
   readonly includesNewPartitions: boolean;
   readonly visibility: 'lastStable' | 'highWatermark';
   readonly filter: RecordFilter;
-  readonly encodings: ShownAs;
+  readonly encodings: RecordEncodings;
   readonly overflow: 'drop' | 'wait';
-  readonly rateLimit: TailPace;
+  readonly rateLimit: TailRateLimiter;
   readonly output: PassThrough;
 }
 
@@ -46,7 +46,7 @@ const BUFFERED_BYTES_MAX = 1024 * 1024;
 export class Tail {
   readonly #options: TailOptions;
   readonly #topicJson: string;
-  readonly #tailers = new Map<number, Followed>();
+  readonly #tailers = new Map<number, TailerHandle>();
   readonly #onEnded: () => void;
   readonly #stopWatching: () => void;
   #dropped = 0;
@@ -159,7 +159,7 @@ export class Tail {
 
   #canSend(pendingCharacters: number): boolean {
     const { output, rateLimit } = this.#options;
-    return output.writableLength + pendingCharacters < BUFFERED_BYTES_MAX && rateLimit.isOpen;
+    return output.writableLength + pendingCharacters < BUFFERED_BYTES_MAX && rateLimit.canSend;
   }
 
   #recordEvent(partition: number, cursor: RecordCursor): string {
@@ -169,7 +169,7 @@ export class Tail {
     counters.recordsDelivered++;
     const data = recordJson(cursor, this.#topicJson, partition, encodings);
     rateLimit.spend(data.length);
-    const id = position.size <= ID_PER_RECORD_PARTITIONS_MAX ? `id: ${positionText(position)}\n` : '';
+    const id = position.size <= ID_PER_RECORD_PARTITIONS_MAX ? `id: ${formatEventId(position)}\n` : '';
     return `${dropped}${id}event: record\ndata: ${data}\n\n`;
   }
 
@@ -223,7 +223,7 @@ export class Tail {
   }
 
   #event(event: string, data: string): string {
-    return `id: ${positionText(this.#options.position)}\nevent: ${event}\ndata: ${data}\n\n`;
+    return `id: ${formatEventId(this.#options.position)}\nevent: ${event}\ndata: ${data}\n\n`;
   }
 
   #write(text: string): void {

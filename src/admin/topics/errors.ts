@@ -1,8 +1,8 @@
 // Looks up topics and partitions, and maps their errors to HTTP errors.
 import type {
+  AppendRejected,
   Partition,
-  ReadRefused,
-  Refused,
+  ReadRejected,
   TopicError,
   TopicErrorCode,
   Topics,
@@ -40,14 +40,14 @@ export function topicError(error: TopicError, partitionsField = 'partitions'): A
 }
 
 /** @throws AdminError not_found */
-export function knownTopic(topics: Topics, name: string): TopicView {
+export function requireTopic(topics: Topics, name: string): TopicView {
   const topic = topics.get(name);
   if (topic !== undefined) return topic;
   throw new AdminError('not_found', `topic "${name}" does not exist`, { field: 'topic' });
 }
 
 /** @throws AdminError not_found */
-export function knownPartition(topic: TopicView, number: number) {
+export function requirePartition(topic: TopicView, number: number) {
   const partition = topic.partitions[number];
   if (partition !== undefined) return partition;
   throw new AdminError('not_found', `topic "${topic.name}" has no partition ${number}`, {
@@ -57,16 +57,16 @@ export function knownPartition(topic: TopicView, number: number) {
 }
 
 /** Resolves a comma-separated partition list; undefined selects all. @throws AdminError not_found */
-export function chosenPartitions(topic: TopicView, list: string | undefined) {
+export function selectPartitions(topic: TopicView, list: string | undefined) {
   if (list === undefined) return topic.partitions;
-  return [...new Set(list.split(',').map(Number))].map((number) => knownPartition(topic, number));
+  return [...new Set(list.split(',').map(Number))].map((number) => requirePartition(topic, number));
 }
 
 export function offsetRangeHint({ logStartOffset, highWatermark }: Partition): string {
   return `log start offset ${logStartOffset}, high watermark ${highWatermark}`;
 }
 
-const REJECTION_CODES: Readonly<Record<Refused['refused'] | ReadRefused['refused'], ErrorCode>> = {
+const REJECTION_CODES: Readonly<Record<AppendRejected['refused'] | ReadRejected['refused'], ErrorCode>> = {
   'not-leader': 'not_ready',
   'fenced-epoch': 'not_ready',
   'unknown-epoch': 'not_ready',
@@ -86,8 +86,8 @@ const REJECTION_CODES: Readonly<Record<Refused['refused'] | ReadRefused['refused
 };
 
 /** Converts a rejected append or read. */
-export function refusalError(
-  { refused, message }: Refused | ReadRefused,
+export function rejectionError(
+  { refused, message }: AppendRejected | ReadRejected,
   details: { readonly field?: string; readonly hint?: string } = {},
 ): AdminError {
   return new AdminError(REJECTION_CODES[refused], message, details);

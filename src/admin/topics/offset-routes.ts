@@ -9,7 +9,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses, milliseconds, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { parseTimeQuery, TIME_FORMS, type TimeQuery } from '../http/time-query.ts';
-import { chosenPartitions, knownTopic } from './errors.ts';
+import { requireTopic, selectPartitions } from './errors.ts';
 
 const QUERIES_DEFAULT = 'earliest,latest';
 const QUERIES_MAX = 16;
@@ -88,9 +88,9 @@ export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): voi
     handler: async (request) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'describe', 'topic', params.topic);
-      const topic = knownTopic(hub.topics, params.topic);
+      const topic = requireTopic(hub.topics, params.topic);
       const queries = parseQueries(query.at ?? QUERIES_DEFAULT, hub.clock.now());
-      const partitions = chosenPartitions(topic, query.partition);
+      const partitions = selectPartitions(topic, query.partition);
       const results = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
         lookUpOffsets(partition, queries),
       );

@@ -1,11 +1,11 @@
 // Routes that add partitions, delete records, list segments and locate batches.
 import * as z from 'zod';
-import type { Partition, ReadRefused, RecordsDeleted, SegmentView } from '../../../protocols/port/index.ts';
+import type { Partition, ReadRejected, RecordsDeleted, SegmentView } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import {
   batchSchema,
   count,
@@ -17,7 +17,7 @@ import {
   topicParam,
 } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownPartition, knownTopic, offsetRangeHint, refusalError, topicError } from './errors.ts';
+import { offsetRangeHint, rejectionError, requirePartition, requireTopic, topicError } from './errors.ts';
 import { entityTag, topicDetail, topicSchema } from './views.ts';
 
 const DELETIONS_MAX = 10_000;
@@ -67,7 +67,7 @@ const segmentSchema = z
   })
   .meta({ id: 'Segment', description: 'A log segment.' });
 
-const segmentPage = pageOf(segmentSchema, 'SegmentPage', 'A page of segments, oldest first.');
+const segmentPage = pageSchema(segmentSchema, 'SegmentPage', 'A page of segments, oldest first.');
 
 const positionSchema = z
   .strictObject({
@@ -117,7 +117,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       requireAccess(access, request.principal, 'alter', 'topic', name);
       const error = await topics.addPartitions(name, request.body.count);
       if (error !== undefined) throw topicError(error, 'count');
-      const topic = knownTopic(topics, name);
+      const topic = requireTopic(topics, name);
       reply.header('etag', entityTag(topic, topics));
       return topicDetail(topic, topics);
     },
@@ -135,12 +135,12 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
     },
     handler: async (request) => {
       requireAccess(access, request.principal, 'delete', 'topic', request.params.topic);
-      const topic = knownTopic(topics, request.params.topic);
+      const topic = requireTopic(topics, request.params.topic);
       if (topic.internal)
         throw topicError({ error: 'internal-topic', message: `topic "${topic.name}" is internal` });
       const targets = request.body.partitions.map((entry, index) => ({
-        partition: knownPartition(topic, entry.partition),
-        offset: deletionOffset(knownPartition(topic, entry.partition), entry.offset, index),
+        partition: requirePartition(topic, entry.partition),
+        offset: deletionOffset(requirePartition(topic, entry.partition), entry.offset, index),
       }));
       checkNoDuplicates(request.body.partitions);
       const results = await mapConcurrently(targets, DELETION_CONCURRENCY, ({ partition, offset }) =>
@@ -166,7 +166,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
         throw new AdminError('storage', `the index of ${partition.topic} cannot be read`, { cause: error });
       });
       // File names are zero-padded epochs and offsets, so they are already sorted.
-      const page = pageFrom(files, ({ file }) => file, request.query);
+      const page = paginate(files, ({ file }) => file, request.query);
       return { items: page.items.map(segmentItem), next: page.next };
     },
   });
@@ -188,7 +188,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       const { offset } = request.query;
       const found = await partition.positionOf(offset);
       if (found.refused !== undefined) {
-        throw refusalError(found, { field: 'offset', hint: offsetRangeHint(partition) });
+        throw rejectionError(found, { field: 'offset', hint: offsetRangeHint(partition) });
       }
       const { segmentBaseOffset, file, position, baseOffset, lastOffset, leaderEpoch } = found;
       const batch = {
@@ -207,7 +207,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
     readonly principal: Parameters<typeof requireAccess>[1];
   }): Partition {
     requireAccess(access, request.principal, 'describe', 'topic', request.params.topic);
-    return knownPartition(knownTopic(topics, request.params.topic), request.params.partition);
+    return requirePartition(requireTopic(topics, request.params.topic), request.params.partition);
   }
 }
 
@@ -253,15 +253,15 @@ function checkNoDuplicates(partitions: readonly { readonly partition: number }[]
 /** @throws AdminError with per-partition results if any deletion failed */
 function deletionResponse(
   targets: readonly { readonly partition: Partition }[],
-  results: readonly (RecordsDeleted | ReadRefused)[],
+  results: readonly (RecordsDeleted | ReadRejected)[],
 ): z.output<typeof deletedSchema> {
   const partitions = results.map((result, index) => ({
     partition: targets[index]!.partition.partition,
     logStart: result.refused === undefined ? result.logStartOffset : null,
     error: result.refused === undefined ? null : result.message,
   }));
-  const failed = results.find((result): result is ReadRefused => result.refused !== undefined);
+  const failed = results.find((result): result is ReadRejected => result.refused !== undefined);
   if (failed === undefined) return { partitions };
-  const { code, message } = refusalError(failed);
+  const { code, message } = rejectionError(failed);
   throw new AdminError(code, message, { field: 'partitions', partial: { partitions } });
 }

@@ -4,16 +4,23 @@ import type { TopicConfigChange, TopicView } from '../../../protocols/port/index
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { knownTopic, topicError } from './errors.ts';
-import { entityTag, isMatch, topicDetail, topicItem, topicItemSchema, topicSchema } from './views.ts';
+import { requireTopic, topicError } from './errors.ts';
+import {
+  entityTag,
+  matchesEntityTag,
+  topicDetail,
+  topicItem,
+  topicItemSchema,
+  topicSchema,
+} from './views.ts';
 
 const configName = z.string().min(1).max(249);
 const configValue = z.union([z.string().max(32_767), z.number(), z.boolean()]);
 
-const topicPage = pageOf(topicItemSchema, 'TopicPage', 'A page of topics, by name.');
+const topicPage = pageSchema(topicItemSchema, 'TopicPage', 'A page of topics, by name.');
 
 const params = z.strictObject({ topic: topicParam });
 
@@ -61,7 +68,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       const visible = topics
         .list()
         .filter(({ name }) => access.allows(request.principal, 'describe', 'topic', name));
-      const page = pageFrom(visible, ({ name }) => name, request.query);
+      const page = paginate(visible, ({ name }) => name, request.query);
       return { items: page.items.map((topic) => topicItem(topic, topics)), next: page.next };
     },
   });
@@ -102,7 +109,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     handler: (request, reply) => {
       requireAccess(access, request.principal, 'describe', 'topic', request.params.topic);
-      return topicResponse(knownTopic(topics, request.params.topic), reply);
+      return topicResponse(requireTopic(topics, request.params.topic), reply);
     },
   });
 
@@ -123,14 +130,14 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     handler: async (request, reply) => {
       const name = request.params.topic;
       requireAccess(access, request.principal, 'alter', 'topic', name);
-      const expected = knownTopic(topics, name);
+      const expected = requireTopic(topics, name);
       const tag = request.headers['if-match'];
-      if (!isMatch(tag, entityTag(expected, topics))) throw staleTagError(name);
+      if (!matchesEntityTag(tag, entityTag(expected, topics))) throw staleTagError(name);
       const changes = Object.entries(request.body.config).map(([entry, value]) => changeOf(entry, value));
       const error = await topics.alterConfig(name, changes, tag === undefined ? {} : { expected });
       if (error?.error === 'conflict' && tag !== undefined) throw staleTagError(name);
       if (error !== undefined) throw topicError(error);
-      return topicResponse(knownTopic(topics, name), reply);
+      return topicResponse(requireTopic(topics, name), reply);
     },
   });
 

@@ -95,7 +95,7 @@ export function entityTag(topic: TopicView, topics: Topics): string {
 }
 
 /** Evaluates If-Match (RFC 9110 §13.1.1). A missing header matches. */
-export function isMatch(header: string | undefined, tag: string): boolean {
+export function matchesEntityTag(header: string | undefined, tag: string): boolean {
   if (header === undefined || header.trim() === '*') return true;
   return header.split(',').some((candidate) => candidate.trim() === tag);
 }

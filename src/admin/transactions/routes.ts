@@ -4,7 +4,7 @@ import type { TransactionError, TransactionView } from '../../../protocols/port/
 import { requireAccess } from '../http/access.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageFrom, pageOf, pageQuery } from '../http/paging.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
@@ -33,7 +33,7 @@ const itemSchema = z
     description: 'A transactional ID and its latest state.',
   });
 
-const transactionPage = pageOf(itemSchema, 'TransactionPage', 'A page of transactional IDs.');
+const transactionPage = pageSchema(itemSchema, 'TransactionPage', 'A page of transactional IDs.');
 
 const transactionSchema = z
   .strictObject({
@@ -77,7 +77,7 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
           hub.access.allows(request.principal, 'describe', 'transactional-id', transactionalId),
         )
         .sort((left, right) => (left.transactionalId < right.transactionalId ? -1 : 1));
-      const page = pageFrom(visible, ({ transactionalId }) => transactionalId, request.query);
+      const page = paginate(visible, ({ transactionalId }) => transactionalId, request.query);
       return { items: page.items.map(itemOf), next: page.next };
     },
   });

@@ -1,7 +1,7 @@
 // `polylog topics` and `polylog offsets`.
 
 import { InvalidArgumentError } from 'commander';
-import { DURATION_FORM, parseDuration, parseSize, SIZE_FORM } from '../../config/units.ts';
+import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from '../../config/units.ts';
 import { type AdminOptions, CommandError } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import {
@@ -252,7 +252,7 @@ function expandUnits(name: string, value: string): string {
   const amount = isDuration ? parseDuration(value) : parseSize(value);
   if (amount !== undefined) return String(amount);
   throw new InvalidArgumentError(
-    `Use an integer or a value such as ${isDuration ? DURATION_FORM : SIZE_FORM}.`,
+    `Use an integer or a value such as ${isDuration ? DURATION_EXAMPLES : SIZE_EXAMPLES}.`,
   );
 }
 

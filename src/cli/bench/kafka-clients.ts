@@ -51,7 +51,7 @@ export async function kafkaReceiver(
     positions.set(partition, await connection.endOffset(topic, partition));
   let isClosed = false;
   const read = async (): Promise<void> => {
-    while (!isClosed) await connection.fetch(topic, positions, FETCH_WAIT_MS, (value) => load.take(value));
+    while (!isClosed) await connection.fetch(topic, positions, FETCH_WAIT_MS, (value) => load.receive(value));
   };
   read().catch((error: Error) => {
     if (!isClosed) load.fail(error);

@@ -124,7 +124,7 @@ export class KafkaConnection {
     const frames = this.#frames;
     frames.push(chunk);
     for (let frame = frames.next(); frame; frame = frames.next()) this.#inFlight.shift()?.resolve(frame);
-    if (frames.fault) this.#socket.destroy(new Error('invalid response: --kafka must name a Kafka listener'));
+    if (frames.error) this.#socket.destroy(new Error('invalid response: --kafka must name a Kafka listener'));
   }
 
   #rejectAll(error: Error): void {

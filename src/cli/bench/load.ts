@@ -56,7 +56,7 @@ export class Load {
   }
 
   /** Records an arrival. Ignores payloads that this run did not send. */
-  take(value: Uint8Array): void {
+  receive(value: Uint8Array): void {
     if (value.length < SIZE_MIN || this.#arrived === this.#latenciesMs.length) return;
     const bytes = Buffer.from(value.buffer, value.byteOffset, value.length);
     if (this.#runId.compare(bytes, 0, RUN_ID_BYTES) !== 0) return;

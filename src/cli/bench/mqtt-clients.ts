@@ -25,7 +25,7 @@ export function mqttSender(client: MqttClient, topic: string, qos: Qos): Sender 
 
 export async function mqttReceiver(client: MqttClient, topic: string, qos: Qos, load: Load): Promise<void> {
   client.handleMessage = (packet, done) => {
-    load.take(Buffer.from(packet.payload));
+    load.receive(Buffer.from(packet.payload));
     done();
   };
   const [granted] = await client.subscribeAsync(topic, { qos });
@@ -33,7 +33,7 @@ export async function mqttReceiver(client: MqttClient, topic: string, qos: Qos, 
     throw new Error(`the subscription to ${topic} was rejected`);
 }
 
-export function watch(client: MqttClient, load: Load): void {
+export function failOnDisconnect(client: MqttClient, load: Load): void {
   client.once('disconnect', ({ reasonCode, properties }) => {
     load.fail(new Error(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
   });

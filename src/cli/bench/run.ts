@@ -2,10 +2,10 @@
 import type { MqttClient } from 'mqtt';
 import { CommandError } from '../admin-client.ts';
 import { connectMqtt } from '../messages/mqtt-client.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type KafkaAddress, kafkaReceiver, kafkaSender } from './kafka-clients.ts';
 import { Load, type LoadResult, type Sender } from './load.ts';
-import { mqttReceiver, mqttSender, watch } from './mqtt-clients.ts';
+import { failOnDisconnect, mqttReceiver, mqttSender } from './mqtt-clients.ts';
 
 export type BenchProtocol = 'kafka' | 'mqtt' | 'bridge';
 
@@ -24,11 +24,7 @@ export interface BenchOptions {
 
 const DEFAULT_KAFKA = '127.0.0.1:9092';
 
-export async function bench(
-  protocol: BenchProtocol,
-  options: BenchOptions,
-  io: Surroundings,
-): Promise<number> {
+export async function bench(protocol: BenchProtocol, options: BenchOptions, io: CliIo): Promise<number> {
   const clients = new BenchClients(options, io);
   try {
     const load = new Load({
@@ -52,10 +48,10 @@ export async function bench(
 
 class BenchClients {
   readonly #options: BenchOptions;
-  readonly #io: Surroundings;
+  readonly #io: CliIo;
   readonly #closers: (() => void)[] = [];
 
-  constructor(options: BenchOptions, io: Surroundings) {
+  constructor(options: BenchOptions, io: CliIo) {
     this.#options = options;
     this.#io = io;
   }
@@ -82,7 +78,7 @@ class BenchClients {
 
   async #mqtt(load: Load): Promise<MqttClient> {
     const client = await connectMqtt(this.#options, this.#io);
-    watch(client, load);
+    failOnDisconnect(client, load);
     this.#closers.push(() => client.end(true));
     return client;
   }

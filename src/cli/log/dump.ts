@@ -10,7 +10,7 @@ import {
   type InspectionTarget,
   segmentFilesIn,
 } from '../../../storage/inspect/index.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { bytesOf, LogProgress, sizeOf } from './progress.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 
@@ -29,7 +29,7 @@ const CHUNK_CHARACTERS = 64 * 1024;
 
 const ATTRIBUTES = ['transactional', 'control', 'append-time', 'aborts'] as const;
 
-export function dump(location: LogLocation, options: DumpOptions, io: Surroundings): Promise<number> {
+export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async (target) => {
     const lines = new LineWriter(io, options.limit ?? Number.POSITIVE_INFINITY);
     const files = await filesOf(target, options);
@@ -91,12 +91,12 @@ function rangeOf({ from, to }: DumpOptions): { fromOffset: number; toOffset: num
 
 /** Buffers lines into large writes and enforces `--limit`. */
 class LineWriter {
-  readonly #io: Surroundings;
+  readonly #io: CliIo;
   #remaining: number;
   #text = '';
   #isClosed = false;
 
-  constructor(io: Surroundings, limit: number) {
+  constructor(io: CliIo, limit: number) {
     this.#io = io;
     this.#remaining = limit;
   }
@@ -116,7 +116,7 @@ class LineWriter {
     if (this.#text === '' || this.#isClosed) return;
     const text = this.#text;
     this.#text = '';
-    this.#isClosed = !(await this.#io.outMuch(text));
+    this.#isClosed = !(await this.#io.write(text));
   }
 }
 

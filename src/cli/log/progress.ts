@@ -3,14 +3,14 @@ import { stat } from 'node:fs/promises';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { type InspectionTarget, segmentFilesIn } from '../../../storage/inspect/index.ts';
 import { size } from '../subcommands.ts';
-import type { Surroundings } from '../terminal/cli-io.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 
 export class LogProgress {
   readonly #progress: Progress;
   readonly #totalBytes: number;
 
-  constructor(io: Pick<Surroundings, 'progress'>, totalBytes: number) {
+  constructor(io: Pick<CliIo, 'progress'>, totalBytes: number) {
     this.#progress = new Progress(io);
     this.#totalBytes = totalBytes;
   }

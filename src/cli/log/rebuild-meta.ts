@@ -15,7 +15,7 @@ import {
 import { openInspectedIndex } from '../../../storage/inspect/index.ts';
 import { TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 import { type FoundTopic, rebuildTopics } from '../../hub/topics/rebuild.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { displayPath, withLogTarget } from './target.ts';
 
 export interface RebuildOptions {
@@ -25,7 +25,7 @@ export interface RebuildOptions {
 export function rebuildMeta(
   dataPath: string,
   { dryRun = false }: RebuildOptions,
-  io: Surroundings,
+  io: CliIo,
 ): Promise<number> {
   return withLogTarget({ path: dataPath, selection: undefined }, io, async ({ kind, path: directory }) => {
     if (kind !== 'data') {
@@ -67,11 +67,7 @@ async function topicsIn(directory: string): Promise<readonly FoundTopic[]> {
  * Opens a MetaStore without topics, renaming a corrupt one first. A dry run returns undefined instead of creating one.
  * @throws StorageError data-directory (the store has topics), locked, io
  */
-async function openForRebuild(
-  directory: string,
-  dryRun: boolean,
-  io: Surroundings,
-): Promise<MetaStore | undefined> {
+async function openForRebuild(directory: string, dryRun: boolean, io: CliIo): Promise<MetaStore | undefined> {
   try {
     if (dryRun && !(await levelDatabaseExists(nodeFileSystem, directory))) return undefined;
     return await openWithoutTopics(directory);
@@ -107,7 +103,7 @@ async function rebuild(metaStore: MetaStore, topics: readonly FoundTopic[]): Pro
     throw new Error(`${result.key} was created concurrently despite the directory lock`);
 }
 
-function printSummary(topics: readonly FoundTopic[], dryRun: boolean, io: Surroundings): void {
+function printSummary(topics: readonly FoundTopic[], dryRun: boolean, io: CliIo): void {
   for (const { name, partitions } of topics)
     io.out(`${name}: ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}\n`);
   const verb = dryRun ? 'would be' : 'were';

@@ -6,7 +6,7 @@ import {
   type InspectionTarget,
   parseLogSelection,
 } from '../../../storage/inspect/index.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 
 export interface LogLocation {
   readonly path: string;
@@ -17,7 +17,7 @@ export interface LogLocation {
 /** Runs `work` on the resolved target and reports a StorageError on stderr. */
 export async function withLogTarget(
   location: LogLocation,
-  io: Surroundings,
+  io: CliIo,
   work: (target: InspectionTarget) => Promise<number>,
 ): Promise<number> {
   const selection = location.selection === undefined ? undefined : parseLogSelection(location.selection);
@@ -36,7 +36,7 @@ export async function withLogTarget(
 }
 
 /** Returns a relative path for a file under the working directory, otherwise the absolute path. */
-export function displayPath(file: string, io: Surroundings): string {
+export function displayPath(file: string, io: CliIo): string {
   const relative = path.relative(io.workingDirectory, file);
   return relative === '' || relative.startsWith('..') ? file : relative;
 }

@@ -1,13 +1,13 @@
 import path from 'node:path';
 import { type IndexDatabase, lockDirectory, nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
-  type CutPlan,
-  cutLog,
   type InspectedLog,
   openInspectedIndex,
-  planCut,
+  planTruncation,
+  type TruncationPlan,
+  truncateLog,
 } from '../../../storage/inspect/index.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 import { logIdOf, readKnownTopics } from './topics.ts';
 
@@ -17,7 +17,7 @@ export interface TruncateOptions {
   readonly dryRun?: boolean;
 }
 
-export function truncate(location: LogLocation, options: TruncateOptions, io: Surroundings): Promise<number> {
+export function truncate(location: LogLocation, options: TruncateOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async ({ kind, dataDirectory, logs, path: targetPath }) => {
     const [log] = logs;
     if (kind !== 'partition' || log === undefined) {
@@ -28,7 +28,7 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Su
     let index: IndexDatabase | undefined;
     try {
       if (dataDirectory !== undefined) index = await openInspectedIndex(nodeFileSystem, dataDirectory);
-      const plan = await planCut(nodeFileSystem, log.directory, options.at);
+      const plan = await planTruncation(nodeFileSystem, log.directory, options.at);
       const rows =
         index === undefined || dataDirectory === undefined
           ? undefined
@@ -36,7 +36,7 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Su
       if (plan.cutBytes > 0 && options.dryRun !== true) {
         // Reading `interrupted` installs a SIGINT handler, so Ctrl-C cannot stop the truncation halfway.
         void io.interrupted;
-        await cutLog(nodeFileSystem, plan, rows);
+        await truncateLog(nodeFileSystem, plan, rows);
       }
       printPlan(plan, options, io);
     } finally {
@@ -58,7 +58,7 @@ async function logIdIn(dataDirectory: string, log: InspectedLog): Promise<number
   );
 }
 
-function printPlan(plan: CutPlan, { at, dryRun }: TruncateOptions, io: Surroundings): void {
+function printPlan(plan: TruncationPlan, { at, dryRun }: TruncateOptions, io: CliIo): void {
   const { endOffset, shortened, removed, cutBytes } = plan;
   const directory = displayPath(plan.directory, io);
   if (cutBytes === 0) {

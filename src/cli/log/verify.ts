@@ -10,16 +10,16 @@ import {
 import {
   checkNodeFile,
   checkTopicFile,
+  emptyInspectionTotals,
   type Finding,
   Findings,
   type InspectedLog,
   type InspectionTarget,
   type InspectionTotals,
-  noTotals,
   openInspectedIndex,
   verifyLog,
 } from '../../../storage/inspect/index.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { LogProgress, segmentBytesOf } from './progress.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 import { type KnownTopics, logIdOf, readKnownTopics } from './topics.ts';
@@ -33,7 +33,7 @@ export interface VerifyOptions {
   readonly output: 'text' | 'json';
 }
 
-export function verify(location: LogLocation, options: VerifyOptions, io: Surroundings): Promise<number> {
+export function verify(location: LogLocation, options: VerifyOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async (target) => {
     if (target.kind === 'file') {
       io.err(`polylog: ${target.path} is a file: verify its partition's directory\n`);
@@ -45,7 +45,7 @@ export function verify(location: LogLocation, options: VerifyOptions, io: Surrou
       progress.clear();
       printFinding(finding, options, io);
     });
-    const totals = noTotals();
+    const totals = emptyInspectionTotals();
     const { lock, index, topics } = await openDatabases(target, options, findings, io);
     try {
       await verifyTarget(target, { index, topics, progress }, findings, totals);
@@ -74,7 +74,7 @@ async function openDatabases(
   { dataDirectory, logs }: InspectionTarget,
   options: VerifyOptions,
   findings: Findings,
-  io: Surroundings,
+  io: CliIo,
 ): Promise<Databases & { readonly lock?: DirectoryLock | undefined }> {
   const none = { index: undefined, topics: undefined };
   if (!options.index || dataDirectory === undefined) return none;
@@ -168,7 +168,7 @@ function checkPresence(
   }
 }
 
-function printFinding(finding: Finding, { output }: VerifyOptions, io: Surroundings): void {
+function printFinding(finding: Finding, { output }: VerifyOptions, io: CliIo): void {
   const { severity, code, position, offset, message } = finding;
   const file = displayPath(finding.path, io);
   if (output === 'json') {
@@ -185,7 +185,7 @@ function summarize(
   totals: InspectionTotals,
   withIndex: boolean,
   { output }: VerifyOptions,
-  io: Surroundings,
+  io: CliIo,
 ): void {
   if (output === 'json') {
     io.out(`${JSON.stringify({ summary: { ...totals, withIndex, errors, warnings } })}\n`);

@@ -3,7 +3,7 @@ import { Argument, InvalidArgumentError, Option } from 'commander';
 import { type AdminClient, type AdminOptions, CommandError } from '../admin-client.ts';
 import { parseInteger, parsePositiveInteger } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine, query } from '../subcommands.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 import { parseRange, type Range } from './range.ts';
 import { recordPrinter } from './record-printer.ts';
@@ -121,7 +121,7 @@ function offsetOption(text: string): Range {
 class Consumer {
   readonly #admin: AdminClient;
   readonly #options: ConsumeOptions;
-  readonly #io: Surroundings;
+  readonly #io: CliIo;
   readonly #topic: string;
   readonly #partition: string | undefined;
   readonly #print: (line: string) => string | Buffer;
@@ -130,7 +130,7 @@ class Consumer {
   #printed = 0;
   #isOutputOpen = true;
 
-  constructor(admin: AdminClient, options: ConsumeOptions, target: string, io: Surroundings) {
+  constructor(admin: AdminClient, options: ConsumeOptions, target: string, io: CliIo) {
     const colon = target.lastIndexOf(':');
     this.#admin = admin;
     this.#options = options;
@@ -172,7 +172,7 @@ class Consumer {
       const begin = offset === undefined ? from : String(offset);
       const next = await this.#read(String(partition), { from: begin, ...(to === undefined ? {} : { to }) });
       // After a failed write it is unknown which buffered records arrived. Committing could skip some.
-      if (!this.#isOutputOpen || (await this.#io.taken?.()) === false) {
+      if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
         throw new CommandError(
           `The output closed early, so partition ${partition} was not committed. Use --limit to read part of a topic.`,
         );
@@ -224,7 +224,7 @@ class Consumer {
       for await (const text of this.#lines(`records${query({ ...position, limit, ...this.#filter })}`)) {
         end = parseTrailer(text);
         if (end !== undefined) continue;
-        this.#isOutputOpen = await this.#io.outMuch(this.#print(text));
+        this.#isOutputOpen = await this.#io.write(this.#print(text));
         if (!this.#isOutputOpen) return nextOffset;
         this.#remaining--;
         this.#printed++;
@@ -250,7 +250,7 @@ class Consumer {
       else if (text.startsWith('data: ')) {
         const data = text.slice('data: '.length);
         if (event === 'record') {
-          if (!(await this.#io.outMuch(this.#print(data))) || --this.#remaining <= 0) return;
+          if (!(await this.#io.write(this.#print(data))) || --this.#remaining <= 0) return;
         } else if (event === 'end') throw new CommandError(`${event}: ${data}`);
         else if (event !== 'start' && event !== 'position') this.#io.err(`${event}: ${data}\n`);
       }

@@ -8,7 +8,7 @@ import { parseTimeSpec } from '../../../protocols/time-spec.ts';
 import { CommandError, parseAddress } from '../admin-client.ts';
 import { collect, outputOption, parsePositiveInteger } from '../arguments.ts';
 import type { CommandLine } from '../subcommands.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { inputLines } from '../terminal/input-lines.ts';
 
 interface MqttOptions {
@@ -124,7 +124,7 @@ const USAGE_ERROR_CODES: readonly unknown[] = [0x83, 0x8f];
 
 async function withClient(
   options: MqttOptions,
-  io: Surroundings,
+  io: CliIo,
   run: (client: MqttClient) => Promise<void>,
 ): Promise<number> {
   let client: MqttClient | undefined;
@@ -157,7 +157,7 @@ function connectionEnd(client: MqttClient): Promise<CommandError> {
 
 export async function connectMqtt(
   { url, port, id, username }: Pick<MqttOptions, 'url' | 'port' | 'id' | 'username'>,
-  { environment }: Surroundings,
+  { environment }: CliIo,
 ): Promise<MqttClient> {
   const text = url ?? environment['POLYLOG_MQTT'] ?? DEFAULT_URL;
   const address = parseAddress(text, 'mqtt');
@@ -190,7 +190,7 @@ export async function connectMqtt(
   }
 }
 
-function warnIfZoneIsMissing(from: string, io: Surroundings): void {
+function warnIfZoneIsMissing(from: string, io: CliIo): void {
   const time = parseTimeSpec(from, Date.now());
   if (!('isLocal' in time && time.isLocal)) return;
   io.err(
@@ -201,7 +201,7 @@ function warnIfZoneIsMissing(from: string, io: Surroundings): void {
 function subscribe(
   filters: readonly string[],
   { from, count = Number.POSITIVE_INFINITY, output, newOnly, ...options }: SubOptions,
-  io: Surroundings,
+  io: CliIo,
 ): Promise<number> {
   if (from !== undefined) warnIfZoneIsMissing(from, io);
   return withClient(options, io, async (client) => {
@@ -212,7 +212,7 @@ function subscribe(
         if (remaining <= 0) return;
         remaining--;
         const isLast = remaining <= 0;
-        io.outMuch(output === 'json' ? jsonOf(packet) : textOf(packet)).then(
+        io.write(output === 'json' ? jsonOf(packet) : textOf(packet)).then(
           (isOpen) => (isLast || !isOpen ? resolve() : done()),
           reject,
         );
@@ -250,7 +250,7 @@ function subscribe(
 async function publish(
   topic: string,
   { message, file, lines, retain = false, property = [], ...options }: PubOptions,
-  io: Surroundings,
+  io: CliIo,
 ): Promise<number> {
   // Validate here, because QoS 0 has no response that could carry the error.
   if (/[+#\0]/.test(topic) || topic === '') {
@@ -294,11 +294,7 @@ async function publish(
   return exitCode;
 }
 
-async function sendLines(
-  io: Surroundings,
-  bytesMax: number,
-  send: (line: Buffer) => Promise<void>,
-): Promise<void> {
+async function sendLines(io: CliIo, bytesMax: number, send: (line: Buffer) => Promise<void>): Promise<void> {
   const { interrupted } = io;
   for await (const lines of inputLines(io, bytesMax)) {
     for (const line of lines) if (interrupted?.aborted !== true) await send(line);
@@ -323,7 +319,7 @@ function publishMessage(
   });
 }
 
-async function readInput({ input }: Surroundings): Promise<Uint8Array[]> {
+async function readInput({ input }: CliIo): Promise<Uint8Array[]> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of input ?? []) chunks.push(chunk);
   return chunks;

@@ -7,7 +7,7 @@ import { jsonLine, memberTexts } from '../../admin/http/json-text.ts';
 import { type AdminClient, type AdminOptions, CommandError } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { InputError, inputLines } from '../terminal/input-lines.ts';
 import { Progress } from '../terminal/progress.ts';
 
@@ -94,9 +94,9 @@ class Producer {
     return { topic: this.#topic, records: this.#records, partitions };
   }
 
-  async run(io: Surroundings): Promise<void> {
+  async run(io: CliIo): Promise<void> {
     const { interrupted } = io;
-    const progress = new Progress(io.isTyped === true ? {} : io);
+    const progress = new Progress(io.stdinIsTty === true ? {} : io);
     try {
       for await (const lines of inputLines(io, LINE_BYTES_MAX)) {
         for (const batch of batchesOf(lines)) {

@@ -3,7 +3,7 @@ import type { ListenerView } from '../../../protocols/port/index.ts';
 import { formatAddress, isWildcard } from '../../config/address.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
 
-export interface BannerFacts {
+export interface BannerInfo {
   readonly version: string;
   readonly readyAfterMs: number;
   readonly configFile: string;
@@ -19,7 +19,7 @@ const PROTOCOL_LABELS: Readonly<Record<string, string>> = {
   http: 'admin HTTP',
 };
 
-export function banner(info: BannerFacts): string {
+export function banner(info: BannerInfo): string {
   const lines = [
     `Polylog ${info.version} is ready after ${Math.round(info.readyAfterMs)} ms.`,
     '',

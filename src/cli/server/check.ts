@@ -1,12 +1,12 @@
 // `polylog check`: validates a configuration and checks it against the current machine.
 import { effectiveValues } from '../../config/effective.ts';
+import { checkMachine } from '../../config/host-checks.ts';
 import { jsonSchemaText } from '../../config/json-schema.ts';
 import { type LoadedConfig, loadConfig } from '../../config/load.ts';
-import { checkMachine } from '../../config/machine.ts';
 import { checkPaths } from '../../config/paths.ts';
 import { printConfig } from '../../config/print.ts';
 import { type ConfigIssue, formatIssue, formatSource } from '../../config/sources.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type ConfigOptions, loadOptionsOf } from './config-option.ts';
 
 export interface CheckOptions extends ConfigOptions {
@@ -15,7 +15,7 @@ export interface CheckOptions extends ConfigOptions {
   readonly output: 'table' | 'json';
 }
 
-export async function check(options: CheckOptions, io: Surroundings): Promise<number> {
+export async function check(options: CheckOptions, io: CliIo): Promise<number> {
   if (options.schema === true) {
     io.out(jsonSchemaText());
     return EXIT.done;
@@ -35,7 +35,7 @@ function printIssues(
   errors: readonly ConfigIssue[],
   warnings: readonly ConfigIssue[],
   { output }: CheckOptions,
-  io: Surroundings,
+  io: CliIo,
 ): void {
   if (output === 'table') {
     for (const issue of errors) io.err(`${formatIssue(issue)}\n`);
@@ -59,15 +59,15 @@ function printValues(
   config: LoadedConfig | undefined,
   errors: readonly ConfigIssue[],
   options: CheckOptions,
-  io: Surroundings,
+  io: CliIo,
 ): void {
   for (const issue of errors) io.err(`${formatIssue(issue)}\n`);
   if (config === undefined || errors.length > 0) return;
   if (options.output === 'table') {
-    io.out(printConfig(config.written));
+    io.out(printConfig(config.raw));
     return;
   }
-  for (const { key, value, source } of effectiveValues(config.written))
+  for (const { key, value, source } of effectiveValues(config.raw))
     io.out(`${JSON.stringify({ key, value: value ?? null, source: formatSource(source) })}\n`);
 }
 

@@ -5,14 +5,14 @@ import { type LoadedConfig, type LoadOptions, loadConfig } from '../../config/lo
 import { checkPaths } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
 import { packageFile } from '../package-files.ts';
-import type { Surroundings } from '../terminal/cli-io.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
 
 export interface ConfigOptions {
   readonly config?: string;
   readonly set?: readonly string[];
 }
 
-export function loadOptionsOf({ config, set }: ConfigOptions, io: Surroundings): LoadOptions {
+export function loadOptionsOf({ config, set }: ConfigOptions, io: CliIo): LoadOptions {
   const { environment, workingDirectory } = io;
   return {
     file: config ?? defaultFile(workingDirectory),
@@ -23,10 +23,7 @@ export function loadOptionsOf({ config, set }: ConfigOptions, io: Surroundings):
 }
 
 /** Prints the errors and returns undefined if the configuration is invalid. */
-export async function configFromOptions(
-  options: LoadOptions,
-  io: Surroundings,
-): Promise<LoadedConfig | undefined> {
+export async function configFromOptions(options: LoadOptions, io: CliIo): Promise<LoadedConfig | undefined> {
   const result = await loadConfig(options);
   const issues = result.issues ?? (await checkPaths(result.config));
   if (result.config && issues.length === 0) return result.config;

@@ -1,13 +1,13 @@
 // The first SIGTERM or SIGINT starts a graceful shutdown with a deadline, and the second exits immediately. Neither
 // loses acknowledged records.
-import type { HubLog } from '../../logging/logger.ts';
+import type { HubLogger } from '../../logging/logger.ts';
 import { EXIT } from '../terminal/cli-io.ts';
 
 interface SignalOptions {
   /** `process`, or a test double. */
   readonly source: { on(signal: 'SIGTERM' | 'SIGINT', listener: (signal: string) => void): unknown };
   readonly exit: (code: number) => void;
-  readonly log: Pick<HubLog, 'fatal'>;
+  readonly log: Pick<HubLogger, 'fatal'>;
 }
 
 /** Longer than the broker's own shutdown timeout and shorter than the documented 5 s. */

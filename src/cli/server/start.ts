@@ -4,20 +4,20 @@ import { Configuration } from '../../config/configuration.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import { formatIssue } from '../../config/sources.ts';
 import type { Broker } from '../../lifecycle/running-broker.ts';
-import { type HubLog, openLog } from '../../logging/logger.ts';
+import { createLogger, type HubLogger } from '../../logging/logger.ts';
 import { packageVersion } from '../package-files.ts';
-import { EXIT, type Surroundings } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { type ConfigOptions, configFromOptions, loadOptionsOf } from './config-option.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { supervisor } from './systemd.ts';
 
-export async function start(flags: ConfigOptions, io: Surroundings): Promise<number> {
+export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   const options = loadOptionsOf(flags, io);
   const config = await configFromOptions(options, io);
   if (!config) return EXIT.failed;
-  const log = await openLog({ ...config.log, output: process.stderr });
+  const log = await createLogger({ ...config.log, output: process.stderr });
   exitOnUncaughtError(log);
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
@@ -48,9 +48,9 @@ export async function start(flags: ConfigOptions, io: Surroundings): Promise<num
 
 async function openBroker(
   config: LoadedConfig,
-  log: HubLog,
+  log: HubLogger,
   configuration: Configuration,
-  io: Surroundings,
+  io: CliIo,
 ): Promise<Broker | undefined> {
   const { startBroker } = await import('../../broker.ts');
   const version = packageVersion();
@@ -79,7 +79,7 @@ async function openBroker(
 }
 
 /** Prints the banner, or logs a `ready` event if the log format is JSON. */
-function announce(config: LoadedConfig, broker: Broker, log: HubLog, io: Surroundings): void {
+function announce(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliIo): void {
   const listeners = broker.listeners();
   const readyAfterMs = performance.now();
   if (config.log.format === 'json') {
@@ -102,7 +102,7 @@ function announce(config: LoadedConfig, broker: Broker, log: HubLog, io: Surroun
 }
 
 /** An unhandled rejection arrives here too: Node raises it as an uncaught exception. */
-function exitOnUncaughtError(log: HubLog): void {
+function exitOnUncaughtError(log: HubLogger): void {
   process.on('uncaughtException', (error, origin) => {
     log.fatal('crashed', { origin, error });
     process.exit(EXIT.failed);

@@ -1,7 +1,7 @@
 // Sends sd_notify readiness and watchdog messages. Node has no Unix datagram sockets, so this runs systemd-notify,
 // which requires `NotifyAccess=all` in the unit.
 import { execFile } from 'node:child_process';
-import type { Log } from '../../../protocols/port/index.ts';
+import type { Logger } from '../../../protocols/port/index.ts';
 import type { Environment } from '../../config/interpolation.ts';
 
 const PROGRAM = 'systemd-notify';
@@ -13,7 +13,7 @@ interface Supervisor {
 }
 
 /** Returns a no-op unless NOTIFY_SOCKET is set. */
-export function supervisor(environment: Environment, log: Pick<Log, 'warn'>): Supervisor {
+export function supervisor(environment: Environment, log: Pick<Logger, 'warn'>): Supervisor {
   if (environment['NOTIFY_SOCKET'] === undefined)
     return { ready: () => undefined, stopping: () => undefined };
   const notify = (...states: string[]): void => {

@@ -1,17 +1,17 @@
 // The process environment of a command, replaceable in tests.
 import type { Environment } from '../../config/interpolation.ts';
 
-export interface Surroundings {
+export interface CliIo {
   out(text: string): void;
   /** Writes to stdout with backpressure. Resolves to false once stdout is closed. */
-  outMuch(data: string | Buffer): Promise<boolean>;
+  write(data: string | Buffer): Promise<boolean>;
   err(text: string): void;
   /** The terminal width. Absent if stdout is not a terminal. */
   readonly columns?: number;
   readonly input?: AsyncIterable<Uint8Array>;
-  readonly isTyped?: boolean;
+  readonly stdinIsTty?: boolean;
   /** Waits for buffered output. Resolves to false if it could not be written. */
-  taken?(): Promise<boolean>;
+  flush?(): Promise<boolean>;
   /** Replaces the progress line. Absent without a terminal. */
   progress?(text: string): void;
   /** After the first access, Ctrl-C aborts this signal instead of terminating the process. */

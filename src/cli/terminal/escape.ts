@@ -1,14 +1,14 @@
 // Escapes control characters in output that a person reads. Output to a pipe or a file stays byte-exact.
 import { escapeControlCharacters } from '../../control-characters.ts';
-import type { Surroundings } from './cli-io.ts';
+import type { CliIo } from './cli-io.ts';
 
 /** Wraps `io` to escape standard error, and standard output when it is a terminal. */
-export function withTerminalEscaping(io: Surroundings): Surroundings {
+export function withTerminalEscaping(io: CliIo): CliIo {
   const isTerminal = io.columns !== undefined;
   const escaped = (data: string | Buffer): string => escapeControlCharacters(data.toString(), '\n\t');
-  const writers: Partial<Surroundings> = {
+  const writers: Partial<CliIo> = {
     out: (text) => io.out(isTerminal ? escaped(text) : text),
-    outMuch: (data) => io.outMuch(isTerminal ? escaped(data) : data),
+    write: (data) => io.write(isTerminal ? escaped(data) : data),
     err: (text) => io.err(escaped(text)),
   };
   // Inherit instead of copying: reading `input` opens stdin, and reading `interrupted` installs a SIGINT handler.

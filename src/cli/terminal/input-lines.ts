@@ -1,6 +1,6 @@
 // Splits standard input into lines of bytes. A line ends with LF or CR LF; the last line needs no terminator.
 import { formatSize } from '../../config/units.ts';
-import type { Surroundings } from './cli-io.ts';
+import type { CliIo } from './cli-io.ts';
 
 const LF = 0x0a;
 const CR = 0x0d;
@@ -16,7 +16,7 @@ export class InputError extends Error {}
  * @throws InputError
  */
 export async function* inputLines(
-  io: Pick<Surroundings, 'input' | 'interrupted' | 'err'>,
+  io: Pick<CliIo, 'input' | 'interrupted' | 'err'>,
   pendingBytesMax: number,
 ): AsyncGenerator<readonly Buffer[]> {
   const { input, interrupted, err } = io;

@@ -1,15 +1,15 @@
 // A self-replacing progress line, shown only on a terminal and only after an initial delay.
-import type { Surroundings } from './cli-io.ts';
+import type { CliIo } from './cli-io.ts';
 
 const INITIAL_DELAY_MS = 500;
 const INTERVAL_MS = 200;
 
 export class Progress {
-  readonly #io: Pick<Surroundings, 'progress'>;
+  readonly #io: Pick<CliIo, 'progress'>;
   #nextMs = performance.now() + INITIAL_DELAY_MS;
   #isShown = false;
 
-  constructor(io: Pick<Surroundings, 'progress'>) {
+  constructor(io: Pick<CliIo, 'progress'>) {
     this.#io = io;
   }
 

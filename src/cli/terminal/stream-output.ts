@@ -35,7 +35,7 @@ export class StreamOutput {
   }
 
   /** Waits for all earlier writes. Resolves to false if the stream closed first. */
-  async taken(): Promise<boolean> {
+  async flush(): Promise<boolean> {
     if (!this.#isClosed) {
       // The error event is emitted after the write callback.
       await new Promise<void>((resolve) => {

@@ -1,11 +1,11 @@
 // Warns about topic configs that are accepted for compatibility with Kafka but have no effect.
-import type { Log, Topics } from '../../../protocols/port/index.ts';
+import type { Logger, Topics } from '../../../protocols/port/index.ts';
 import { isWithoutEffect } from './configs.ts';
 
 /** Logs each config name once per run, for the first topic that is created or changed with it. */
 export function warnAboutConfigsWithoutEffect(
   topics: Pick<Topics, 'onChange' | 'describeConfig'>,
-  log: Log,
+  log: Logger,
 ): void {
   const reported = new Set<string>();
   topics.onChange(({ topic }) => {

@@ -56,7 +56,7 @@ function matchesDefault(
 }
 
 /** Returns an error message if effective values conflict. All entries must have passed {@link checkTopicConfig}. */
-export function checkTogether(topic: ConfigValues, defaults: ConfigValues): string | undefined {
+export function checkConfigConflicts(topic: ConfigValues, defaults: ConfigValues): string | undefined {
   // BigInt, because doubles cannot distinguish values near Long.MAX_VALUE.
   const lagOf = (name: string) => BigInt(valueInEffect(name, topic, defaults));
   const min = lagOf('min.compaction.lag.ms');
@@ -92,7 +92,7 @@ export function changedConfig(
     }
   }
   const config = Object.fromEntries(changed);
-  const problem = checkTopicConfig(config) ?? checkTogether(config, defaults);
+  const problem = checkTopicConfig(config) ?? checkConfigConflicts(config, defaults);
   return problem === undefined ? { config } : { problem };
 }
 

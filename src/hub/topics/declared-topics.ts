@@ -20,12 +20,12 @@ export class DeclaredTopics {
     return declared && locationOf(declared);
   }
 
-  refuseDeletion(name: string): TopicError | undefined {
+  checkDeletion(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
     return declared && declaredError(name, 'is declared', locationOf(declared), 'remove it');
   }
 
-  refusePartitions(name: string): TopicError | undefined {
+  checkAddPartitions(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
     if (declared === undefined || declared.partitions === -1) return undefined;
     const at = declared.origin?.partitions ?? locationOf(declared);
@@ -33,7 +33,7 @@ export class DeclaredTopics {
   }
 
   /** @param config the topic's complete overrides after the proposed change */
-  refuseConfig(name: string, config: Readonly<Record<string, string>>): TopicError | undefined {
+  checkConfig(name: string, config: Readonly<Record<string, string>>): TopicError | undefined {
     const declared = this.#byName.get(name);
     if (declared === undefined) return undefined;
     for (const [key, value] of Object.entries(declared.config)) {

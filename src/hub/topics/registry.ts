@@ -1,12 +1,12 @@
 // The in-memory index of topics by name and ID, with change notification.
-import type { Log, TopicChangeKind, TopicView } from '../../../protocols/port/index.ts';
+import type { Logger, TopicChangeKind, TopicView } from '../../../protocols/port/index.ts';
 import { collisionKeyOf } from './names.ts';
 import type { HubTopic } from './topic.ts';
 
 export type TopicChange = { readonly kind: TopicChangeKind; readonly topic: TopicView };
 
-export class TopicDirectory {
-  readonly #log: Log;
+export class TopicRegistry {
+  readonly #log: Logger;
   readonly #byName = new Map<string, HubTopic>();
   readonly #byId = new Map<string, HubTopic>();
   readonly #nameByCollisionKey = new Map<string, string>();
@@ -15,7 +15,7 @@ export class TopicDirectory {
   #partitionCount = 0;
   #userTopicCount = 0;
 
-  constructor(loaded: readonly HubTopic[], log: Log) {
+  constructor(loaded: readonly HubTopic[], log: Logger) {
     this.#log = log;
     for (const topic of loaded) this.#insert(topic);
   }
@@ -29,7 +29,7 @@ export class TopicDirectory {
   }
 
   /** The existing topic name that equals or collides with `name`. */
-  nameLike(name: string): string | undefined {
+  collidingName(name: string): string | undefined {
     return this.#nameByCollisionKey.get(collisionKeyOf(name));
   }
 
@@ -43,7 +43,7 @@ export class TopicDirectory {
   }
 
   /** Number of topics that are not internal. */
-  get ordinaryCount(): number {
+  get userTopicCount(): number {
     return this.#userTopicCount;
   }
 

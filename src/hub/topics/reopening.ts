@@ -1,7 +1,7 @@
 // Reopens partitions that failed on a full disk. Such a log has lost no acknowledged records: it is closed, its
 // unacknowledged tail is truncated, and it resumes under the next leader epoch. Other failures need a restart or an
 // explicit reopen, because a disk that failed a flush cannot be trusted.
-import type { Clock, Log, Timer } from '../../../protocols/port/index.ts';
+import type { Clock, Logger, Timer } from '../../../protocols/port/index.ts';
 import { type LogStore, StorageError } from '../../../storage/index.ts';
 import { REOPENING_DELAY_MAX_MS, REOPENING_DELAY_MIN_MS, REOPENING_FREE_BYTES } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
@@ -11,10 +11,10 @@ interface ReopeningOptions {
   readonly topics: HubTopics;
   readonly store: LogStore;
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
 }
 
-export class Reopening {
+export class PartitionReopener {
   readonly #options: ReopeningOptions;
   /** Partitions waiting for free space. */
   readonly #waiting = new Set<HubPartition>();
@@ -28,7 +28,7 @@ export class Reopening {
   }
 
   /** Schedules a reopen if the partition failed on a full disk. */
-  failed(partition: HubPartition): void {
+  onLogFailed(partition: HubPartition): void {
     const cause = partition.log?.failed?.cause;
     if (!(cause instanceof StorageError) || cause.code !== 'disk-full') return;
     this.#waiting.add(partition);

@@ -3,8 +3,8 @@
 import type { TopicError } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { type LogStore, type MetaStore, StorageError, type TransactResult } from '../../../storage/index.ts';
-import { LOG_ID_BLOCK, OPENING_MAX } from '../limits.ts';
-import { NumberBlocks } from '../number-blocks.ts';
+import { BlockIdAllocator } from '../id-allocator.ts';
+import { LOG_ID_BLOCK, PARTITION_OPEN_CONCURRENCY } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import {
   LEADERS_PREFIX,
@@ -17,9 +17,9 @@ import {
   type TopicRecord,
   topicKeyOf,
 } from './meta-records.ts';
-import { type HubTopic, makeTopic, reconfiguredTopic, type TopicSurroundings } from './topic.ts';
+import { buildHubTopic, type HubTopic, type HubTopicContext, reconfiguredTopic } from './topic.ts';
 
-interface TopicStoreOptions extends TopicSurroundings {
+interface TopicStoreOptions extends HubTopicContext {
   readonly metaStore: MetaStore;
   readonly store: LogStore;
   readonly nodeId: number;
@@ -34,11 +34,11 @@ interface StoredLeaders {
 
 export class TopicStore {
   readonly #options: TopicStoreOptions;
-  readonly #logIds: NumberBlocks;
+  readonly #logIds: BlockIdAllocator;
 
   constructor(options: TopicStoreOptions) {
     this.#options = options;
-    this.#logIds = new NumberBlocks(options.metaStore, 'log-id', LOG_ID_BLOCK);
+    this.#logIds = new BlockIdAllocator(options.metaStore, 'log-id', LOG_ID_BLOCK);
   }
 
   /**
@@ -50,10 +50,10 @@ export class TopicStore {
     const stored = (await this.#options.metaStore.list(TOPIC_PREFIX)).map(readTopicEntry);
     if (stored.length === 0) {
       const { store } = this.#options;
-      refuseLostMeta(store.directory, await store.topicsOnDisk());
+      checkForLostMeta(store.directory, await store.topicsOnDisk());
     }
     const deleting = stored.filter(({ record }) => record.state === 'deleting');
-    await mapConcurrently(deleting, OPENING_MAX, async ({ name, record }) => {
+    await mapConcurrently(deleting, PARTITION_OPEN_CONCURRENCY, async ({ name, record }) => {
       await this.finishDeletion(name, record);
     });
     const live = stored.filter(({ record }) => record.state === 'live');
@@ -74,7 +74,7 @@ export class TopicStore {
       ],
     });
     if (result.outcome !== 'applied') return topicErrorOf(result, `create topic ${name}`);
-    const topic = makeTopic(name, result.revision, record, leaders.map(epochOf), this.#options);
+    const topic = buildHubTopic(name, result.revision, record, leaders.map(epochOf), this.#options);
     await this.#openAll([topic]);
     const unopened = topic.partitions.find((partition) => partition.log === undefined);
     if (unopened === undefined) return topic;
@@ -155,9 +155,11 @@ export class TopicStore {
     if (result.outcome !== 'applied') return topicErrorOf(result, `add partitions to topic ${name}`);
     const { revision } = result;
     const epochs = leaders.map(epochOf);
-    const extended = makeTopic(name, revision, record, epochs, this.#options, topic.partitions);
+    const extended = buildHubTopic(name, revision, record, epochs, this.#options, topic.partitions);
     const added = extended.partitions.slice(topic.partitions.length);
-    await mapConcurrently(added, OPENING_MAX, (partition) => this.#open(extended, partition, 0));
+    await mapConcurrently(added, PARTITION_OPEN_CONCURRENCY, (partition) =>
+      this.#open(extended, partition, 0),
+    );
     return extended;
   }
 
@@ -183,7 +185,7 @@ export class TopicStore {
     );
     if (failed.length === 0) return;
     const leaderEpochs = await this.#raiseEpochsOf(topic, failed);
-    await mapConcurrently(failed, OPENING_MAX, async (partition) => {
+    await mapConcurrently(failed, PARTITION_OPEN_CONCURRENCY, async (partition) => {
       try {
         if (partition.log !== undefined) await store.closePartition(partition.log);
       } catch (error) {
@@ -252,7 +254,7 @@ export class TopicStore {
     if (result.outcome === 'refused')
       throw new Error(`leader epochs were modified concurrently: ${result.key}`);
     return stored.map(({ name, revision, record }, index) =>
-      makeTopic(name, revision, record, raised[index]!.map(epochOf), this.#options),
+      buildHubTopic(name, revision, record, raised[index]!.map(epochOf), this.#options),
     );
   }
 
@@ -270,7 +272,7 @@ export class TopicStore {
     const all = stored.flatMap((topic, index) =>
       topic.record.logIds.map((_, partition) => ({ topic, index, partition })),
     );
-    await mapConcurrently(all, OPENING_MAX, async ({ topic, index, partition }) => {
+    await mapConcurrently(all, PARTITION_OPEN_CONCURRENCY, async ({ topic, index, partition }) => {
       try {
         epochs[index]![partition] = await store.diskLeaderEpoch(topic.name, topic.record.topicId, partition);
       } catch (error) {
@@ -283,7 +285,7 @@ export class TopicStore {
 
   async #openAll(topics: readonly HubTopic[]): Promise<void> {
     const all = topics.flatMap((topic) => topic.partitions.map((partition) => ({ topic, partition })));
-    await mapConcurrently(all, OPENING_MAX, ({ topic, partition }) =>
+    await mapConcurrently(all, PARTITION_OPEN_CONCURRENCY, ({ topic, partition }) =>
       this.#open(topic, partition, partition.leaderEpoch),
     );
   }
@@ -328,7 +330,7 @@ function topicErrorOf(result: Exclude<TransactResult, { outcome: 'applied' }>, a
  * Call when the MetaStore has no topics: throws if there are topics on disk. Files are deleted before their metadata, so
  * the metadata was lost, and creating the topics again would displace their records.
  */
-export function refuseLostMeta(dataDirectory: string, topicsOnDisk: readonly string[]): void {
+export function checkForLostMeta(dataDirectory: string, topicsOnDisk: readonly string[]): void {
   const topics = topicsOnDisk.toSorted();
   if (topics.length === 0) return;
   const examples = topics.length > 3 ? `${topics.slice(0, 3).join(', ')}, …` : topics.join(', ');

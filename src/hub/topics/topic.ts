@@ -1,5 +1,5 @@
 // The hub's view of a topic: its metadata and a handle for each partition.
-import type { Clock, Log, TopicView } from '../../../protocols/port/index.ts';
+import type { Clock, Logger, TopicView } from '../../../protocols/port/index.ts';
 import type { LogConfig } from '../../../storage/index.ts';
 import { HubPartition } from '../partition.ts';
 import { effectiveTopicConfig, logConfigOf } from './configs.ts';
@@ -13,9 +13,9 @@ export interface HubTopic extends TopicView {
   readonly logConfig: LogConfig;
 }
 
-export interface TopicSurroundings {
+export interface HubTopicContext {
   readonly clock: Clock;
-  readonly log: Log;
+  readonly log: Logger;
   /** Defaults for the configs that a topic does not override. */
   readonly defaultConfig: Readonly<Record<string, string>>;
 }
@@ -24,12 +24,12 @@ export interface TopicSurroundings {
 export const INTERNAL_DEFAULTS: Readonly<Record<string, string>> = { 'segment.bytes': '104857600' };
 
 /** @param existing handles to reuse for the first partitions; the remaining handles are created without a log */
-export function makeTopic(
+export function buildHubTopic(
   name: string,
   revision: number,
   record: TopicRecord,
   leaderEpochs: readonly number[],
-  { clock, log, defaultConfig }: TopicSurroundings,
+  { clock, log, defaultConfig }: HubTopicContext,
   existing: readonly HubPartition[] = [],
 ): HubTopic {
   const { topicId, internal } = record;
@@ -45,7 +45,7 @@ export function reconfiguredTopic(
   topic: HubTopic,
   revision: number,
   record: TopicRecord,
-  { defaultConfig }: TopicSurroundings,
+  { defaultConfig }: HubTopicContext,
 ): HubTopic {
   return { ...topic, revision, record, ...configsOf(record, defaultConfig) };
 }

@@ -10,28 +10,28 @@ import type {
   Topics,
   TopicView,
 } from '../../../protocols/port/index.ts';
-import { Turns } from '../../../storage/base/keyed-mutex.ts';
+import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { StorageError } from '../../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../config/broker-config.ts';
 import { PARTITIONS_MAX } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import { warnAboutConfigsWithoutEffect } from './config-warnings.ts';
-import { changedConfig, checkTogether, checkTopicConfig, describeTopicConfig } from './configs.ts';
+import { changedConfig, checkConfigConflicts, checkTopicConfig, describeTopicConfig } from './configs.ts';
 import { type DeclaredTopics, missingConfig } from './declared-topics.ts';
 import type { TopicRecord } from './meta-records.ts';
 import { collisionKeyOf, illegalTopicName, isReservedTopicName } from './names.ts';
-import { type TopicChange, TopicDirectory } from './registry.ts';
+import { type TopicChange, TopicRegistry } from './registry.ts';
 import {
+  buildHubTopic,
   type HubTopic,
+  type HubTopicContext,
   INTERNAL_DEFAULTS,
-  makeTopic,
   reconfiguredTopic,
-  type TopicSurroundings,
 } from './topic.ts';
 import type { TopicStore } from './topic-store.ts';
 
 /** The defaults change on reload, so they must not be cached. */
-interface TopicsOptions extends TopicSurroundings {
+interface TopicsOptions extends HubTopicContext {
   readonly topicStore: TopicStore;
   readonly defaults: TopicDefaults;
   readonly declared: DeclaredTopics;
@@ -53,17 +53,17 @@ interface Plan {
 
 export class HubTopics implements Topics {
   readonly #options: TopicsOptions;
-  readonly #registry: TopicDirectory;
+  readonly #registry: TopicRegistry;
   /** Partitions being created, which count toward the limit. */
   #plannedPartitions = 0;
   /** Keyed by collision key. */
-  readonly #locks = new Turns();
+  readonly #locks = new KeyedMutex();
   /** Auto-creations in progress, by topic name. */
   readonly #autoCreating = new Map<string, Promise<TopicView | TopicError>>();
 
   constructor(options: TopicsOptions, loaded: readonly HubTopic[]) {
     this.#options = options;
-    this.#registry = new TopicDirectory(loaded, options.log);
+    this.#registry = new TopicRegistry(loaded, options.log);
     warnAboutConfigsWithoutEffect(this, options.log);
   }
 
@@ -114,7 +114,7 @@ export class HubTopics implements Topics {
     return this.#locks.run(collisionKeyOf(name), async () => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
-      const declared = this.#options.declared.refuseDeletion(name);
+      const declared = this.#options.declared.checkDeletion(name);
       if (declared !== undefined) return declared;
       const error = await this.#options.topicStore.markDeleting(topic);
       if (error !== undefined) return error;
@@ -141,7 +141,7 @@ export class HubTopics implements Topics {
     options: AlterOptions = {},
   ): Promise<undefined | TopicError> {
     const { declared } = this.#options;
-    return this.#alterConfig(name, changes, options, (config) => declared.refuseConfig(name, config));
+    return this.#alterConfig(name, changes, options, (config) => declared.checkConfig(name, config));
   }
 
   addPartitions(
@@ -149,7 +149,7 @@ export class HubTopics implements Topics {
     total: number,
     options: Parameters<Topics['addPartitions']>[2] = {},
   ): Promise<undefined | TopicError> {
-    return this.#addPartitions(name, total, options, () => this.#options.declared.refusePartitions(name));
+    return this.#addPartitions(name, total, options, () => this.#options.declared.checkAddPartitions(name));
   }
 
   /** Creates or alters a topic to match its declaration. Never removes partitions. */
@@ -276,7 +276,7 @@ export class HubTopics implements Topics {
     }
     const problem =
       checkTopicConfig(config) ??
-      checkTogether(config, internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig);
+      checkConfigConflicts(config, internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig);
     if (problem !== undefined) return { error: 'invalid-config', message: problem };
     return { name, partitions, config, internal, validateOnly };
   }
@@ -285,7 +285,7 @@ export class HubTopics implements Topics {
   #checkPlan({ name, partitions }: Plan): TopicError | undefined {
     if (this.#registry.get(name) !== undefined)
       return { error: 'exists', message: `topic "${name}" already exists` };
-    const other = this.#registry.nameLike(name);
+    const other = this.#registry.collidingName(name);
     if (other !== undefined) {
       return { error: 'invalid-name', message: `topic "${name}" collides with existing topic "${other}"` };
     }
@@ -312,7 +312,7 @@ export class HubTopics implements Topics {
   /** The result of `validateOnly`: an unregistered topic whose partitions have no logs. */
   #plannedTopic(plan: Plan): HubTopic {
     const epochs = Array.from({ length: plan.partitions }, () => 0);
-    return makeTopic(
+    return buildHubTopic(
       plan.name,
       0,
       recordOf(plan, this.#options.random.uuid(), epochs),
@@ -369,7 +369,7 @@ export class HubTopics implements Topics {
       };
     }
     // Auto-creations in progress count toward the limit.
-    if (this.#registry.ordinaryCount + this.#autoCreating.size < autoCreateLimit) return undefined;
+    if (this.#registry.userTopicCount + this.#autoCreating.size < autoCreateLimit) return undefined;
     const message = `cannot auto-create topic "${name}": the limit of ${autoCreateLimit} topics is reached (topics.auto_create_limit)`;
     return { error: 'limit', message };
   }

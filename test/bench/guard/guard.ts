@@ -5,7 +5,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child } from '../../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../../helpers/hub-process.ts';
-import { processCpuSeconds } from '../process-figures.ts';
+import { processCpuSeconds } from '../process-usage.ts';
 import { printLine } from '../report.ts';
 import { formatNumber, median } from '../statistics.ts';
 import { type GuardRow, guardRows, type Pair, type RowContext } from './rows.ts';

@@ -107,7 +107,7 @@ export function decodeResponse<Req extends Fields, Res extends Fields>(
   frame: Buffer,
 ): StructValue<Res> {
   // Responses can list very many partitions, so the request size limits do not apply.
-  const reader = new WireReader(frame).again(4, frame.length);
+  const reader = new WireReader(frame).fork(4, frame.length);
   if (response.hasFlexibleHeader(version)) reader.skipTaggedFields();
   return response.read(reader, version);
 }

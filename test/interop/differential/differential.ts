@@ -1,8 +1,8 @@
 // Sends the same requests to Apache Kafka and to the hub, and compares the responses. Unlisted differences and unused
 // exceptions both fail.
 import type { InteropCase } from '../case.ts';
+import { withDedicatedHub } from '../dedicated-hub.ts';
 import { startKafkaBroker } from '../kafka-broker.ts';
-import { withDedicatedHub } from '../own-hub.ts';
 import { adminPrograms } from './admin-programs.ts';
 import { type Difference, differences, Normalizer } from './comparison.ts';
 import { EXCEPTIONS, type Exception } from './exceptions.ts';

@@ -1,5 +1,5 @@
 // Compares two brokers' transcripts of a scenario.
-import type { ScenarioResult } from './play.ts';
+import type { ScenarioResult } from './runner.ts';
 import type { Scenario } from './scenario.ts';
 
 export interface Difference {

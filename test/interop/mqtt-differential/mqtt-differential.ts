@@ -7,10 +7,10 @@ import { Aedes } from 'aedes';
 import { Child } from '../../helpers/child.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { InteropCase } from '../case.ts';
-import { freePort, withDedicatedHub } from '../own-hub.ts';
+import { freePort, withDedicatedHub } from '../dedicated-hub.ts';
 import { type Difference, differences } from './comparison.ts';
 import { AEDES, allows, type Exception, MOSQUITTO } from './exceptions.ts';
-import { runScenario } from './play.ts';
+import { runScenario } from './runner.ts';
 import type { Scenario } from './scenario.ts';
 import { scenarios } from './scenarios.ts';
 

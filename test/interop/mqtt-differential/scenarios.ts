@@ -1,4 +1,6 @@
 // Scenarios grouped by feature. See also multi-client-scenarios.ts.
+
+import { multiClientScenarios } from './multi-client-scenarios.ts';
 import type { Scenario } from './scenario.ts';
 import {
   both,
@@ -19,7 +21,6 @@ import {
   unsubscribe,
   until,
 } from './scenario.ts';
-import { multiClientScenarios } from './scenarios-of-many.ts';
 
 const qos: readonly Scenario[] = QOS.flatMap((published) =>
   QOS.flatMap((subscribed) =>

@@ -2,7 +2,7 @@
 // Unlisted differences and unused exceptions both fail.
 import { ok } from 'node:assert/strict';
 import type { InteropCase } from '../case.ts';
-import { type Outcome, runSequence } from './play.ts';
+import { type Outcome, runSequence } from './runner.ts';
 import { readSequences, sequencesDirectory } from './sequences.ts';
 
 interface Exception {

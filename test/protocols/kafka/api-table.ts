@@ -12,7 +12,7 @@ export function renderApiTable(apis: readonly Api[]): string {
   return ['| Key | API | Versions |', '|---|---|---|', ...rows].join('\n');
 }
 
-function versionRange({ min, max, isRefused }: Api): string {
+function versionRange({ min, max, isAdvertisedOnly }: Api): string {
   const range = min === max ? `${min}` : `${min}–${max}`;
-  return isRefused ? `${range} (rejected)` : range;
+  return isAdvertisedOnly ? `${range} (rejected)` : range;
 }

@@ -23,7 +23,10 @@ describe('the list of APIs', () => {
 
   test('serves these ranges', () => {
     const ranges = Object.fromEntries(
-      APIS.filter(({ isRefused }) => !isRefused).map(({ name, min, max }) => [name, [min, max]]),
+      APIS.filter(({ isAdvertisedOnly }) => !isAdvertisedOnly).map(({ name, min, max }) => [
+        name,
+        [min, max],
+      ]),
     );
     expect(ranges).toMatchObject({
       ApiVersions: [0, 4],

@@ -122,7 +122,7 @@ export class KafkaSocket {
   readonly #waiting: Waiting[] = [];
   readonly #raw: Waiting[] = [];
   /** Correlation ids of the responses, in arrival order. */
-  readonly answered: number[] = [];
+  readonly responseIds: number[] = [];
   #correlationId = 0;
 
   private constructor(socket: Socket) {
@@ -164,37 +164,41 @@ export class KafkaSocket {
   }
 
   /** Sends a request and returns its response. Rejects if the connection closes first. */
-  async ask<Req extends Fields, Res extends Fields>(
+  async request<Req extends Fields, Res extends Fields>(
     api: ApiMessages<Req, Res>,
     version: number,
     request: StructInput<Req>,
   ): Promise<StructValue<Res>> {
     const frame = this.frame(api, version, request);
-    const nextResponse = this.answer();
+    const nextResponse = this.nextResponse();
     this.socket.write(frame);
-    return readAnswer(api.response, version, await nextResponse);
+    return readResponse(api.response, version, await nextResponse);
   }
 
   /** Sends requests in one write. */
-  async askAtOnce<Req extends Fields, Res extends Fields>(
+  async pipeline<Req extends Fields, Res extends Fields>(
     requests: readonly (readonly [ApiMessages<Req, Res>, number, StructInput<Req>])[],
   ): Promise<StructValue<Res>[]> {
     const frames: Buffer[] = [];
     const responses = requests.map(async ([api, version, request]) => {
       frames.push(this.frame(api, version, request));
-      return readAnswer(api.response, version, await this.answer());
+      return readResponse(api.response, version, await this.nextResponse());
     });
     this.socket.write(Buffer.concat(frames));
     return Promise.all(responses);
   }
 
   /** Sends a request that has no response. */
-  tell<Req extends Fields>(api: ApiMessages<Req, Fields>, version: number, request: StructInput<Req>): void {
+  sendOneWay<Req extends Fields>(
+    api: ApiMessages<Req, Fields>,
+    version: number,
+    request: StructInput<Req>,
+  ): void {
     this.socket.write(this.frame(api, version, request));
   }
 
   /** Awaits and decodes the next unclaimed response. */
-  answer(): Promise<Buffer> {
+  nextResponse(): Promise<Buffer> {
     const nextResponse = new Promise<Buffer>((resolve, reject) => {
       this.#waiting.push({ correlationId: this.#correlationId, resolve, reject });
     });
@@ -203,7 +207,7 @@ export class KafkaSocket {
   }
 
   /** Awaits the next raw response, including its correlation id. */
-  answerRaw(): Promise<Buffer> {
+  nextRawResponse(): Promise<Buffer> {
     return new Promise((resolve, reject) => this.#raw.push({ correlationId: -1, resolve, reject }));
   }
 
@@ -216,7 +220,7 @@ export class KafkaSocket {
         continue;
       }
       const correlationId = frame.readInt32BE(0);
-      this.answered.push(correlationId);
+      this.responseIds.push(correlationId);
       const waiting = this.#waiting.shift();
       if (waiting === undefined) throw new Error(`unexpected response ${correlationId}`);
       if (waiting.correlationId !== correlationId)
@@ -232,7 +236,7 @@ export interface ApiMessages<Req extends Fields, Res extends Fields> {
   readonly response: Message<Res>;
 }
 
-export function readAnswer<Res extends Fields>(
+export function readResponse<Res extends Fields>(
   response: Message<Res>,
   version: number,
   body: Buffer,

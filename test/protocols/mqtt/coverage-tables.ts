@@ -1,6 +1,6 @@
 // Generates the reference tables of docs/mqtt.md from the packet, property and reason code definitions.
 import { HANDLERS } from '../../../protocols/mqtt/handlers/handlers.ts';
-import { PLACE, PROPERTY, PROPERTY_RULES } from '../../../protocols/mqtt/packets/properties.ts';
+import { PROPERTY, PROPERTY_RULES, PROPERTY_SCOPE } from '../../../protocols/mqtt/packets/properties.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
 import { MOSQUITTO } from '../../interop/mqtt-differential/exceptions.ts';
 
@@ -174,7 +174,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
 };
 
-const PACKET_LABELS: Partial<Record<keyof typeof PLACE, string>> = {
+const PACKET_LABELS: Partial<Record<keyof typeof PROPERTY_SCOPE, string>> = {
   WILL: 'will',
   ACKNOWLEDGEMENT: 'PUBACK to PUBCOMP',
 };
@@ -196,10 +196,10 @@ export function propertyTable(): string {
   const rows = keysOf(PROPERTY).map((key) => {
     const rule = PROPERTY_RULES.get(PROPERTY[key]);
     if (rule === undefined) throw new Error(`${key} has no rule`);
-    const packets = keysOf(PLACE)
-      .filter((packet) => (rule.places & PLACE[packet]) !== 0)
+    const packets = keysOf(PROPERTY_SCOPE)
+      .filter((packet) => (rule.scopes & PROPERTY_SCOPE[packet]) !== 0)
       .map((packet) => PACKET_LABELS[packet] ?? packet);
-    const readIn = packets.length === keysOf(PLACE).length ? 'all' : packets.join(', ');
+    const readIn = packets.length === keysOf(PROPERTY_SCOPE).length ? 'all' : packets.join(', ');
     const { sentIn = '', notes } = PROPERTIES[key];
     return [hex(PROPERTY[key]), rule.name, readIn, sentIn, notes];
   });

@@ -11,7 +11,7 @@ import { readAuth } from '../../../protocols/mqtt/packets/auth.ts';
 import { readConnect } from '../../../protocols/mqtt/packets/connect.ts';
 import { readDisconnect } from '../../../protocols/mqtt/packets/disconnect.ts';
 import { MessageProperties } from '../../../protocols/mqtt/packets/message-properties.ts';
-import { PLACE } from '../../../protocols/mqtt/packets/properties.ts';
+import { PROPERTY_SCOPE } from '../../../protocols/mqtt/packets/properties.ts';
 import type { Version } from '../../../protocols/mqtt/packets/publish.ts';
 import { publishBounds, readPublish } from '../../../protocols/mqtt/packets/publish.ts';
 import { readSubscribe } from '../../../protocols/mqtt/packets/subscribe.ts';
@@ -68,7 +68,7 @@ const DECODERS: readonly Decoder[] = [
   (bytes, start, end, version) => {
     const bounds = publishBounds();
     readPublish(bounds, 0x32, bytes, start, end, version);
-    new MessageProperties().read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PLACE.PUBLISH);
+    new MessageProperties().read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
     return bounds;
   },
   (bytes, start, end, version) =>

@@ -4,7 +4,7 @@ import type { ISubackPacket } from 'mqtt-packet';
 import { expect, it, vi } from 'vitest';
 import { WebSocket } from 'ws';
 import type { MqttOptions } from '../../../protocols/mqtt/options.ts';
-import { sound } from '../../src/config/fixtures.ts';
+import { validConfig } from '../../src/config/fixtures.ts';
 import { type Connected, eventually, type Serving, serve } from './front-end-fixture.ts';
 
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
@@ -197,7 +197,7 @@ it.each(Object.entries(EFFECTS))('%s', async (key, [value, expectEffect]) => {
 });
 
 it('there is such a test for every key of the file', () => {
-  const { mappings: _, ...configured } = sound(
+  const { mappings: _, ...configured } = validConfig(
     '[[listener]]\nname = "m"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"',
   ).broker.mqtt;
   expect(Object.keys(EFFECTS).sort()).toEqual(Object.keys(configured).sort());

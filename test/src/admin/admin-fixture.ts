@@ -4,18 +4,18 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { openKafkaContext } from '../../../protocols/kafka/front-end.ts';
 import type { GroupCoordinator } from '../../../protocols/kafka/groups/coordinator.ts';
-import { groupDirectory } from '../../../protocols/kafka/groups/group-admin.ts';
-import type { GroupDirectory, Hub, Log, TransactionView } from '../../../protocols/port/index.ts';
+import { createGroupAdmin } from '../../../protocols/kafka/groups/group-admin.ts';
+import type { GroupAdmin, Hub, Logger, TransactionView } from '../../../protocols/port/index.ts';
 import type { AdminTarget } from '../../../src/admin/http/target.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import { startBroker } from '../../../src/broker.ts';
 import type { Broker } from '../../../src/lifecycle/running-broker.ts';
-import { sound } from '../config/fixtures.ts';
+import { validConfig } from '../config/fixtures.ts';
 import { openOperations } from './operations-fixture.ts';
 
-const SILENT: Log = { debug() {}, info() {}, warn() {}, error() {} };
+const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
-export interface Answer {
+export interface AdminResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly text: string;
@@ -37,8 +37,8 @@ export interface AdminFixture {
   readonly url: string;
   readonly broker: Broker;
   readonly hub: Hub;
-  readonly groups: GroupDirectory;
-  call(call: Call | string): Promise<Answer>;
+  readonly groups: GroupAdmin;
+  call(call: Call | string): Promise<AdminResponse>;
   /** Appends records to a partition, and waits until they are on disk. */
   append(topic: string, partition: number, records: readonly FixtureRecord[]): Promise<void>;
   /** Commits an offset without joining, which creates the group. */
@@ -70,17 +70,17 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
   const directory = await mkdtemp(path.join(tmpdir(), 'polylog-admin-'));
   const listener = '[[listener]]\nname = "admin"\nprotocol = "http"\nbind = "127.0.0.1:0"\n';
   const text = `${listener}[server]\ndata_dir = "${directory}"\n${options.toml ?? ''}`;
-  const config = sound(text);
+  const config = validConfig(text);
   const operations = await openOperations(directory, text);
   let kafka: Awaited<ReturnType<typeof openKafkaContext>> | undefined;
-  const groupAdmin = (): GroupDirectory => {
+  const groupAdmin = (): GroupAdmin => {
     if (kafka === undefined) throw new Error('groups are not open yet');
     const { groups, offsets, groupAdministration: administration, hub } = kafka;
-    return groupDirectory({ store: groups.store, offsets, administration, topics: hub.topics });
+    return createGroupAdmin({ store: groups.store, offsets, administration, topics: hub.topics });
   };
   const broker = await startBroker(config.broker, SILENT, {
     startAdmin: async (target, listeners) => {
-      const stubbed = overlaid<AdminTarget>(target, {
+      const stubbed = withOverrides<AdminTarget>(target, {
         hub: () => denyAccess(target.hub, options.hidden ?? []),
         groups: groupAdmin,
         ...(options.transactions === undefined
@@ -118,7 +118,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
   };
 }
 
-async function request(url: string, call: Call): Promise<Answer> {
+async function request(url: string, call: Call): Promise<AdminResponse> {
   const { method = 'GET', path, body, headers, events } = call;
   const isPlain = body === undefined || typeof body === 'string' || body instanceof Uint8Array;
   const response = await fetch(url + path, {
@@ -219,11 +219,11 @@ function denyAccess(hub: Hub, hidden: readonly string[]): Hub {
     allows: (principal, operation, kind, name) =>
       !hidden.includes(name) && hub.access.allows(principal, operation, kind, name),
   };
-  return overlaid(hub, { access: () => access });
+  return withOverrides(hub, { access: () => access });
 }
 
 /** Returns a proxy that overrides some properties of `base`. */
-export function overlaid<Base extends object>(
+export function withOverrides<Base extends object>(
   base: Base,
   overrides: Readonly<Partial<Record<keyof Base, () => unknown>>>,
 ): Base {

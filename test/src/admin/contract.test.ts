@@ -3,7 +3,7 @@
 import { Validator } from '@seriousme/openapi-schema-validator';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import * as z from 'zod';
-import { type AdminFixture, type Answer, openAdmin } from './admin-fixture.ts';
+import { type AdminFixture, type AdminResponse, openAdmin } from './admin-fixture.ts';
 import type { Area, ValidCall } from './contract/area.ts';
 import { configArea } from './contract/config-area.ts';
 import { groupsArea } from './contract/groups-area.ts';
@@ -85,12 +85,12 @@ function responseSchema(route: string, status: number, type = 'application/json'
   return readSchema(schema);
 }
 
-function expectValid(route: string, { status, body }: Answer): void {
+function expectValid(route: string, { status, body }: AdminResponse): void {
   expect(responseSchema(route, status).safeParse(body).error).toBeUndefined();
 }
 
 /** Validates each NDJSON line or `record` event. */
-function expectValidStream(route: string, { status, text }: Answer, type: string): void {
+function expectValidStream(route: string, { status, text }: AdminResponse, type: string): void {
   const schema = responseSchema(route, status, type);
   const isEvents = type === 'text/event-stream';
   const lines = isEvents ? text.match(/(?<=^event: record\ndata: ).*/gm) : text.match(/.+/g);

@@ -5,7 +5,7 @@ import type {
   GroupView,
   Hub,
   ListenerView,
-  Log,
+  Logger,
   Partition,
   TimestampedOffset,
   TopicView,
@@ -92,7 +92,7 @@ export interface FakeAdmin {
 export async function openFakeAdmin(fake: FakeHub, authorize?: Authorize): Promise<FakeAdmin> {
   const logged: { event: string; fields: object | undefined }[] = [];
   const capture = (event: string, fields?: object) => void logged.push({ event, fields });
-  const log: Log = { debug: capture, info: capture, warn: capture, error: capture };
+  const log: Logger = { debug: capture, info: capture, warn: capture, error: capture };
   const listeners: ListenerView[] = [];
   const target: AdminTarget = {
     hub: fakeHub(fake, log),
@@ -157,7 +157,7 @@ async function noGroup(id: string): Promise<GroupError> {
   return { error: 'unknown-group', message: `no ${id}` };
 }
 
-function fakeHub(fake: FakeHub, log: Log): Hub {
+function fakeHub(fake: FakeHub, log: Logger): Hub {
   const topics = () => [...(fake.topics ?? [])].sort((left, right) => (left.name < right.name ? -1 : 1));
   // Omits members that the admin API does not use.
   return {

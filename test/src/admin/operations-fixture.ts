@@ -1,7 +1,7 @@
 // A reloadable configuration and log levels for admin API tests.
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import type { Operations } from '../../../src/admin/http/operations.ts';
+import type { ProcessControls } from '../../../src/admin/http/process-controls.ts';
 import { Configuration } from '../../../src/config/configuration.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
@@ -10,7 +10,7 @@ import { LogLevels } from '../../../src/logging/levels.ts';
 const SILENT = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** Reloads succeed without being applied to a broker. */
-export async function openOperations(directory: string, text: string): Promise<Operations> {
+export async function openOperations(directory: string, text: string): Promise<ProcessControls> {
   const file = path.join(directory, 'polylog.toml');
   await writeFile(file, text);
   const options = { file, environment: {}, settings: [], workingDirectory: directory };

@@ -3,13 +3,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Log } from '../../../protocols/port/index.ts';
+import type { Logger } from '../../../protocols/port/index.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import { startBroker } from '../../../src/broker.ts';
 import type { Broker } from '../../../src/lifecycle/running-broker.ts';
-import { sound } from '../config/fixtures.ts';
+import { validConfig } from '../config/fixtures.ts';
 
-const SILENT: Log = { debug() {}, info() {}, warn() {}, error() {} };
+const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 const FIRST_MS = Date.parse('2026-09-01T00:00:00Z');
 
 let directory: string;
@@ -19,7 +19,7 @@ let url: string;
 beforeAll(async () => {
   directory = await mkdtemp(path.join(tmpdir(), 'polylog-admin-'));
   const listener = '[[listener]]\nname = "admin"\nprotocol = "http"\nbind = "127.0.0.1:0"\n';
-  const config = sound(
+  const config = validConfig(
     `${listener}[server]\ndata_dir = "${directory}"\n[[topic]]\nname = "many"\npartitions = 100\n`,
   );
   broker = await startBroker(config.broker, SILENT, {

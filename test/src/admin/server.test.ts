@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, describe, expect, it } from 'vitest';
 import { AdminError } from '../../../src/admin/http/errors.ts';
-import { isOwnHost } from '../../../src/admin/http/host-allowlist.ts';
+import { isHostAllowed } from '../../../src/admin/http/host-allowlist.ts';
 import {
   type FakeAdmin,
   type FakeHub,
@@ -71,7 +71,7 @@ describe('browser protection', () => {
   });
 
   it('accepts any Host on a non-loopback listener without an allowlist', () => {
-    expect(isOwnHost('any.example', { host: '0.0.0.0' })).toBe(true);
+    expect(isHostAllowed('any.example', { host: '0.0.0.0' })).toBe(true);
     const restricted = { host: '0.0.0.0', hosts: ['hub.example'] };
     const checked = [
       'hub.example',
@@ -81,8 +81,15 @@ describe('browser protection', () => {
       'localhost',
       'any.example',
     ];
-    expect(checked.map((host) => isOwnHost(host, restricted))).toEqual([true, true, true, true, true, false]);
-    expect(isOwnHost('10.0.0.7', { host: '10.0.0.8', hosts: [] })).toBe(false);
+    expect(checked.map((host) => isHostAllowed(host, restricted))).toEqual([
+      true,
+      true,
+      true,
+      true,
+      true,
+      false,
+    ]);
+    expect(isHostAllowed('10.0.0.7', { host: '10.0.0.8', hosts: [] })).toBe(false);
   });
 
   it('rejects browser writes and cross-site reads', async () => {

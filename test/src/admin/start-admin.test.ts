@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
-import { listenProblem } from '../../../src/lifecycle/listen-probe.ts';
+import { probeListen } from '../../../src/lifecycle/listen-probe.ts';
 import { runBroker } from '../../../src/lifecycle/running-broker.ts';
 import { configOf, listener } from '../broker-fixture.ts';
 import { temporaryDirectory } from '../hub/hub-fixture.ts';
@@ -31,7 +31,7 @@ async function start(overrides: Partial<ListenerConfig> = {}) {
 it('serves every available address of localhost', async () => {
   const { open } = await start({ host: 'localhost' });
   for (const { address } of await lookup('localhost', { all: true })) {
-    if ((await listenProblem({ host: address, port: 0 })) !== undefined) continue;
+    if ((await probeListen({ host: address, port: 0 })) !== undefined) continue;
     expect(await text(open(address).end(REQUEST))).toMatch(/^HTTP\/1.1 200/);
   }
 });

@@ -21,7 +21,7 @@ async function run(...argv: string[]) {
     out: (text) => {
       output.out += text;
     },
-    outMuch: async (text) => {
+    write: async (text) => {
       output.out += text;
       return true;
     },

@@ -132,7 +132,7 @@ async function polylog(argv: readonly string[], input: string): Promise<string> 
     out: (text) => {
       out += text;
     },
-    outMuch: async (text) => {
+    write: async (text) => {
       out += text;
       return true;
     },

@@ -80,7 +80,7 @@ it('pub --lines fails when it is interrupted', async () => {
 it('consume --follow fails when the hub ends the stream', async () => {
   await runCommand(hub, 'produce doomed', 'a\n');
   const outMuch = async () => (await runCommand(hub, 'topics delete doomed')).exitCode === 0;
-  expect(await runCommand(hub, 'consume doomed --follow -c 2', '', { outMuch })).toMatchObject(
+  expect(await runCommand(hub, 'consume doomed --follow -c 2', '', { write: outMuch })).toMatchObject(
     failure(1, /deleted/),
   );
 });
@@ -89,7 +89,7 @@ it('consume --group does not commit records that may not have been written', asy
   await runCommand(hub, 'produce queue -p 0', 'a\nb\n');
   let writes = 0;
   const outMuch = async () => ++writes < 2;
-  expect(await runCommand(hub, 'consume queue -g g', '', { outMuch })).toMatchObject(
+  expect(await runCommand(hub, 'consume queue -g g', '', { write: outMuch })).toMatchObject(
     failure(1, /not committed/),
   );
   expect((await runCommand(hub, 'consume queue -g g --format %v')).out).toBe('a\nb\n');

@@ -1,11 +1,11 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import type { Surroundings } from '../../../src/cli/terminal/cli-io.ts';
+import type { CliIo } from '../../../src/cli/terminal/cli-io.ts';
 import { inputLines } from '../../../src/cli/terminal/input-lines.ts';
 import { Progress } from '../../../src/cli/terminal/progress.ts';
 
-type Input = Pick<Surroundings, 'input' | 'interrupted'>;
+type Input = Pick<CliIo, 'input' | 'interrupted'>;
 
 async function linesOf(source: Input): Promise<(readonly string[])[]> {
   const all: (readonly string[])[] = [];

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { Readable } from 'node:stream';
 import { runCommandLine } from '../../../src/cli/program.ts';
-import type { Surroundings } from '../../../src/cli/terminal/cli-io.ts';
+import type { CliIo } from '../../../src/cli/terminal/cli-io.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 
 export const openHub = (): Promise<AdminFixture> =>
@@ -17,13 +17,13 @@ export async function runCommand(
   hub: AdminFixture,
   command: string,
   input: string | Buffer = '',
-  overrides: Partial<Surroundings> = {},
+  overrides: Partial<CliIo> = {},
 ) {
   const chunks: Buffer[] = [];
   let err = '';
   const exitCode = await runCommandLine(command.split(' '), {
     out: (text) => chunks.push(Buffer.from(text)),
-    outMuch: async (data) => chunks.push(Buffer.from(data)) > 0,
+    write: async (data) => chunks.push(Buffer.from(data)) > 0,
     err: (text) => {
       err += text;
     },

@@ -1,14 +1,14 @@
 // Classification of configuration changes on reload.
 import { describe, expect, it } from 'vitest';
-import { changesBetween } from '../../../src/config/changes.ts';
+import { diffConfigs } from '../../../src/config/changes.ts';
 import { configSchema } from '../../../src/config/schema.ts';
 import { schemaTree, schemaValues } from '../../../src/config/schema-tree.ts';
-import { LISTENER, sound } from './fixtures.ts';
+import { LISTENER, validConfig } from './fixtures.ts';
 
 function changes(before: string, after: string) {
-  const { applied, needsRestart, unchanged, merged } = changesBetween(
-    sound(LISTENER + before).checked,
-    sound(LISTENER + after).checked,
+  const { applied, needsRestart, unchanged, merged } = diffConfigs(
+    validConfig(LISTENER + before).validated,
+    validConfig(LISTENER + after).validated,
   );
   return { applied, needsRestart, unchanged, merged };
 }

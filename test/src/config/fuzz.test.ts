@@ -7,7 +7,7 @@ import { formatIssue } from '../../../src/config/sources.ts';
 import { LISTENER, read } from './fixtures.ts';
 
 /** The shipped configuration with every default written out. */
-const SHIPPED = printConfig(read(readFileSync('config/polylog.toml', 'utf8')).config!.written).replaceAll(
+const SHIPPED = printConfig(read(readFileSync('config/polylog.toml', 'utf8')).config!.raw).replaceAll(
   / *#.*/g,
   '',
 );

@@ -1,8 +1,8 @@
 // The exact message for each configuration error.
 import { describe, expect, it } from 'vitest';
-import { type Around, complaints, LISTENER } from './fixtures.ts';
+import { configErrors, LISTENER, type Overrides } from './fixtures.ts';
 
-type Case = readonly [title: string, text: string, lines: readonly string[], overrides?: Around];
+type Case = readonly [title: string, text: string, lines: readonly string[], overrides?: Overrides];
 
 const DURATIONS = 'such as "250ms", "30s", "5m", "12h", "7d" or "2w"';
 const SIZES = 'such as "512B", "64KiB", "64MiB", "1GiB" (powers of 1024) or "64MB" (powers of 1000)';
@@ -15,7 +15,7 @@ function testCases(cases: readonly Case[]): void {
   it.each(cases.map(([title, ...rest]) => ({ title, rest })))(
     '$title',
     ({ rest: [text, lines, overrides] }) => {
-      expect(complaints(text, overrides)).toEqual(lines);
+      expect(configErrors(text, overrides)).toEqual(lines);
     },
   );
 }

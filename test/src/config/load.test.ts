@@ -8,11 +8,11 @@ import { loadConfig } from '../../../src/config/load.ts';
 import { printConfig } from '../../../src/config/print.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
 import { checkTopicConfig } from '../../../src/hub/topics/configs.ts';
-import { LISTENER, sound } from './fixtures.ts';
+import { LISTENER, validConfig } from './fixtures.ts';
 
 describe('resolved values', () => {
   it('fills in every default', () => {
-    expect(sound(LISTENER).broker).toMatchObject({
+    expect(validConfig(LISTENER).broker).toMatchObject({
       dataDirectory: '/srv/hub/data',
       nodeId: 1,
       listeners: [
@@ -22,11 +22,11 @@ describe('resolved values', () => {
       topics: { partitions: 1, autoCreate: true, config: {}, statePartitions: 16 },
       declaredTopics: [],
     });
-    expect(sound(LISTENER).log).toEqual({ level: 'info', format: 'text' });
+    expect(validConfig(LISTENER).log).toEqual({ level: 'info', format: 'text' });
   });
 
   it('converts units to numbers and topic configs to strings', () => {
-    const { broker } = sound(`${LISTENER}
+    const { broker } = validConfig(`${LISTENER}
       [kafka]
       fetch_max_wait = "1m30s"
       request_size_max = "1.5MiB"
@@ -59,7 +59,7 @@ describe('resolved values', () => {
   });
 
   it('accepts topic configs with a unit, without one, or as -1', () => {
-    const { broker } = sound(`${LISTENER}
+    const { broker } = validConfig(`${LISTENER}
       [topics.config]
       "retention.ms" = "7d"
       "retention.bytes" = -1
@@ -89,11 +89,13 @@ describe('resolved values', () => {
 
   it('uses the storage flush policy as the topic default', () => {
     const storage = '[storage]\nflush_messages = 100\nflush_interval = "250ms"';
-    expect(sound(`${LISTENER}${storage}`).broker.topics.config).toEqual({
+    expect(validConfig(`${LISTENER}${storage}`).broker.topics.config).toEqual({
       'flush.messages': '100',
       'flush.ms': '250',
     });
-    expect(sound(`${LISTENER}${storage}\n[topics]\nconfig."flush.ms" = "2s"`).broker.topics.config).toEqual({
+    expect(
+      validConfig(`${LISTENER}${storage}\n[topics]\nconfig."flush.ms" = "2s"`).broker.topics.config,
+    ).toEqual({
       'flush.messages': '100',
       'flush.ms': '2000',
     });
@@ -101,7 +103,7 @@ describe('resolved values', () => {
 
   it('resolves storage limits', () => {
     const storage = '[storage]\ndisk_reserve_size = "0B"\ncheck_interval = "30s"';
-    expect(sound(`${LISTENER}${storage}`).broker.storage).toMatchObject({
+    expect(validConfig(`${LISTENER}${storage}`).broker.storage).toMatchObject({
       diskReserveBytes: 0,
       checkIntervalMs: 30_000,
     });
@@ -112,21 +114,21 @@ describe('resolved values', () => {
     ['localhost:0', 'localhost', 0],
     ['127.8.9.1:65535', '127.8.9.1', 65_535],
   ])('accepts loopback address %s without anonymous = true', (bind, host, port) => {
-    const [listener] = sound(`[[listener]]\nname = "a"\nprotocol = "mqtt"\nbind = "${bind}"`).broker
+    const [listener] = validConfig(`[[listener]]\nname = "a"\nprotocol = "mqtt"\nbind = "${bind}"`).broker
       .listeners;
     expect(listener).toMatchObject({ host, port });
   });
 
   it('accepts a public address with anonymous = true', () => {
-    const [listener] = sound(LISTENER.replace('127.0.0.1', '0.0.0.0').concat('anonymous = true')).broker
+    const [listener] = validConfig(LISTENER.replace('127.0.0.1', '0.0.0.0').concat('anonymous = true')).broker
       .listeners;
     expect(listener).toMatchObject({ host: '0.0.0.0' });
   });
 });
 
 describe('variables', () => {
-  const read = (written: string, environment: Record<string, string>) =>
-    sound(`${LISTENER}[server]\nrack = "${written}"`, { environment }).broker.rack;
+  const read = (raw: string, environment: Record<string, string>) =>
+    validConfig(`${LISTENER}[server]\nrack = "${raw}"`, { environment }).broker.rack;
 
   it.each([
     ['${A}', { A: 'x' }, 'x'],
@@ -135,8 +137,8 @@ describe('variables', () => {
     ['a${A:}', {}, 'a'],
     ['${A:b:c}', {}, 'b:c'],
     ['$A {A} $${A}', { A: 'x' }, '$A {A} ${A}'],
-  ])('%s', (written, environment, expected) => {
-    expect(read(written, environment as Record<string, string>)).toBe(expected);
+  ])('%s', (raw, environment, expected) => {
+    expect(read(raw, environment as Record<string, string>)).toBe(expected);
   });
 
   it("does not expand or parse a variable's value", () => {
@@ -146,7 +148,7 @@ describe('variables', () => {
 
   it('converts numbers and booleans', () => {
     const text = `${LISTENER}[topics]\npartitions = "\${N}"\nauto_create = "\${B:false}"`;
-    expect(sound(text, { environment: { N: '7' } }).broker.topics).toMatchObject({
+    expect(validConfig(text, { environment: { N: '7' } }).broker.topics).toMatchObject({
       partitions: 7,
       autoCreate: false,
     });
@@ -157,7 +159,7 @@ describe('overrides', () => {
   it('prefers flags, then the environment, the file and defaults', () => {
     const text = `${LISTENER}[topics]\npartitions = 2\nauto_create_limit = 2\nstate_partitions = 2`;
     const environment = { POLYLOG__TOPICS__PARTITIONS: '3', POLYLOG__TOPICS__AUTO_CREATE_LIMIT: '3' };
-    const { topics } = sound(text, { environment, settings: ['topics.partitions=4'] }).broker;
+    const { topics } = validConfig(text, { environment, settings: ['topics.partitions=4'] }).broker;
     expect(topics).toMatchObject({
       partitions: 4,
       autoCreateLimit: 3,
@@ -174,7 +176,7 @@ describe('overrides', () => {
       POLYLOG__TOPIC__c__d__PARTITIONS: '6',
     };
     const settings = ['topic.a.b.partitions=7', 'topic.a.b.config.config.segment.bytes=1MiB'];
-    const { broker } = sound(text, { environment, settings });
+    const { broker } = validConfig(text, { environment, settings });
     expect(broker.listeners[0]).toMatchObject({ port: 1, connectionsMax: 5 });
     expect(broker.declaredTopics).toMatchObject([
       { name: 'a.b', partitions: 7, config: {} },
@@ -186,24 +188,26 @@ describe('overrides', () => {
   it('sets topic configs', () => {
     const environment = { POLYLOG__TOPICS__CONFIG__SEGMENT_BYTES: '2MiB' };
     const settings = ['topics.config.message.timestamp.type=LogAppendTime'];
-    expect(sound(LISTENER, { environment, settings }).broker.topics.config).toMatchObject({
+    expect(validConfig(LISTENER, { environment, settings }).broker.topics.config).toMatchObject({
       'segment.bytes': '2097152',
       'message.timestamp.type': 'LogAppendTime',
     });
   });
 
   it('ignores unrelated environment variables', () => {
-    expect(sound(LISTENER, { environment: { POLYLOG_ADMIN: 'x', polylog__y: 'z' } }).broker.nodeId).toBe(1);
+    expect(
+      validConfig(LISTENER, { environment: { POLYLOG_ADMIN: 'x', polylog__y: 'z' } }).broker.nodeId,
+    ).toBe(1);
   });
 });
 
 describe('printing', () => {
   it('shows each value with its source', () => {
-    const { written } = sound(`${LISTENER}[log]\nlevel = "\${L:warn}"\n`, {
+    const { raw } = validConfig(`${LISTENER}[log]\nlevel = "\${L:warn}"\n`, {
       environment: { POLYLOG__MQTT__INFLIGHT_MAX: '9' },
       settings: ['server.node_id=4'],
     });
-    const lines = printConfig(written)
+    const lines = printConfig(raw)
       .split('\n')
       .map((line) => line.replace(/ +/g, ' '));
     expect(lines).toContain('node_id = 4 # --set server.node_id');
@@ -214,10 +218,10 @@ describe('printing', () => {
   });
 
   it('prints an equivalent configuration', () => {
-    const first = sound(
+    const first = validConfig(
       `${LISTENER}limits = { connections = 3 }\n[topics]\nconfig = { "segment.bytes" = "1MiB" }`,
     );
-    const reloaded = sound(printConfig(first.written));
+    const reloaded = validConfig(printConfig(first.raw));
     expect(reloaded.broker).toEqual(first.broker);
   });
 });

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { printConfig } from '../../../src/config/print.ts';
-import { complaints, LISTENER, sound } from './fixtures.ts';
+import { configErrors, LISTENER, validConfig } from './fixtures.ts';
 
 function secretFile(content: string): string {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-secret-'));
@@ -16,7 +16,7 @@ function secretFile(content: string): string {
 
 it('strips the trailing newline', () => {
   const environment = { POLYLOG__SERVER__RACK_FILE: secretFile('a secret rack\n') };
-  expect(sound(LISTENER, { environment }).broker.rack).toBe('a secret rack');
+  expect(validConfig(LISTENER, { environment }).broker.rack).toBe('a secret rack');
 });
 
 it('converts types and addresses array elements by name', () => {
@@ -24,16 +24,18 @@ it('converts types and addresses array elements by name', () => {
     POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: secretFile('7'),
     POLYLOG__LISTENER__kafka__BIND_FILE: secretFile('127.0.0.1:5\r\n'),
   };
-  const { broker } = sound(LISTENER, { environment });
+  const { broker } = validConfig(LISTENER, { environment });
   expect([broker.mqtt.receiveMaximum, broker.listeners[0]?.port]).toEqual([7, 5]);
 });
 
 it('redacts the value in output and errors', () => {
   const file = secretFile('hunter2');
-  const output = printConfig(sound(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } }).written);
+  const output = printConfig(
+    validConfig(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } }).raw,
+  );
   expect(output).toMatch(/^rack = "\(a secret\)" +# POLYLOG__SERVER__RACK_FILE$/m);
   expect(output).not.toContain('hunter2');
-  const errors = complaints(LISTENER, { environment: { POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: file } });
+  const errors = configErrors(LISTENER, { environment: { POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: file } });
   expect(errors).toEqual([
     `POLYLOG__MQTT__RECEIVE_MAXIMUM_FILE: mqtt.receive_maximum: ${file} contains an invalid value for this key`,
   ]);
@@ -43,24 +45,24 @@ it.each([
   ['a missing file', '/nowhere/secret', /cannot read the file: ENOENT/],
   ['a directory', tmpdir(), /cannot read the file: EISDIR/],
 ])('rejects %s', (_, file, message) => {
-  expect(complaints(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } })).toEqual([
+  expect(configErrors(LISTENER, { environment: { POLYLOG__SERVER__RACK_FILE: file } })).toEqual([
     expect.stringMatching(message),
   ]);
 });
 
 it('rejects a second variable for the same key', () => {
   const environment = { POLYLOG__SERVER__RACK: 'a', POLYLOG__SERVER__RACK_FILE: secretFile('b') };
-  expect(complaints(LISTENER, { environment })).toEqual([
+  expect(configErrors(LISTENER, { environment })).toEqual([
     'POLYLOG__SERVER__RACK_FILE: sets the same key as another variable (unset it or POLYLOG__SERVER__RACK)',
   ]);
 });
 
 it('rejects an unknown key', () => {
-  const [error] = complaints(LISTENER, { environment: { POLYLOG__SERVER__ROCK_FILE: secretFile('b') } });
+  const [error] = configErrors(LISTENER, { environment: { POLYLOG__SERVER__ROCK_FILE: secretFile('b') } });
   expect(error).toContain('did you mean POLYLOG__SERVER__RACK?');
 });
 
 it('is overridden by a flag', () => {
   const environment = { POLYLOG__SERVER__RACK_FILE: secretFile('b') };
-  expect(sound(LISTENER, { environment, settings: ['server.rack=c'] }).broker.rack).toBe('c');
+  expect(validConfig(LISTENER, { environment, settings: ['server.rack=c'] }).broker.rack).toBe('c');
 });

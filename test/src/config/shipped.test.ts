@@ -13,7 +13,7 @@ import {
   HONOURED_NAMES,
   logConfigOf,
 } from '../../../src/hub/topics/configs.ts';
-import { LISTENER, sound } from './fixtures.ts';
+import { LISTENER, validConfig } from './fixtures.ts';
 
 async function load(file: string, environment: Record<string, string> = {}) {
   const result = await loadConfig({ file, environment, settings: [], workingDirectory: process.cwd() });
@@ -32,8 +32,8 @@ it('the default file binds loopback addresses only', async () => {
 });
 
 it('the default file is equivalent to the built-in defaults', async () => {
-  const { broker, log, written } = await load('config/polylog.toml');
-  const bare = sound(LISTENER);
+  const { broker, log, raw } = await load('config/polylog.toml');
+  const bare = validConfig(LISTENER);
   const dataDirectory = bare.broker.dataDirectory;
   const { config, ...topics } = broker.topics;
   const { config: bareConfig, ...bareTopics } = bare.broker.topics;
@@ -45,7 +45,7 @@ it('the default file is equivalent to the built-in defaults', async () => {
   expect(logConfigOf({}, config)).toEqual(logConfigOf({}, bareConfig));
   expect(log).toEqual(bare.log);
   for (const { path, node } of schemaValues(schemaTree(configSchema))) {
-    const shown = valueAt(written.values, path);
+    const shown = valueAt(raw.values, path);
     if (shown !== undefined && node.default !== undefined && !path.includes('*'))
       expect([path, shown]).toEqual([path, node.default]);
   }
@@ -65,7 +65,7 @@ it('the gateway example is rejected without anonymous = true', async () => {
     'anonymous = true\n',
     '',
   );
-  expect(() => sound(text)).toThrow(/0\.0\.0\.0:9092 is reachable.*\n.*0\.0\.0\.0:1883 is reachable/);
+  expect(() => validConfig(text)).toThrow(/0\.0\.0\.0:9092 is reachable.*\n.*0\.0\.0\.0:1883 is reachable/);
 });
 
 it('the ephemeral example uses port 0 for every listener', async () => {
@@ -83,7 +83,7 @@ it('the schema lists the effective topic configs, and the default file keeps the
 });
 
 it('the front ends and the schema have the same defaults', () => {
-  const { kafka, mqtt } = sound(LISTENER).broker;
+  const { kafka, mqtt } = validConfig(LISTENER).broker;
   const { groups, offsets, transactions, ...settings } = kafkaSettings({});
   expect(settings).toMatchObject({
     requestBytesMax: kafka.requestBytesMax,

@@ -7,7 +7,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { loadConfig } from '../../../src/config/load.ts';
 import { printConfig } from '../../../src/config/print.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
-import { complaints, LISTENER, sound } from './fixtures.ts';
+import { configErrors, LISTENER, validConfig } from './fixtures.ts';
 
 const INT64_MAX = '9223372036854775807';
 
@@ -35,9 +35,9 @@ describe('topic configs', () => {
     ['cleanup.policy', '"Delete, Compact"', 'compact,delete'],
     ['message.timestamp.type', '"logappendtime"', 'LogAppendTime'],
   ])('reads %s = %s as %s', (key, written, value) => {
-    const config = sound(`[[topic]]\nname = "t"\nconfig = { ${key} = ${written} }`);
+    const config = validConfig(`[[topic]]\nname = "t"\nconfig = { ${key} = ${written} }`);
     expect(config.broker.declaredTopics[0]?.config).toEqual({ [key]: value });
-    expect(sound(printConfig(config.written)).checked).toEqual(config.checked);
+    expect(validConfig(printConfig(config.raw)).validated).toEqual(config.validated);
   });
 
   it.each([
@@ -49,7 +49,7 @@ describe('topic configs', () => {
     ['retention.mss = 1', 'retention.mss: unknown key (did you mean retention.ms?)'],
     ['flush.ms = 2', 'flush.ms: is set twice'],
   ])('rejects %s and names its line', (line, message) => {
-    expect(complaints(`[topics.config]\n"flush.ms" = 1\n${line}`)).toEqual([
+    expect(configErrors(`[topics.config]\n"flush.ms" = 1\n${line}`)).toEqual([
       expect.stringContaining(`polylog.toml:3: topics.config.${message}`),
     ]);
   });
@@ -59,13 +59,13 @@ describe('topic configs', () => {
     [`topic.a.b.config.'retention.ms' = "1d"`, { 'retention.ms': '86400000' }],
     ['topic.a.b.config.min.cleanable.dirty.ratio=0.25', { 'min.cleanable.dirty.ratio': '0.25' }],
   ])('applies --set %s', (setting, config) => {
-    const { broker } = sound('[[topic]]\nname = "a.b"', { settings: [setting] });
+    const { broker } = validConfig('[[topic]]\nname = "a.b"', { settings: [setting] });
     expect(broker.declaredTopics[0]?.config).toEqual(config);
   });
 });
 
 it('ignores the case of keys and choices, but keeps that of free text', () => {
-  const { log, broker } = sound('[Log]\nLEVEL = "DEBUG"\n[server]\nrack = "North"');
+  const { log, broker } = validConfig('[Log]\nLEVEL = "DEBUG"\n[server]\nrack = "North"');
   expect([log.level, broker.rack]).toEqual(['debug', 'North']);
 });
 
@@ -74,7 +74,7 @@ it.each([
   [{ COUNT: '' }, 1],
   [{ COUNT: '4' }, 4],
 ])('reads a shell-style default with the environment %j', (environment, partitions) => {
-  expect(sound('topics.partitions = "${COUNT:-1}"', { environment }).broker.topics.partitions).toBe(
+  expect(validConfig('topics.partitions = "${COUNT:-1}"', { environment }).broker.topics.partitions).toBe(
     partitions,
   );
 });
@@ -85,34 +85,36 @@ it.each([
   ['log.level =\u00A0"info"', 'column 12 is a non-breaking space'],
   ['log.level = “info”', 'column 13 is a typographic quote'],
 ])('names the cause when it rejects %j', (text, message) => {
-  expect(complaints(text)).toEqual([expect.stringContaining(message)]);
+  expect(configErrors(text)).toEqual([expect.stringContaining(message)]);
 });
 
 describe('listeners', () => {
   const boundTo = (bind: string) => LISTENER.replace('127.0.0.1:9092', bind);
 
   it('accepts a plaintext scheme', () => {
-    expect(sound(boundTo('PLAINTEXT://[::1]:1')).broker.listeners).toMatchObject([{ host: '::1', port: 1 }]);
+    expect(validConfig(boundTo('PLAINTEXT://[::1]:1')).broker.listeners).toMatchObject([
+      { host: '::1', port: 1 },
+    ]);
   });
 
   it('requires anonymous = true for an empty host, which means all interfaces', () => {
-    expect(complaints(boundTo('PLAINTEXT://:1'))).toEqual([
+    expect(configErrors(boundTo('PLAINTEXT://:1'))).toEqual([
       expect.stringContaining('0.0.0.0:1 is reachable'),
     ]);
   });
 
   it.each(['SSL', 'SASL_PLAINTEXT', 'mqtts'])('rejects the scheme %s', (scheme) => {
-    expect(complaints(boundTo(`${scheme}://127.0.0.1:1`))).toEqual([
+    expect(configErrors(boundTo(`${scheme}://127.0.0.1:1`))).toEqual([
       expect.stringContaining('must be "host:port"'),
     ]);
   });
 
   it('defaults to the packaged listeners, which can be overridden', () => {
     expect(
-      sound('[server]', { settings: ['listener.mqtt.bind=127.0.0.1:1'] }).broker.listeners[1]?.port,
+      validConfig('[server]', { settings: ['listener.mqtt.bind=127.0.0.1:1'] }).broker.listeners[1]?.port,
     ).toBe(1);
-    expect(sound('[server]').broker.listeners).toEqual(
-      sound(readFileSync('config/polylog.toml', 'utf8')).broker.listeners,
+    expect(validConfig('[server]').broker.listeners).toEqual(
+      validConfig(readFileSync('config/polylog.toml', 'utf8')).broker.listeners,
     );
   });
 });
@@ -124,7 +126,7 @@ describe('the data directory', () => {
     ['${UNSET:-./data}', '/srv/hub/data'],
     ['~data', '/srv/hub/~data'],
   ])('resolves %s', (written, dataDirectory) => {
-    expect(sound(`server.data_dir = "${written}"`)).toMatchObject({
+    expect(validConfig(`server.data_dir = "${written}"`)).toMatchObject({
       broker: { dataDirectory },
       warnings: [],
     });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { Endpoint } from '../../../protocols/port/index.ts';
-import { OneNodeCluster } from '../../../src/hub/cluster.ts';
-import { NumberBlocks } from '../../../src/hub/number-blocks.ts';
+import { SingleNodeCluster } from '../../../src/hub/cluster.ts';
+import { BlockIdAllocator } from '../../../src/hub/id-allocator.ts';
 import type { MetaStore } from '../../../storage/index.ts';
 import { copyAsIfKilled, createTopic, openTestHub, temporaryDirectory } from './hub-fixture.ts';
 
@@ -20,12 +20,12 @@ test('reports the configured node as controller, leader and replica', async () =
 test('returns an endpoint only for listeners with an advertised address', async () => {
   const { hub, metaStore } = await openTestHub(temporaryDirectory());
   const endpoint: Endpoint = { host: 'broker.example', port: 9092 };
-  const cluster = new OneNodeCluster({
+  const cluster = new SingleNodeCluster({
     clusterId: 'c',
     nodeId: 3,
     rack: 'a',
     topics: hub.topics,
-    producerIds: new NumberBlocks(metaStore, 'producer-id', 10),
+    producerIds: new BlockIdAllocator(metaStore, 'producer-id', 10),
     advertised: (listener) => (listener === 'outside' ? endpoint : undefined),
   });
   expect(cluster.endpoint(3, 'outside')).toEqual(endpoint);
@@ -51,7 +51,7 @@ test('a failed allocation rejects, and the next one retries', async () => {
     if (failing) throw new Error('no');
     return 5000;
   };
-  const blocks = new NumberBlocks({ allocate } as MetaStore, 'n', 2);
+  const blocks = new BlockIdAllocator({ allocate } as MetaStore, 'n', 2);
   const failed = await Promise.allSettled([blocks.allocate(), blocks.allocate()]);
   expect(failed.map(({ status }) => status)).toEqual(['rejected', 'rejected']);
   failing = false;

@@ -5,11 +5,11 @@ import path from 'node:path';
 import { onTestFinished } from 'vitest';
 import type {
   Appended,
+  AppendRejected,
   Clock,
   Partition,
   RecordRange,
   RecordWriter,
-  Refused,
 } from '../../../protocols/port/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../../src/config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
@@ -114,7 +114,7 @@ export function writeText(writer: RecordWriter, text: string): void {
 }
 
 /** Appends one batch and waits for its flush. */
-export async function append(partition: Partition, ...texts: string[]): Promise<Appended | Refused> {
+export async function append(partition: Partition, ...texts: string[]): Promise<Appended | AppendRejected> {
   const appended = partition.append({ acks: 'flushed' }, (writer) => {
     for (const text of texts) writeText(writer, text);
   });

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Appended, Refused } from '../../../protocols/port/index.ts';
+import type { Appended, AppendRejected } from '../../../protocols/port/index.ts';
 import {
   append,
   copyAsIfKilled,
@@ -13,12 +13,12 @@ import {
   writeText,
 } from './hub-fixture.ts';
 
-function baseOffsetOf(result: Appended | Refused): number {
+function baseOffsetOf(result: Appended | AppendRejected): number {
   if (result.refused !== undefined) throw new Error(`${result.refused}: ${result.message}`);
   return result.baseOffset;
 }
 
-function acknowledgedOf(result: Appended | Refused): Appended['acknowledged'] {
+function acknowledgedOf(result: Appended | AppendRejected): Appended['acknowledged'] {
   if (result.refused !== undefined) throw new Error(`${result.refused}: ${result.message}`);
   return result.acknowledged;
 }

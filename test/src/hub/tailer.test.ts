@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import type { Clock, RecordRange } from '../../../protocols/port/index.ts';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { HubPartition } from '../../../src/hub/partition.ts';
-import { Follower } from '../../../src/hub/tailer.ts';
+import { Tailer } from '../../../src/hub/tailer.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { append, createPartition, openTestHub, temporaryDirectory, textsOf } from './hub-fixture.ts';
 import { TestLog } from './test-log.ts';
@@ -154,7 +154,7 @@ test('skips to the log start offset and calls onSkip', async () => {
   const range = await new Promise<RecordRange>((resolve) => {
     const onSkip = (from: number, to: number) => skips.push([from, to]);
     const options = { fromOffset: 2, onRange: resolve, onSkip };
-    new Follower(partition, options, { clock: SYSTEM_CLOCK, log: new TestLog(), onClosed: () => undefined });
+    new Tailer(partition, options, { clock: SYSTEM_CLOCK, log: new TestLog(), onClosed: () => undefined });
   });
   expect(skips).toEqual([[2, 5]]);
   expect(range.nextOffset).toBe(8);
@@ -193,11 +193,7 @@ test('rewinds to the log end offset after an unflushed tail is lost', async () =
   const { partition } = scriptedPartition(0, 8, [(offset) => ({ ...EMPTY_RANGE, nextOffset: offset + 1 })]);
   const seen: number[] = [];
   const onRange = (range: RecordRange) => void seen.push(range.nextOffset);
-  new Follower(
-    partition,
-    { fromOffset: 9, onRange },
-    { clock: SYSTEM_CLOCK, log, onClosed: () => undefined },
-  );
+  new Tailer(partition, { fromOffset: 9, onRange }, { clock: SYSTEM_CLOCK, log, onClosed: () => undefined });
   const shorter = scriptedPartition(0, 5, [(offset) => ({ ...EMPTY_RANGE, nextOffset: offset + 1 })]);
   partition.open(shorter.partition.log!);
   shorter.log.logEndOffset = 6;
@@ -235,7 +231,7 @@ test('reports a failed read and retries the same offset with backoff', async () 
   await new Promise<void>((resolve) => {
     const onRange = (range: RecordRange) => (range.nextOffset === 4 ? resolve() : undefined);
     const options = { fromOffset: 0, onRange, onError: (rejection: string) => errors.push(rejection) };
-    new Follower(partition, options, { clock, log, onClosed: () => undefined });
+    new Tailer(partition, options, { clock, log, onClosed: () => undefined });
   });
   expect({ readOffsets, errors, delays }).toEqual({
     readOffsets: [0, 1, 2, 3],

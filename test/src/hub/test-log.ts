@@ -1,8 +1,8 @@
 // A logger that records its entries for assertions.
-import type { Log } from '../../../protocols/port/index.ts';
+import type { Logger } from '../../../protocols/port/index.ts';
 
-export class TestLog implements Log {
-  readonly entries: { readonly level: keyof Log; readonly event: string; readonly fields: object }[] = [];
+export class TestLog implements Logger {
+  readonly entries: { readonly level: keyof Logger; readonly event: string; readonly fields: object }[] = [];
 
   debug(event: string, fields: object = {}): void {
     this.entries.push({ level: 'debug', event, fields });
@@ -21,7 +21,7 @@ export class TestLog implements Log {
   }
 
   /** Events of a level, in order. */
-  events(level: keyof Log): string[] {
+  events(level: keyof Logger): string[] {
     return this.entries.filter((entry) => entry.level === level).map((entry) => entry.event);
   }
 }

@@ -38,7 +38,7 @@ test('adds and removes listeners without disconnecting clients of the others', a
   expect(await hub.reload(KAFKA + added)).toEqual(['listener.m', 'listener.k2', 'listener.admin2']);
   const mqtt = await mqttJsOn(hub.portOf('m'), 5);
   const second = await KafkaSocket.connect(hub.portOf('k2'));
-  await second.ask(api.metadata, 1, metadataOf());
+  await second.request(api.metadata, 1, metadataOf());
   const [mqttPort, kafkaPort] = [hub.portOf('m'), hub.portOf('k2')];
   // The request arrives on a listener that it removes, and must still get its response.
   hub.write(KAFKA);
@@ -52,7 +52,7 @@ test('adds and removes listeners without disconnecting clients of the others', a
   await expectConnectionRefused(mqttPort);
   await expectConnectionRefused(kafkaPort);
   expect(hub.broker.listeners().map(({ name }) => name)).toEqual(['admin', 'kafka']);
-  await early.ask(api.metadata, 1, metadataOf());
+  await early.request(api.metadata, 1, metadataOf());
   mqtt.end(true);
 });
 
@@ -118,7 +118,10 @@ test('reloads topic defaults, the flush policy and the advertised address', asyn
     [topics]\npartitions = 3\npartitions_max = 3\nauto_create_limit = 2\nconfig."max.message.bytes" = 99\n`;
   expect(await hub.reload(next)).toHaveLength(7);
   const client = await KafkaSocket.connect(hub.portOf('kafka'));
-  const { brokers } = await client.ask(api.metadata, 4, { ...metadataOf('u'), allowAutoTopicCreation: true });
+  const { brokers } = await client.request(api.metadata, 4, {
+    ...metadataOf('u'),
+    allowAutoTopicCreation: true,
+  });
   expect(brokers).toMatchObject([{ host: 'broker.example', port: 9092 }]);
   expect(topics.get('u')?.partitions).toHaveLength(3);
   expect(topics.get('t')?.config.maxMessageBytes).toBe(99);
@@ -151,7 +154,7 @@ test('Kafka and the admin API reject changes to a declared topic with the same m
   const client = await KafkaSocket.connect(hub.portOf('kafka'));
   const message = 'topic "t" has retention.ms=5000 declared at polylog.toml:15; change it there and reload';
 
-  const { results } = await client.ask(api.createPartitions, 0, {
+  const { results } = await client.request(api.createPartitions, 0, {
     topics: [{ name: 't', count: 3, assignments: null }],
     timeoutMs: 5000,
     validateOnly: false,
@@ -163,18 +166,18 @@ test('Kafka and the admin API reject changes to a declared topic with the same m
     },
   ]);
   const resource = { resourceType: 2, resourceName: 't' };
-  const altered = await client.ask(api.alterConfigs, 0, {
+  const altered = await client.request(api.alterConfigs, 0, {
     resources: [{ ...resource, configs: [{ name: 'segment.ms', value: '1000' }] }],
     validateOnly: false,
   });
-  const incremental = await client.ask(api.incrementalAlterConfigs, 0, {
+  const incremental = await client.request(api.incrementalAlterConfigs, 0, {
     resources: [{ ...resource, configs: [{ name: 'retention.ms', configOperation: 0, value: '1' }] }],
     validateOnly: false,
   });
   for (const { responses } of [altered, incremental])
     expect(responses).toMatchObject([{ errorCode: POLICY_VIOLATION, errorMessage: message }]);
   const deletion = { topicNames: ['t'], timeoutMs: 5000 };
-  const deleted = await client.ask(api.deleteTopics, 5, deletion);
+  const deleted = await client.request(api.deleteTopics, 5, deletion);
   const deleteMessage = 'topic "t" is declared at polylog.toml:13; remove it there and reload';
   expect(deleted.responses).toMatchObject([{ errorCode: POLICY_VIOLATION, errorMessage: deleteMessage }]);
 
@@ -195,7 +198,7 @@ test('Kafka and the admin API reject changes to a declared topic with the same m
 
   // Without its declaration, the topic can be deleted.
   expect(await hub.reload(KAFKA)).toEqual(['topic.t']);
-  expect((await client.ask(api.deleteTopics, 5, deletion)).responses[0]?.errorCode).toBe(0);
+  expect((await client.request(api.deleteTopics, 5, deletion)).responses[0]?.errorCode).toBe(0);
 });
 
 test('loses no in-flight publishes during a reload', async () => {

@@ -9,7 +9,7 @@ import { Configuration } from '../../../src/config/configuration.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
 import type { Broker } from '../../../src/lifecycle/running-broker.ts';
-import { openLog } from '../../../src/logging/logger.ts';
+import { createLogger } from '../../../src/logging/logger.ts';
 
 export interface ReloadableHub {
   readonly broker: Broker;
@@ -35,7 +35,7 @@ export async function startReloadable(text: string): Promise<ReloadableHub> {
   if (config === undefined) throw new Error(issues.map(formatIssue).join('\n'));
   const events: string[] = [];
   const output = { write: (line: string) => void events.push(JSON.parse(line).event) };
-  const log = await openLog({ ...config.log, format: 'json', output });
+  const log = await createLogger({ ...config.log, format: 'json', output });
   const running: { broker?: Broker } = {};
   const configuration = new Configuration({
     loaded: config,

@@ -35,25 +35,25 @@ describe('levels', () => {
     const { levels, view } = open('warn');
     expect(view('root')).toEqual({ name: 'root', level: 'warn', source: 'config', untilMs: undefined });
     expect(view('mqtt')).toEqual({ name: 'mqtt', level: 'warn', source: 'root', untilMs: undefined });
-    expect([levels.mayWrite('info'), levels.mayWrite('warn')]).toEqual([false, true]);
+    expect([levels.isEnabledAnywhere('info'), levels.isEnabledAnywhere('warn')]).toEqual([false, true]);
   });
 
   it('overrides one logger only', () => {
     const { levels } = open();
     levels.set('mqtt', 'debug');
-    expect(levels.writes('mqtt', 'debug')).toBe(true);
-    expect(levels.writes('kafka', 'debug')).toBe(false);
-    expect(levels.mayWrite('debug')).toBe(true);
+    expect(levels.isEnabled('mqtt', 'debug')).toBe(true);
+    expect(levels.isEnabled('kafka', 'debug')).toBe(false);
+    expect(levels.isEnabledAnywhere('debug')).toBe(true);
     levels.set('mqtt', undefined);
-    expect(levels.mayWrite('debug')).toBe(false);
+    expect(levels.isEnabledAnywhere('debug')).toBe(false);
   });
 
   it('inherits from root unless overridden', () => {
     const { levels } = open();
     levels.set('kafka', 'error');
     levels.set('root', 'debug');
-    expect(levels.writes('hub', 'debug')).toBe(true);
-    expect(levels.writes('kafka', 'warn')).toBe(false);
+    expect(levels.isEnabled('hub', 'debug')).toBe(true);
+    expect(levels.isEnabled('kafka', 'warn')).toBe(false);
   });
 
   it('reverts to the permanent override when a temporary one expires', () => {
@@ -62,7 +62,7 @@ describe('levels', () => {
     levels.set('storage', 'debug', 5_000);
     expect(view('storage')).toMatchObject({ level: 'debug', untilMs: 6_000 });
     advance(4_999);
-    expect(levels.writes('storage', 'debug')).toBe(true);
+    expect(levels.isEnabled('storage', 'debug')).toBe(true);
     advance(1);
     expect(view('storage')).toEqual({
       name: 'storage',

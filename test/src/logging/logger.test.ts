@@ -1,6 +1,6 @@
 // Log formatting, filtering and rate limiting.
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { type HubLog, openLog } from '../../../src/logging/logger.ts';
+import { createLogger, type HubLogger } from '../../../src/logging/logger.ts';
 
 beforeEach(() => {
   vi.useFakeTimers({
@@ -15,7 +15,7 @@ afterEach(() => {
 async function open(format: 'text' | 'json', level: 'debug' | 'info' | 'warn' | 'error' = 'info') {
   const lines: string[] = [];
   const output = { write: (line: string) => lines.push(line) };
-  const log = await openLog({ format, level, output });
+  const log = await createLogger({ format, level, output });
   const events = () => lines.map((line): Record<string, unknown> => JSON.parse(line));
   return { log, lines, events };
 }
@@ -56,7 +56,7 @@ describe('a line', () => {
 });
 
 describe('rate limiting', () => {
-  const warnRepeatedly = (log: HubLog, count: number, event = 'refused') => {
+  const warnRepeatedly = (log: HubLogger, count: number, event = 'refused') => {
     for (let number = 0; number < count; number++) log.warn(event, { number });
   };
 

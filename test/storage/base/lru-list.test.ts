@@ -1,36 +1,36 @@
 // The LRU list and the caches built on it.
 import { expect, test } from 'vitest';
-import { type Linked, UseOrder } from '../../../storage/base/lru-list.ts';
-import { Gate } from '../../../storage/base/semaphore.ts';
+import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { AbortedRunCache } from '../../../storage/indexes/aborted-run-cache.ts';
 import { IndexCache } from '../../../storage/indexes/row-cache.ts';
 import { Segment } from '../../../storage/segments/segment.ts';
 import { IndexRun } from '../../../storage/segments/segment-index.ts';
 import { AbortedRun } from '../../../storage/segments/segment-transactions.ts';
 
-interface Named extends Linked<Named> {
+interface Named extends LruNode<Named> {
   readonly name: string;
 }
 
-function listOf(names: string): { order: UseOrder<Named>; items: Map<string, Named> } {
-  const list = new UseOrder<Named>();
+function listOf(names: string): { list: LruList<Named>; items: Map<string, Named> } {
+  const list = new LruList<Named>();
   const items = new Map<string, Named>();
   for (const name of names) {
     const item = { name, older: undefined, newer: undefined };
     items.set(name, item);
     list.add(item);
   }
-  return { order: list, items };
+  return { list, items };
 }
 
-const namesOf = (list: UseOrder<Named>): string => Array.from(list, ({ name }) => name).join('');
+const namesOf = (list: LruList<Named>): string => Array.from(list, ({ name }) => name).join('');
 
 test.each([
   ['the oldest item', 'a', 'bcda', 'bcd'],
   ['a middle item', 'b', 'acdb', 'acd'],
   ['the newest item', 'd', 'abcd', 'abc'],
 ])('touches and removes %s', (_, name, used, removed) => {
-  const { order: list, items } = listOf('abcd');
+  const { list, items } = listOf('abcd');
   list.touch(items.get(name)!);
   expect(namesOf(list)).toBe(used);
   list.remove(items.get(name)!);
@@ -39,7 +39,7 @@ test.each([
 });
 
 test('allows removal during iteration and reinsertion', () => {
-  const { order: list, items } = listOf('abc');
+  const { list, items } = listOf('abc');
   for (const item of list) list.remove(item);
   expect([list.oldest, list.newest]).toEqual([undefined, undefined]);
   list.add(items.get('b')!);
@@ -94,11 +94,11 @@ test('the aborted transaction cache evicts the least recently used rows at its l
 });
 
 test('a semaphore stays FIFO with many waiters', async () => {
-  const semaphore = new Gate(2);
+  const semaphore = new Semaphore(2);
   const passed: number[] = [];
   let inside = 0;
   const run = (number: number): Promise<void> =>
-    semaphore.pass(async () => {
+    semaphore.run(async () => {
       inside++;
       expect(inside).toBeLessThanOrEqual(2);
       passed.push(number);

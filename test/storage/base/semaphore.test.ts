@@ -1,16 +1,16 @@
 // Acquiring all permits of a semaphore.
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { Gate } from '../../../storage/base/semaphore.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 
 describe('Semaphore.acquireAll', () => {
   it('blocks all callers, then resumes them in order within the limit', async () => {
-    const semaphore = new Gate(2);
-    const release = semaphore.hold();
+    const semaphore = new Semaphore(2);
+    const release = semaphore.acquireAll();
     const started: number[] = [];
     const finish: (() => void)[] = [];
     for (let index = 0; index < 4; index++) {
-      void semaphore.pass(async () => {
+      void semaphore.run(async () => {
         started.push(index);
         await new Promise<void>((resolve) => finish.push(resolve));
       });
@@ -26,14 +26,14 @@ describe('Semaphore.acquireAll', () => {
   });
 
   it('requires an idle semaphore and a single release', async () => {
-    const semaphore = new Gate(2);
-    const release = semaphore.hold();
-    expect(() => semaphore.hold()).toThrow('the semaphore is idle');
+    const semaphore = new Semaphore(2);
+    const release = semaphore.acquireAll();
+    expect(() => semaphore.acquireAll()).toThrow('the semaphore is idle');
     release();
     expect(() => release()).toThrow('released only once');
-    await semaphore.enter();
-    expect(() => semaphore.hold()).toThrow('the semaphore is idle');
-    semaphore.leave();
-    semaphore.hold()();
+    await semaphore.acquire();
+    expect(() => semaphore.acquireAll()).toThrow('the semaphore is idle');
+    semaphore.release();
+    semaphore.acquireAll()();
   });
 });

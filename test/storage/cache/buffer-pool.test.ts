@@ -8,7 +8,7 @@ it('reuses a released buffer within its size class', () => {
   const pool = new BufferPool(256 * KIB);
   const buffer = pool.take(100 * KIB);
   expect(buffer.length).toBe(128 * KIB);
-  pool.giveBack(buffer);
+  pool.release(buffer);
   expect(pool.bytes).toBe(128 * KIB);
   expect(pool.take(70 * KIB)).toBe(buffer);
   expect(pool.bytes).toBe(0);
@@ -17,8 +17,8 @@ it('reuses a released buffer within its size class', () => {
 
 it('does not keep foreign or oversized buffers', () => {
   const pool = new BufferPool(64 * 1024 * KIB);
-  pool.giveBack(Buffer.alloc(100));
-  pool.giveBack(pool.take(5000 * KIB));
+  pool.release(Buffer.alloc(100));
+  pool.release(pool.take(5000 * KIB));
   expect(pool.bytes).toBe(0);
 });
 
@@ -26,9 +26,9 @@ it('evicts the least recently used size class when full', () => {
   const pool = new BufferPool(128 * KIB);
   const small = Array.from({ length: 8 }, () => pool.take(16 * KIB));
   const large = pool.take(64 * KIB);
-  for (const buffer of small) pool.giveBack(buffer);
+  for (const buffer of small) pool.release(buffer);
   expect(pool.bytes).toBe(128 * KIB);
-  pool.giveBack(large);
+  pool.release(large);
   expect(pool.bytes).toBe(128 * KIB);
   expect(pool.take(64 * KIB)).toBe(large);
 });
@@ -37,8 +37,8 @@ it('drops a released buffer when full of more recently used sizes', () => {
   const pool = new BufferPool(128 * KIB);
   const large = pool.take(64 * KIB);
   const small = Array.from({ length: 8 }, () => pool.take(16 * KIB));
-  for (const buffer of small) pool.giveBack(buffer);
-  pool.giveBack(large);
+  for (const buffer of small) pool.release(buffer);
+  pool.release(large);
   expect(pool.bytes).toBe(128 * KIB);
   expect(pool.take(64 * KIB)).not.toBe(large);
 });

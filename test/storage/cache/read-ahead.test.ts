@@ -12,7 +12,7 @@ import { READ_AHEAD_BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_AHEADS_MAX } from '.
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { LogReader } from '../../../storage/read/log-reader.ts';
 import { Segment, SegmentList } from '../../../storage/segments/segment.ts';
-import type { StoreParts } from '../../../storage/store-context.ts';
+import type { StoreContext } from '../../../storage/store-context.ts';
 import type { StoreCounters } from '../../../storage/store-counters.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
@@ -210,7 +210,7 @@ describe('the read-ahead budget', () => {
       pool,
       clock,
       counters,
-      onKept: (bytes) => {
+      onSizeChange: (bytes) => {
         keptBytes += bytes;
       },
     });
@@ -223,17 +223,17 @@ describe('the read-ahead budget', () => {
       touchedAtMs: clock.monotonic(),
     }));
     for (const block of blocks) {
-      expect(budget.hasRoom(READ_AHEAD_BLOCK_BYTES)).toBe(true);
+      expect(budget.ensureCapacity(READ_AHEAD_BLOCK_BYTES)).toBe(true);
       budget.add(block as never);
     }
-    expect(budget.hasRoom(READ_AHEAD_BLOCK_BYTES)).toBe(false);
+    expect(budget.ensureCapacity(READ_AHEAD_BLOCK_BYTES)).toBe(false);
     blocks[5]!.consumed = true;
-    expect(budget.hasRoom(READ_AHEAD_BLOCK_BYTES)).toBe(true);
+    expect(budget.ensureCapacity(READ_AHEAD_BLOCK_BYTES)).toBe(true);
     expect(budget.bytes).toBe(READ_AHEAD_BYTES_MAX - READ_AHEAD_BLOCK_BYTES);
     expect(keptBytes).toBe(budget.bytes);
-    expect(budget.hasRoom(2 * READ_AHEAD_BLOCK_BYTES)).toBe(false);
+    expect(budget.ensureCapacity(2 * READ_AHEAD_BLOCK_BYTES)).toBe(false);
     clock.advance(60_000);
-    expect(budget.hasRoom(2 * READ_AHEAD_BLOCK_BYTES)).toBe(true);
+    expect(budget.ensureCapacity(2 * READ_AHEAD_BLOCK_BYTES)).toBe(true);
   });
 });
 
@@ -278,9 +278,9 @@ describe('a read that races with segment removal', () => {
       pool,
       clock: new TestClock(),
       counters: { readAheads: 0 } as StoreCounters,
-      onKept: () => {},
+      onSizeChange: () => {},
     });
-    const reader = new LogReader({ files: openFiles, pool, readAhead } as StoreParts, {
+    const reader = new LogReader({ files: openFiles, pool, readAhead } as StoreContext, {
       segments,
       tail: new PartitionTail(new TailCache(0, pool), () => {}),
       index: new OffsetIndex(new MemoryIndex(), 1),

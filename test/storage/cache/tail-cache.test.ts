@@ -9,7 +9,7 @@ function createCache(): { readonly pool: BufferPool; readonly tail: PartitionTai
   const pool = new BufferPool(1 << 20);
   const tail = new PartitionTail(new TailCache(2 * CHUNK_BYTES_MIN, pool), () => {});
   const filled = (): Chunk => {
-    const chunk = tail.withRoom(CHUNK_BYTES_MIN);
+    const chunk = tail.withCapacity(CHUNK_BYTES_MIN);
     chunk.open = false;
     chunk.filled = CHUNK_BYTES_MIN;
     chunk.written = chunk.filled;

@@ -96,7 +96,7 @@ export class CompactedDisk {
   }
 
   /** Records as `offset:key=value`, joined. */
-  async left(fromOffset = this.log.logStartOffset): Promise<string> {
+  async records(fromOffset = this.log.logStartOffset): Promise<string> {
     const records = await readAll(this.log, fromOffset);
     return records
       .map((record) => `${record.offset}:${this.#outcomes.get(record.offset) ?? textOf(record)}`)

@@ -16,7 +16,7 @@ describe('compaction', () => {
     const disk = new CompactedDisk();
     await writeClosed(disk, 'a=1 b=1', 'a=2 c=1', 'b=2', 'a=3');
     await disk.compact();
-    expect(await disk.left()).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
+    expect(await disk.records()).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
     expect(await disk.batches()).toBe('2-3×1 4-4×1 5-5×1 6-6×1');
   });
 
@@ -24,17 +24,17 @@ describe('compaction', () => {
     const disk = new CompactedDisk();
     await writeClosed(disk, 'a=1 b=1', 'a=2 c=1', 'b=2', 'a=3');
     await disk.compact();
-    for (const offset of [0, 1, 2, 3]) expect(await disk.left(offset)).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
-    expect(await disk.left(4)).toBe('4:b=2 5:a=3 6:last=1');
+    for (const offset of [0, 1, 2, 3]) expect(await disk.records(offset)).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
+    expect(await disk.records(4)).toBe('4:b=2 5:a=3 6:last=1');
     await disk.reopen();
-    expect(await disk.left(0)).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
+    expect(await disk.records(0)).toBe('3:c=1 4:b=2 5:a=3 6:last=1');
   });
 
   it('keeps empty values and drops records without a key', async () => {
     const disk = new CompactedDisk();
     await writeClosed(disk, '=x a=1', 'a= b=', '=y');
     await disk.compact();
-    expect(await disk.left()).toBe('2:a= 3:b= 5:last=1');
+    expect(await disk.records()).toBe('2:a= 3:b= 5:last=1');
   });
 
   it('keeps an empty final batch to preserve the end offset and leader epoch', async () => {
@@ -58,20 +58,20 @@ describe('compaction', () => {
     const disk = new CompactedDisk();
     await writeClosed(disk, 'a=1', 'b=1', 'a');
     await disk.compact();
-    expect(await disk.left()).toBe('1:b=1 2:a 3:last=1');
+    expect(await disk.records()).toBe('1:b=1 2:a 3:last=1');
     disk.fixture.clock.advance(HOUR_MS - 1);
     await disk.compact();
-    expect(await disk.left()).toBe('1:b=1 2:a 3:last=1');
+    expect(await disk.records()).toBe('1:b=1 2:a 3:last=1');
     disk.fixture.clock.advance(1);
     await disk.compact();
-    expect(await disk.left()).toBe('1:b=1 3:last=1');
+    expect(await disk.records()).toBe('1:b=1 3:last=1');
   });
 
   it('keeps a key that is rewritten after its tombstone', async () => {
     const disk = new CompactedDisk();
     await writeClosed(disk, 'a=1', 'a', 'a=2');
     await disk.compact();
-    expect(await disk.left()).toBe('2:a=2 3:last=1');
+    expect(await disk.records()).toBe('2:a=2 3:last=1');
   });
 
   it('tracks tombstone age across restarts, and resets it if the checkpoint is lost', async () => {
@@ -81,7 +81,7 @@ describe('compaction', () => {
     await disk.reopen();
     disk.fixture.clock.advance(HOUR_MS);
     await disk.compact();
-    expect(await disk.left()).toBe('2:last=1');
+    expect(await disk.records()).toBe('2:last=1');
 
     const lostCheckpoint = new CompactedDisk();
     await writeClosed(lostCheckpoint, 'a=1', 'a');
@@ -91,10 +91,10 @@ describe('compaction', () => {
     await lostCheckpoint.open();
     lostCheckpoint.fixture.clock.advance(HOUR_MS);
     await lostCheckpoint.compact();
-    expect(await lostCheckpoint.left()).toBe('1:a 2:last=1');
+    expect(await lostCheckpoint.records()).toBe('1:a 2:last=1');
     lostCheckpoint.fixture.clock.advance(HOUR_MS);
     await lostCheckpoint.compact();
-    expect(await lostCheckpoint.left()).toBe('2:last=1');
+    expect(await lostCheckpoint.records()).toBe('2:last=1');
   });
 
   it('keeps control batches, and the newest batch of each producer, empty if need be', async () => {
@@ -113,7 +113,7 @@ describe('compaction', () => {
     await disk.reopen();
     // The producer's sequence continues after the restart.
     await disk.write('b=1', { ...producer, baseSequence: 3 });
-    expect(await disk.left()).toContain('8:b=1');
+    expect(await disk.records()).toContain('8:b=1');
   });
 
   it('never goes past the first offset of an open transaction, nor past the high watermark', async () => {
@@ -126,11 +126,11 @@ describe('compaction', () => {
     await disk.write('a=4');
     await disk.write('a=5');
     await disk.compact();
-    expect(await disk.left()).toBe('1:a=2 2:a=3 3:a=4 4:a=5');
+    expect(await disk.records()).toBe('1:a=2 2:a=3 3:a=4 4:a=5');
     await disk.endTransaction(7, 'commit');
     await disk.write('a=6');
     await disk.compact();
-    expect(await disk.left()).toBe('4:a=5 5:commit 6:a=6');
+    expect(await disk.records()).toBe('4:a=5 5:commit 6:a=6');
   });
 
   it('drops aborted records without letting them supersede earlier ones', async () => {
@@ -144,7 +144,7 @@ describe('compaction', () => {
     await disk.reopen();
     await disk.write('last=1');
     await disk.compact();
-    expect(await disk.left()).toBe('0:a=1 3:abort 4:b=2 5:last=1');
+    expect(await disk.records()).toBe('0:a=1 3:abort 4:b=2 5:last=1');
   });
 
   it('waits for min.cleanable.dirty.ratio', async () => {
@@ -158,7 +158,7 @@ describe('compaction', () => {
     expect(disk.fixture.store.counters.compactions).toBe(1);
     for (const batch of ['a=6', 'a=7']) await disk.write(batch);
     await disk.compact();
-    expect(await disk.left()).toBe('1:b=1 2:c=1 3:d=1 8:a=6 9:a=7');
+    expect(await disk.records()).toBe('1:b=1 2:c=1 3:d=1 8:a=6 9:a=7');
   });
 
   it('respects the minimum and maximum compaction lag', async () => {
@@ -170,15 +170,15 @@ describe('compaction', () => {
     await disk.write('a=3');
     await disk.write('a=4');
     await disk.compact();
-    expect(await disk.left()).toBe('1:a=2 2:a=3 3:a=4');
+    expect(await disk.records()).toBe('1:a=2 2:a=3 3:a=4');
     disk.log.setConfig({ ...disk.log.config, minCompactionLagMs: 0, minCleanableDirtyRatio: 1 });
     await disk.compact();
-    expect(await disk.left()).toBe('1:a=2 2:a=3 3:a=4');
+    expect(await disk.records()).toBe('1:a=2 2:a=3 3:a=4');
     disk.fixture.clock.advance(HOUR_MS + 1);
     await disk.compact();
     disk.fixture.clock.advance(HOUR_MS);
     await disk.compact();
-    expect(await disk.left()).toBe('3:a=4');
+    expect(await disk.records()).toBe('3:a=4');
   });
 
   it('merges small adjacent segments only within a leader epoch', async () => {
@@ -194,7 +194,7 @@ describe('compaction', () => {
       '2-3.log',
       '2-6.log',
     ]);
-    expect(await disk.left()).toBe('0:a=1 1:b=1 2:c=1 3:d=1 4:e=1 5:f=1 6:g=1');
+    expect(await disk.records()).toBe('0:a=1 1:b=1 2:c=1 3:d=1 4:e=1 5:f=1 6:g=1');
   });
 
   it('uses several passes when the keys do not fit in the map', async () => {
@@ -209,7 +209,7 @@ describe('compaction', () => {
     await disk.write('last=1');
     await disk.compact();
     const expected = keys.map((key, index) => `${120 + index}:${key}=3`);
-    expect(await disk.left()).toBe([...expected, '180:last=1'].join(' '));
+    expect(await disk.records()).toBe([...expected, '180:last=1'].join(' '));
     expect(disk.fixture.log.named('compaction.pass').length).toBeGreaterThan(5);
   });
 
@@ -234,10 +234,10 @@ describe('compaction with concurrent operations', () => {
     expect(await disk.log.deleteRecords(3)).toBe(3);
     await compacting;
     await disk.compact();
-    expect(await disk.left()).toBe('3:b=2 4:c=1');
+    expect(await disk.records()).toBe('3:b=2 4:c=1');
     expect(disk.fixture.log.events.filter(({ level }) => level !== 'debug' && level !== 'info')).toEqual([]);
     await disk.reopen();
-    expect(await disk.left()).toBe('3:b=2 4:c=1');
+    expect(await disk.records()).toBe('3:b=2 4:c=1');
   });
 
   it('stops and removes its temporary file when the log is closed or deleted', async () => {
@@ -268,7 +268,7 @@ describe('compaction with concurrent operations', () => {
     void compacting.then(() => {
       isDone = true;
     });
-    while (!isDone) seen.push((await disk.left(0)).split(' ').slice(-2).join(' '));
+    while (!isDone) seen.push((await disk.records(0)).split(' ').slice(-2).join(' '));
     expect(seen.length).toBeGreaterThan(3);
     expect(new Set(seen)).toEqual(new Set(['78:a=39 79:b=39']));
     expect(disk.log.failed).toBeUndefined();
@@ -283,10 +283,10 @@ describe('compaction with concurrent operations', () => {
     disk.files.capacityBytes = disk.files.usedBytes + 10_100;
     await disk.compact();
     expect(disk.fixture.log.named('compaction.failed').length).toBe(1);
-    expect(await disk.left()).toContain('0:a=1');
+    expect(await disk.records()).toContain('0:a=1');
     disk.files.capacityBytes = 1 << 20;
     disk.fixture.clock.advance(HOUR_MS);
     await disk.compact();
-    expect(await disk.left()).not.toContain('0:a=1');
+    expect(await disk.records()).not.toContain('0:a=1');
   });
 });

@@ -1,6 +1,6 @@
 // Crashes and I/O errors during compaction must preserve the latest values and the log end offset.
 import { describe, expect, it } from 'vitest';
-import { removeLeftovers } from '../../../storage/compaction/segment-swap.ts';
+import { deleteObsoleteFiles } from '../../../storage/compaction/segment-swap.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { OpenFiles } from '../../../storage/files/open-files.ts';
 import { type Fault, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -43,7 +43,7 @@ async function prepared({ newest, segmentBytes }: Scenario): Promise<CompactedDi
 /** Returns the latest value of each key that is not deleted. */
 async function latest(disk: CompactedDisk): Promise<string> {
   const values = new Map<string, string>();
-  for (const record of (await disk.left(0)).split(' ')) {
+  for (const record of (await disk.records(0)).split(' ')) {
     const [, key = '', value] = /^\d+:(\w+)(?:=(\w+))?$/.exec(record) ?? [];
     if (value === undefined) values.delete(key);
     else values.set(key, value);
@@ -107,7 +107,7 @@ describe('a compaction that a crash interrupts', () => {
     disk.files.crash('nothing', seededRandom(1));
     await disk.open();
     expect(disk.log.logEndOffset).toBe(3);
-    expect(await disk.left()).toBe('2:a=3');
+    expect(await disk.records()).toBe('2:a=3');
   });
 });
 
@@ -127,7 +127,7 @@ describe('the recovery checkpoint', () => {
     expect(reopened.checkpoint()).toMatchObject({ segmentBase: 3, bytePosition: 0, logEndOffset: 3 });
     reopened.files.crash('nothing', seededRandom(1));
     await reopened.open();
-    expect(await reopened.left()).toBe('2:a=3 3:b=1');
+    expect(await reopened.records()).toBe('2:a=3 3:b=1');
   });
 });
 
@@ -262,7 +262,7 @@ describe('a replaced segment', () => {
     await files.create('/0.log');
     files.drop('/0.log');
     const obsoleteFiles = ['/0.log'];
-    await removeLeftovers({ fileSystem, files }, '/', obsoleteFiles);
+    await deleteObsoleteFiles({ fileSystem, files }, '/', obsoleteFiles);
     expect([obsoleteFiles, disk.paths()]).toEqual([[], []]);
     await new Promise((resolve) => setImmediate(resolve));
     expect(open).toBe(0);

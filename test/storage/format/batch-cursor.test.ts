@@ -23,7 +23,7 @@ const records: fc.Arbitrary<TestRecord[]> = fc.array(
 
 /** Starts with a tiny chunk, so that the batch has to move. */
 function encode(input: readonly TestRecord[], chunkBytes = 100): RecordRange {
-  const owner: ChunkOwner = { forget: () => {} };
+  const owner: ChunkOwner = { evict: () => {} };
   const writer = new BatchWriter(
     new Chunk(Buffer.alloc(chunkBytes), owner),
     (minBytes) => new Chunk(Buffer.alloc(minBytes), owner),

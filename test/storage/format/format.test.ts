@@ -5,7 +5,7 @@ import { Unpackr } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 import { Chunk } from '../../../storage/cache/tail-cache.ts';
 import * as fileNames from '../../../storage/files/file-names.ts';
-import { jsonFileOf } from '../../../storage/files/metadata-file.ts';
+import { encodeJsonFile } from '../../../storage/files/metadata-file.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import * as frame from '../../../storage/format/frame.ts';
 import { SPACE_OFFSETS, SPACE_SUMMARIES, SPACE_TIMES } from '../../../storage/indexes/offset-index.ts';
@@ -47,7 +47,7 @@ const attributes = Buffer.concat([
 ]);
 
 function writeExample(): Buffer {
-  const chunk = new Chunk(Buffer.alloc(4096), { forget: () => {} });
+  const chunk = new Chunk(Buffer.alloc(4096), { evict: () => {} });
   const writer = new BatchWriter(chunk, () => chunk);
   writer.begin(chunk, 7, 2, { producerId: 1000, producerEpoch: 3, baseSequence: 42, transactional: true });
   writer.startRecord(TIME, source, 0, 2, 1);
@@ -371,9 +371,9 @@ describe('a newer format is rejected with a clear message', () => {
       const content = readFileSync(path, 'utf8');
       expect(content).toContain(`"formatVersion":${frame.FORMAT_VERSION}`);
       const { checksum, ...fields } = JSON.parse(content) as Record<string, unknown>;
-      expect(content).toBe(jsonFileOf(fields));
+      expect(content).toBe(encodeJsonFile(fields));
       expect(content).toContain(`,"checksum":"${String(checksum)}"}`);
-      writeFileSync(path, jsonFileOf({ ...fields, formatVersion }));
+      writeFileSync(path, encodeJsonFile({ ...fields, formatVersion }));
       const opening = open(directory);
       expect(await codeOf(opening)).toBe('format');
       await expect(opening).rejects.toThrow(message);

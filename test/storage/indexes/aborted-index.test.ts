@@ -7,7 +7,7 @@ import { nodeFileSystem } from '../../../storage/files/file-system.ts';
 import * as frame from '../../../storage/format/frame.ts';
 import { withChecksums } from '../../../storage/indexes/checksums.ts';
 import { indexKey, SPACE_ABORTED } from '../../../storage/indexes/offset-index.ts';
-import { type Finding, Findings, noTotals } from '../../../storage/inspect/findings.ts';
+import { emptyInspectionTotals, type Finding, Findings } from '../../../storage/inspect/findings.ts';
 import { verifyLog } from '../../../storage/inspect/verify.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -61,7 +61,7 @@ async function verify(directory: string, database?: MemoryIndex, fileSystem = no
   await verifyLog(
     { ...options, compacts: false },
     new Findings((finding) => found.push(finding)),
-    noTotals(),
+    emptyInspectionTotals(),
   );
   return found.filter(({ severity }) => severity === 'error');
 }

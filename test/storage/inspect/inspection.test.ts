@@ -24,9 +24,9 @@ import {
   SPACE_TIMES,
 } from '../../../storage/indexes/offset-index.ts';
 import { dumpFrames } from '../../../storage/inspect/dump.ts';
-import { type Finding, Findings, noTotals } from '../../../storage/inspect/findings.ts';
+import { emptyInspectionTotals, type Finding, Findings } from '../../../storage/inspect/findings.ts';
 import { findInspectionTarget, parseLogSelection } from '../../../storage/inspect/targets.ts';
-import { cutLog, planCut } from '../../../storage/inspect/truncate.ts';
+import { planTruncation, truncateLog } from '../../../storage/inspect/truncate.ts';
 import { verifyLog } from '../../../storage/inspect/verify.ts';
 import type { InspectedIndex } from '../../../storage/inspect/verify-index.ts';
 import { DEFAULT_LOG_CONFIG } from '../../../storage/log-config.ts';
@@ -91,7 +91,7 @@ async function verify(
   const found: Finding[] = [];
   const index: InspectedIndex | undefined = database && { database, logId: PARTITION.logId };
   const options = { fileSystem, directory: logOf(directory), index, compacts };
-  await verifyLog(options, new Findings((finding) => found.push(finding)), noTotals());
+  await verifyLog(options, new Findings((finding) => found.push(finding)), emptyInspectionTotals());
   return found;
 }
 
@@ -489,10 +489,10 @@ describe('truncation', () => {
         const index = await copyTemplate(directory);
         const before = Buffer.concat(segments(directory).map((file) => readFileSync(file)));
         const expected = (await dumpAll(segments(directory))).values.slice(0, boundary(offset));
-        const plan = await planCut(nodeFileSystem, logOf(directory), offset);
+        const plan = await planTruncation(nodeFileSystem, logOf(directory), offset);
         expect(plan.endOffset).toBe(boundary(offset));
         expect(plan.cutBytes === 0).toBe(offset === 30);
-        await cutLog(nodeFileSystem, plan, { database: index, logId: PARTITION.logId });
+        await truncateLog(nodeFileSystem, plan, { database: index, logId: PARTITION.logId });
         expect(await verify(directory, index)).toEqual([]);
         const kept = segments(directory).map((file) => readFileSync(file));
         const cut = readdirSync(logOf(directory))
@@ -523,13 +523,17 @@ describe('truncation', () => {
       writeFileSync(newest, bytes);
       const corruptOffset = frame.batchLastOffsetAt(frame.viewOf(bytes), 0) + 1;
       expect(corruptOffset).toBeGreaterThan(base);
-      await expect(planCut(nodeFileSystem, logOf(directory), corruptOffset + 1)).rejects.toThrow(
+      await expect(planTruncation(nodeFileSystem, logOf(directory), corruptOffset + 1)).rejects.toThrow(
         `--at ${corruptOffset}`,
       );
-      await cutLog(nodeFileSystem, await planCut(nodeFileSystem, logOf(directory), corruptOffset), {
-        database: index,
-        logId: PARTITION.logId,
-      });
+      await truncateLog(
+        nodeFileSystem,
+        await planTruncation(nodeFileSystem, logOf(directory), corruptOffset),
+        {
+          database: index,
+          logId: PARTITION.logId,
+        },
+      );
       expect(await verify(directory, index)).toEqual([]);
       const { store, log } = await reopen(directory, index);
       expect([log.failed, log.logEndOffset]).toEqual([undefined, corruptOffset]);
@@ -539,11 +543,11 @@ describe('truncation', () => {
   it('outside the log is refused', () =>
     withDirectory(async (directory) => {
       await copyTemplate(directory);
-      expect(await codeOf(planCut(nodeFileSystem, logOf(directory), 31))).toBe('offset-out-of-range');
+      expect(await codeOf(planTruncation(nodeFileSystem, logOf(directory), 31))).toBe('offset-out-of-range');
       rmSync(segments(directory)[0] ?? '');
       rmSync(join(logOf(directory), 'manifest.json'));
-      expect(await codeOf(planCut(nodeFileSystem, logOf(directory), 0))).toBe('offset-out-of-range');
-      expect(await codeOf(planCut(nodeFileSystem, directory, 0))).toBe('offset-out-of-range');
+      expect(await codeOf(planTruncation(nodeFileSystem, logOf(directory), 0))).toBe('offset-out-of-range');
+      expect(await codeOf(planTruncation(nodeFileSystem, directory, 0))).toBe('offset-out-of-range');
     }));
 
   it('leaves a log that opens after a failure at any step, and can be retried', () =>
@@ -552,10 +556,10 @@ describe('truncation', () => {
       for (let steps = 0; !stepsDone; steps++) {
         const directory = join(parent, String(steps));
         const index = await copyTemplate(directory);
-        const plan = await planCut(nodeFileSystem, logOf(directory), 8);
+        const plan = await planTruncation(nodeFileSystem, logOf(directory), 8);
         const rows = { database: index, logId: PARTITION.logId };
         const all = (await dumpAll(segments(directory))).values;
-        const failed = await codeOf(cutLog(failingAfter(steps), plan, rows));
+        const failed = await codeOf(truncateLog(failingAfter(steps), plan, rows));
         stepsDone = failed === undefined;
         const { store, log } = await reopen(directory, index);
         const remaining = valuesOf(await readAll(log));
@@ -563,7 +567,7 @@ describe('truncation', () => {
         expect(all.slice(0, remaining.length), `${steps} steps`).toEqual(remaining);
         expect(remaining.length, `${steps} steps`).toBeGreaterThanOrEqual(7);
         await store.close();
-        await cutLog(nodeFileSystem, await planCut(nodeFileSystem, logOf(directory), 7), rows);
+        await truncateLog(nodeFileSystem, await planTruncation(nodeFileSystem, logOf(directory), 7), rows);
         expect(await verify(directory, index), `${steps} steps`).toEqual([]);
       }
     }));

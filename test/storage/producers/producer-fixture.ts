@@ -103,7 +103,11 @@ export class ProducerLog {
   }
 
   /** Sends and waits for the flush. Returns the base offset, `again <offset>` for a duplicate, or an error code. */
-  async tell(producerId: number, baseSequence: number, options: ProducerBatchOptions = {}): Promise<unknown> {
+  async produce(
+    producerId: number,
+    baseSequence: number,
+    options: ProducerBatchOptions = {},
+  ): Promise<unknown> {
     try {
       const sent = this.send(producerId, baseSequence, options);
       const error = await sent.flushed;

@@ -24,21 +24,25 @@ function producer(first: number, sizes: readonly number[], epoch = 0): ProducerS
 describe('the expected sequence number', () => {
   it('follows the last one', () => {
     const state = producer(0, [3, 2]);
-    expect(state.judge(0, 5, 4)).toBe('next');
-    expect([state.judge(0, 6, 1), state.judge(0, 4, 2), state.judge(0, 7, 1)]).toEqual(['gap', 'gap', 'gap']);
+    expect(state.validate(0, 5, 4)).toBe('next');
+    expect([state.validate(0, 6, 1), state.validate(0, 4, 2), state.validate(0, 7, 1)]).toEqual([
+      'gap',
+      'gap',
+      'gap',
+    ]);
   });
 
   it('wraps at 2^31 − 1, between batches and within one', () => {
-    expect(producer(SEQUENCE_MAX - 1, [2]).judge(0, 0, 1)).toBe('next');
+    expect(producer(SEQUENCE_MAX - 1, [2]).validate(0, 0, 1)).toBe('next');
     const state = producer(SEQUENCE_MAX - 1, [5]);
-    expect(state.judge(0, 3, 1)).toBe('next');
-    expect(state.judge(0, SEQUENCE_MAX - 1, 5)).toBe('duplicate');
-    expect(state.judge(0, 0, 1)).toBe('gap');
+    expect(state.validate(0, 3, 1)).toBe('next');
+    expect(state.validate(0, SEQUENCE_MAX - 1, 5)).toBe('duplicate');
+    expect(state.validate(0, 0, 1)).toBe('gap');
   });
 
   it('is 0 for a new epoch, while an old epoch is fenced', () => {
     const state = producer(0, [3], 4);
-    expect([state.judge(5, 0, 1), state.judge(5, 3, 1), state.judge(3, 3, 1)]).toEqual([
+    expect([state.validate(5, 0, 1), state.validate(5, 3, 1), state.validate(3, 3, 1)]).toEqual([
       'next',
       'gap',
       'fenced',
@@ -47,11 +51,11 @@ describe('the expected sequence number', () => {
 
   it('is 0 after a control batch that raised the epoch, and unchanged after one that did not', () => {
     const same = producer(0, [3], 4);
-    same.controlled(4, 0, 9);
-    expect([same.judge(4, 3, 1), same.judge(4, 0, 3)]).toEqual(['next', 'duplicate']);
+    same.markerAppended(4, 0, 9);
+    expect([same.validate(4, 3, 1), same.validate(4, 0, 3)]).toEqual(['next', 'duplicate']);
     const raised = producer(0, [3], 4);
-    raised.controlled(5, 0, 9);
-    expect([raised.judge(5, 0, 1), raised.judge(5, 3, 1), raised.judge(4, 3, 1)]).toEqual([
+    raised.markerAppended(5, 0, 9);
+    expect([raised.validate(5, 0, 1), raised.validate(5, 3, 1), raised.validate(4, 3, 1)]).toEqual([
       'next',
       'gap',
       'fenced',
@@ -60,8 +64,8 @@ describe('the expected sequence number', () => {
 
   it('is unrestricted when only a marker is known', () => {
     const state = producer(0, []);
-    state.controlled(2, 0, 9);
-    expect([state.judge(2, 41, 1), state.judge(1, 0, 1)]).toEqual(['next', 'fenced']);
+    state.markerAppended(2, 0, 9);
+    expect([state.validate(2, 41, 1), state.validate(1, 0, 1)]).toEqual(['next', 'fenced']);
   });
 });
 
@@ -75,18 +79,18 @@ describe('a retried batch', () => {
       [16, 4, 1006],
       [20, 5, 1010],
     ] as const) {
-      expect(state.judge(0, sequence, count)).toBe('duplicate');
-      expect(state.remembered(sequence, count)).toMatchObject({ baseOffset, maxTimestampMs: baseOffset });
+      expect(state.validate(0, sequence, count)).toBe('duplicate');
+      expect(state.findDuplicate(sequence, count)).toMatchObject({ baseOffset, maxTimestampMs: baseOffset });
     }
-    expect(state.judge(0, 20, 4)).toBe('gap');
-    expect(state.judge(0, 21, 4)).toBe('gap');
+    expect(state.validate(0, 20, 4)).toBe('gap');
+    expect(state.validate(0, 21, 4)).toBe('gap');
   });
 
   it('is an old duplicate if it precedes the cached batches', () => {
     const state = producer(10, [1, 2, 3, 4, 5, 6, 7]);
-    expect([state.judge(0, 10, 1), state.judge(0, 11, 2)]).toEqual(['old-duplicate', 'old-duplicate']);
+    expect([state.validate(0, 10, 1), state.validate(0, 11, 2)]).toEqual(['old-duplicate', 'old-duplicate']);
     // These overlap a cached batch or were never appended.
-    expect([state.judge(0, 11, 3), state.judge(0, 9, 1), state.judge(0, 9, 2)]).toEqual([
+    expect([state.validate(0, 11, 3), state.validate(0, 9, 1), state.validate(0, 9, 2)]).toEqual([
       'gap',
       'gap',
       'gap',
@@ -95,10 +99,10 @@ describe('a retried batch', () => {
 
   it('is recognised across sequence wraparound', () => {
     const state = producer(SEQUENCE_MAX - 3, [2, 2, 2, 2, 2, 2, 2]);
-    expect(state.judge(0, SEQUENCE_MAX - 3, 2)).toBe('old-duplicate');
-    expect(state.judge(0, SEQUENCE_MAX - 1, 2)).toBe('old-duplicate');
-    expect(state.judge(0, 0, 2)).toBe('duplicate');
-    expect(state.judge(0, SEQUENCE_MAX - 5, 2)).toBe('gap');
+    expect(state.validate(0, SEQUENCE_MAX - 3, 2)).toBe('old-duplicate');
+    expect(state.validate(0, SEQUENCE_MAX - 1, 2)).toBe('old-duplicate');
+    expect(state.validate(0, 0, 2)).toBe('duplicate');
+    expect(state.validate(0, SEQUENCE_MAX - 5, 2)).toBe('gap');
   });
 });
 
@@ -106,7 +110,7 @@ it('a non-contiguous batch in the log resets the state', () => {
   const state = producer(0, [3, 3]);
   state.appended(0, { baseSequence: 100, recordCount: 2, baseOffset: 5000, maxTimestampMs: 1 });
   expect(state.batches).toHaveLength(1);
-  expect([state.judge(0, 102, 1), state.judge(0, 0, 3), state.judge(0, 3, 3)]).toEqual([
+  expect([state.validate(0, 102, 1), state.validate(0, 0, 3), state.validate(0, 3, 3)]).toEqual([
     'next',
     'gap',
     'gap',
@@ -122,7 +126,7 @@ it('restores equivalent state from snapshot fields', () => {
   expect(restored.batches).toEqual(state.batches);
   for (const sequence of [0, 1, 9, 10, SEQUENCE_MAX - 3, SEQUENCE_MAX - 5]) {
     for (const count of [1, 2]) {
-      expect(restored.judge(0, sequence, count)).toBe(state.judge(0, sequence, count));
+      expect(restored.validate(0, sequence, count)).toBe(state.validate(0, sequence, count));
     }
   }
 });

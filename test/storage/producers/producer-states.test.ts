@@ -10,10 +10,10 @@ const DAY_MS = 24 * 3_600_000;
 describe('a duplicate batch', () => {
   it('is not appended and returns the original offset and timestamp', async () => {
     const producers = await ProducerLog.open();
-    expect(await producers.tell(7, 0, { count: 3 })).toBe(0);
-    expect(await producers.tell(7, 3)).toBe(3);
-    expect(await producers.tell(7, 0, { count: 3 })).toBe('again 0');
-    expect(await producers.tell(7, 4)).toBe(4);
+    expect(await producers.produce(7, 0, { count: 3 })).toBe(0);
+    expect(await producers.produce(7, 3)).toBe(3);
+    expect(await producers.produce(7, 0, { count: 3 })).toBe('again 0');
+    expect(await producers.produce(7, 4)).toBe(4);
     expect(producers.send(7, 0, { count: 3 }).repeats).toMatchObject({
       maxTimestampMs: 1000,
       recordCount: 3,
@@ -24,7 +24,7 @@ describe('a duplicate batch', () => {
 
   it('waits for the flush of the original', async () => {
     const producers = await ProducerLog.open();
-    await producers.tell(7, 0);
+    await producers.produce(7, 0);
     producers.files.arm({ kind: 'datasync-hangs' });
     const first = producers.send(7, 1);
     // Let the first write start, so that the second joins another group.
@@ -53,10 +53,10 @@ describe('a duplicate batch', () => {
     const first = producers.send(7, 0);
     const again = producers.send(7, 0);
     expect([(await first.flushed)?.code, (await again.committed)?.code]).toEqual(['io', 'io']);
-    expect(await producers.tell(7, 0)).toBe('sticky');
+    expect(await producers.produce(7, 0)).toBe('sticky');
     await producers.fixture.store.closePartition(producers.log);
     await producers.openPartition();
-    expect(await producers.tell(7, 0)).toBe(0);
+    expect(await producers.produce(7, 0)).toBe(0);
     await producers.close();
   });
 
@@ -75,14 +75,14 @@ describe('a duplicate batch', () => {
 describe('a rejected batch', () => {
   it('reports the reason and changes nothing', async () => {
     const producers = await ProducerLog.open();
-    for (let sequence = 0; sequence < 7; sequence++) await producers.tell(7, sequence, { epoch: 3 });
-    expect(await producers.tell(7, 8, { epoch: 3 })).toBe('sequence-gap');
-    expect(await producers.tell(7, 1, { epoch: 3 })).toBe('old-duplicate');
-    expect(await producers.tell(7, 7, { epoch: 2 })).toBe('fenced-producer');
-    expect(await producers.tell(7, 7, { epoch: 4 })).toBe('sequence-gap');
+    for (let sequence = 0; sequence < 7; sequence++) await producers.produce(7, sequence, { epoch: 3 });
+    expect(await producers.produce(7, 8, { epoch: 3 })).toBe('sequence-gap');
+    expect(await producers.produce(7, 1, { epoch: 3 })).toBe('old-duplicate');
+    expect(await producers.produce(7, 7, { epoch: 2 })).toBe('fenced-producer');
+    expect(await producers.produce(7, 7, { epoch: 4 })).toBe('sequence-gap');
     expect(() => producers.end(7, 2)).toThrow('fenced by producer epoch 3');
     expect(producers.log.logEndOffset).toBe(7);
-    expect(await producers.tell(7, 7, { epoch: 3 })).toBe(7);
+    expect(await producers.produce(7, 7, { epoch: 3 })).toBe(7);
     await producers.close();
   });
 
@@ -98,7 +98,7 @@ describe('a rejected batch', () => {
     };
     expect(() => producers.log.append(options, two)).toThrow('options.recordCount records');
     expect(producers.log.logEndOffset).toBe(0);
-    expect(await producers.tell(7, 5)).toBe(0);
+    expect(await producers.produce(7, 5)).toBe(0);
     await producers.close();
   });
 });
@@ -108,21 +108,21 @@ describe('producer state', () => {
   async function writeLog(config = {}): Promise<ProducerLog> {
     const producers = await ProducerLog.open({}, config);
     for (let sequence = 0; sequence < 8; sequence++) {
-      await producers.tell(7, sequence);
-      await producers.tell(8, 2 * sequence, { count: 2, epoch: 1 });
+      await producers.produce(7, sequence);
+      await producers.produce(8, 2 * sequence, { count: 2, epoch: 1 });
     }
     return producers;
   }
 
   async function expectRestored(producers: ProducerLog): Promise<void> {
-    expect(await producers.tell(7, 3)).toBe('again 9');
-    expect(await producers.tell(7, 7)).toBe('again 21');
-    expect(await producers.tell(7, 9)).toBe('sequence-gap');
-    expect(await producers.tell(7, 2)).toBe('old-duplicate');
-    expect(await producers.tell(8, 14, { count: 2, epoch: 1 })).toBe('again 22');
-    expect(await producers.tell(8, 16, { count: 2, epoch: 0 })).toBe('fenced-producer');
-    expect(await producers.tell(7, 8)).toBe(24);
-    expect(await producers.tell(8, 16, { count: 2, epoch: 1 })).toBe(25);
+    expect(await producers.produce(7, 3)).toBe('again 9');
+    expect(await producers.produce(7, 7)).toBe('again 21');
+    expect(await producers.produce(7, 9)).toBe('sequence-gap');
+    expect(await producers.produce(7, 2)).toBe('old-duplicate');
+    expect(await producers.produce(8, 14, { count: 2, epoch: 1 })).toBe('again 22');
+    expect(await producers.produce(8, 16, { count: 2, epoch: 0 })).toBe('fenced-producer');
+    expect(await producers.produce(7, 8)).toBe(24);
+    expect(await producers.produce(8, 16, { count: 2, epoch: 1 })).toBe(25);
   }
 
   it('is restored after a clean stop without reading the log', async () => {
@@ -179,7 +179,7 @@ describe('producer state', () => {
       // Closing writes a valid snapshot again.
       await producers.close();
       await producers.open();
-      expect(await producers.tell(7, 9)).toBe(27);
+      expect(await producers.produce(7, 9)).toBe(27);
       await producers.close();
     }
   });
@@ -215,21 +215,21 @@ describe('producer state', () => {
     await producers.files.process().unlink(CHECKPOINT);
     await producers.open();
     expect(producers.log.logEndOffset).toBe(21);
-    expect(await producers.tell(7, 7)).toBe(21);
+    expect(await producers.produce(7, 7)).toBe(21);
     // Diverge from the snapshot and pass its end offset.
-    for (let sequence = 0; sequence < 5; sequence++) await producers.tell(9, sequence);
+    for (let sequence = 0; sequence < 5; sequence++) await producers.produce(9, sequence);
     producers.files.overwrite(SNAPSHOT, later);
     await producers.crash();
     expect(producers.log.logEndOffset).toBe(27);
-    expect(await producers.tell(7, 7)).toBe('again 21');
-    expect(await producers.tell(8, 14, { count: 2, epoch: 1 })).toBe(27);
-    expect(await producers.tell(9, 4)).toBe('again 26');
+    expect(await producers.produce(7, 7)).toBe('again 21');
+    expect(await producers.produce(8, 14, { count: 2, epoch: 1 })).toBe(27);
+    expect(await producers.produce(9, 4)).toBe('again 26');
     await producers.close();
   });
 
   it('is not snapshotted before its batches are flushed', async () => {
     const producers = await ProducerLog.open({ checkpointBytes: 1 });
-    await producers.tell(7, 0);
+    await producers.produce(7, 0);
     await producers.ticks(50);
     const first = producers.send(7, 1);
     await producers.ticks(1);
@@ -242,8 +242,8 @@ describe('producer state', () => {
     expect(snapshot?.logEndOffset).toBe(1);
     await producers.crash();
     expect(producers.log.logEndOffset).toBe(2);
-    expect(await producers.tell(7, 1)).toBe('again 1');
-    expect(await producers.tell(7, 2)).toBe(2);
+    expect(await producers.produce(7, 1)).toBe('again 1');
+    expect(await producers.produce(7, 2)).toBe(2);
     await producers.close();
   });
 
@@ -253,8 +253,8 @@ describe('producer state', () => {
       await producers.log.deleteRecords(24);
       if (shutdown === 'clean') await producers.reopen();
       else await producers.crash();
-      expect(await producers.tell(7, 3)).toBe('again 9');
-      expect(await producers.tell(7, 8)).toBe(24);
+      expect(await producers.produce(7, 3)).toBe('again 9');
+      expect(await producers.produce(7, 8)).toBe(24);
       await producers.close();
     }
   });
@@ -270,7 +270,7 @@ describe('producer state', () => {
       void producers.log.deleteRecords(24);
       await producers.ticks(ticks);
       await producers.crash();
-      expect(await producers.tell(7, 3), `${ticks} turns`).toBe('again 9');
+      expect(await producers.produce(7, 3), `${ticks} turns`).toBe('again 9');
       await producers.close();
     }
   });
@@ -291,8 +291,8 @@ describe('producer state', () => {
       }
       await producers.crash();
       expect(producers.log.logStartOffset).toBe(isFlushed ? 24 : 0);
-      expect(await producers.tell(7, 3)).toBe('again 9');
-      expect(await producers.tell(9, 0)).toBe(isFlushed ? 'again 24' : 24);
+      expect(await producers.produce(7, 3)).toBe('again 9');
+      expect(await producers.produce(9, 0)).toBe(isFlushed ? 'again 24' : 24);
       await producers.close();
     }
   });
@@ -325,7 +325,7 @@ describe('producer state', () => {
       config: producers.log.config,
     });
     producers.log = log;
-    expect(await producers.tell(7, 3)).toBe(0);
+    expect(await producers.produce(7, 3)).toBe(0);
     await producers.close();
   });
 });
@@ -333,54 +333,54 @@ describe('producer state', () => {
 describe('the producer budget', () => {
   it('evicts the least recently used producer', async () => {
     const producers = await ProducerLog.open({ producersMax: 3 });
-    for (const producerId of [1, 2, 3]) await producers.tell(producerId, 0);
-    await producers.tell(1, 1);
-    await producers.tell(4, 0);
+    for (const producerId of [1, 2, 3]) await producers.produce(producerId, 0);
+    await producers.produce(1, 1);
+    await producers.produce(4, 0);
     expect(producers.fixture.store.counters.evictedProducers).toBe(1);
-    expect(await producers.tell(1, 1)).toBe('again 3');
-    expect(await producers.tell(3, 0)).toBe('again 2');
-    expect(await producers.tell(2, 41)).toBe(5);
+    expect(await producers.produce(1, 1)).toBe('again 3');
+    expect(await producers.produce(3, 0)).toBe('again 2');
+    expect(await producers.produce(2, 41)).toBe(5);
     expect(producers.log.producers?.size).toBe(3);
     await producers.close();
   });
 
   it('pins producers with open transactions and rejects new ones when full', async () => {
     const producers = await ProducerLog.open({ producersMax: 2 });
-    for (const producerId of [1, 2]) await producers.tell(producerId, 0, { transactional: true });
-    expect(await producers.tell(3, 0)).toBe('busy');
+    for (const producerId of [1, 2]) await producers.produce(producerId, 0, { transactional: true });
+    expect(await producers.produce(3, 0)).toBe('busy');
     await producers.end(1).flushed;
-    expect(await producers.tell(3, 0)).toBe(3);
-    expect(await producers.tell(2, 0, { transactional: true })).toBe('again 1');
-    expect(await producers.tell(1, 7)).toBe(4);
+    expect(await producers.produce(3, 0)).toBe(3);
+    expect(await producers.produce(2, 0, { transactional: true })).toBe('again 1');
+    expect(await producers.produce(1, 7)).toBe(4);
     await producers.close();
   });
 
   it('is released when a log closes', async () => {
     const producers = await ProducerLog.open({ producersMax: 3 });
-    for (const producerId of [1, 2, 3]) await producers.tell(producerId, 0);
+    for (const producerId of [1, 2, 3]) await producers.produce(producerId, 0);
     await producers.fixture.store.closePartition(producers.log);
     await producers.openPartition();
-    for (const producerId of [1, 2, 3]) expect(await producers.tell(producerId, 0)).toContain('again');
+    for (const producerId of [1, 2, 3]) expect(await producers.produce(producerId, 0)).toContain('again');
     expect(producers.fixture.store.counters.evictedProducers).toBe(0);
     await producers.close();
   });
 
   it('expires idle producers after a day, during maintenance and on restart', async () => {
     const producers = await ProducerLog.open({ checkIntervalMs: 0 });
-    await producers.tell(1, 0);
-    await producers.tell(2, 0, { transactional: true });
+    await producers.produce(1, 0);
+    await producers.produce(2, 0, { transactional: true });
     producers.clock.advance(DAY_MS / 2);
-    await producers.tell(3, 0);
+    await producers.produce(3, 0);
     await producers.reopen();
     producers.clock.advance(DAY_MS / 2);
     await producers.fixture.store.maintain();
-    expect(await producers.tell(1, 9)).toBe(3);
-    expect(await producers.tell(3, 1)).toBe(4);
+    expect(await producers.produce(1, 9)).toBe(3);
+    expect(await producers.produce(3, 1)).toBe(4);
     producers.clock.advance(DAY_MS);
     await producers.fixture.store.maintain();
     expect([...(producers.log.producers?.all ?? [])].map(({ producerId }) => producerId)).toEqual([2]);
-    expect(await producers.tell(2, 0, { transactional: true })).toBe('again 1');
-    await producers.tell(3, 70);
+    expect(await producers.produce(2, 0, { transactional: true })).toBe('again 1');
+    await producers.produce(3, 70);
     await producers.close();
     producers.clock.advance(DAY_MS);
     await producers.open();
@@ -394,15 +394,15 @@ describe('transactions', () => {
     const producers = await ProducerLog.open();
     const { log } = producers;
     expect(log.firstUnstableOffset).toBe(Number.POSITIVE_INFINITY);
-    await producers.tell(9, 0);
-    await producers.tell(1, 0, { transactional: true });
-    await producers.tell(2, 0, { transactional: true });
+    await producers.produce(9, 0);
+    await producers.produce(1, 0, { transactional: true });
+    await producers.produce(2, 0, { transactional: true });
     expect(log.firstUnstableOffset).toBe(1);
     const ended = producers.end(1);
     expect(log.firstUnstableOffset).toBe(1);
     await ended.flushed;
     expect(log.firstUnstableOffset).toBe(2);
-    await producers.tell(1, 1, { transactional: true });
+    await producers.produce(1, 1, { transactional: true });
     await producers.end(2).flushed;
     expect(log.firstUnstableOffset).toBe(4);
     await producers.close();
@@ -412,11 +412,11 @@ describe('transactions', () => {
     'stay open across a restart: %s',
     async (scenario) => {
       const producers = await ProducerLog.open({}, { segmentBytes: 400 });
-      await producers.tell(1, 0);
-      await producers.tell(2, 0, { transactional: true });
-      await producers.tell(1, 1, { transactional: true });
+      await producers.produce(1, 0);
+      await producers.produce(2, 0, { transactional: true });
+      await producers.produce(1, 1, { transactional: true });
       await producers.end(2).flushed;
-      await producers.tell(2, 1, { transactional: true });
+      await producers.produce(2, 1, { transactional: true });
       if (scenario === 'crash') await producers.crash();
       else {
         await producers.close();
@@ -425,7 +425,7 @@ describe('transactions', () => {
         await producers.open();
       }
       expect(producers.log.firstUnstableOffset).toBe(2);
-      expect(await producers.tell(2, 1, { transactional: true })).toBe('again 4');
+      expect(await producers.produce(2, 1, { transactional: true })).toBe('again 4');
       await producers.end(1).flushed;
       expect(producers.log.firstUnstableOffset).toBe(4);
       await producers.close();
@@ -436,8 +436,8 @@ describe('transactions', () => {
     /** Producer 2 has been in a transaction since offset 1, days ago. Producer 3 has expired. */
     async function openForDays(): Promise<ProducerLog> {
       const producers = await ProducerLog.open({}, { segmentBytes: 600 });
-      await producers.tell(3, 0);
-      await producers.tell(2, 0, { transactional: true });
+      await producers.produce(3, 0);
+      await producers.produce(2, 0, { transactional: true });
       for (let day = 0; day < 6; day++) {
         for (let count = 0; count < 6; count++) await append(producers.log, [record('plain')]).flushed;
         producers.clock.advance(DAY_MS);
@@ -457,7 +457,7 @@ describe('transactions', () => {
       await producers.open();
       expect(producers.log.firstUnstableOffset).toBe(1);
       expect(producers.log.producers?.size).toBe(1);
-      expect(await producers.tell(2, 0, { transactional: true })).toBe('again 1');
+      expect(await producers.produce(2, 0, { transactional: true })).toBe('again 1');
       await producers.end(2).flushed;
       expect(producers.log.firstUnstableOffset).toBe(Number.POSITIVE_INFINITY);
       await producers.close();
@@ -485,12 +485,12 @@ describe('transactions', () => {
 
   it('a marker that bumps the epoch fences the old one', async () => {
     const producers = await ProducerLog.open();
-    await producers.tell(1, 0, { transactional: true });
+    await producers.produce(1, 0, { transactional: true });
     await producers.end(1, 1).flushed;
     await producers.reopen();
-    expect(await producers.tell(1, 1, { transactional: true })).toBe('fenced-producer');
-    expect(await producers.tell(1, 1, { transactional: true, epoch: 1 })).toBe('sequence-gap');
-    expect(await producers.tell(1, 0, { transactional: true, epoch: 1 })).toBe(2);
+    expect(await producers.produce(1, 1, { transactional: true })).toBe('fenced-producer');
+    expect(await producers.produce(1, 1, { transactional: true, epoch: 1 })).toBe('sequence-gap');
+    expect(await producers.produce(1, 0, { transactional: true, epoch: 1 })).toBe(2);
     await producers.close();
   });
 });

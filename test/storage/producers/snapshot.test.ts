@@ -8,7 +8,7 @@ import { viewOf, writeInt64 } from '../../../storage/format/frame.ts';
 import { writeArrayPrefix } from '../../../storage/format/message-pack.ts';
 import { ProducerBudget } from '../../../storage/producers/budget.ts';
 import { ProducerStates } from '../../../storage/producers/producer-states.ts';
-import { producerImage, readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
+import { encodeProducerSnapshot, readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 
 const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
@@ -42,7 +42,7 @@ it('encodes the documented example', () => {
     coordinatorEpoch: -1,
   };
   states.replay({ ...batch, ...producer }, 1_764_000_000_006);
-  expect(producerImage(states, 2, 10).bytes.toString('hex')).toBe(example.toString('hex'));
+  expect(encodeProducerSnapshot(states, 2, 10).bytes.toString('hex')).toBe(example.toString('hex'));
 });
 
 it('decodes the documented example, which is plain MessagePack', async () => {
@@ -66,7 +66,7 @@ it('decodes the documented example, which is plain MessagePack', async () => {
   });
   const states = emptyStates();
   states.restore(snapshot?.producers ?? [], 0);
-  expect(producerImage(states, 2, 10).bytes.equals(example)).toBe(true);
+  expect(encodeProducerSnapshot(states, 2, 10).bytes.equals(example)).toBe(true);
   const unpacked = new Unpackr({ int64AsType: 'number' }).unpack(example.subarray(4));
   expect(unpacked).toEqual([
     ...[2, 2, 10],
@@ -134,9 +134,9 @@ it('round-trips random snapshots to the bytes of the reference encoder', async (
     const snapshot = (await read(file))!;
     const states = emptyStates();
     states.restore(snapshot.producers, 0);
-    expect(producerImage(states, snapshot.leaderEpoch, snapshot.logEndOffset).bytes.toString('hex')).toBe(
-      file.toString('hex'),
-    );
+    expect(
+      encodeProducerSnapshot(states, snapshot.leaderEpoch, snapshot.logEndOffset).bytes.toString('hex'),
+    ).toBe(file.toString('hex'));
   }
 });
 

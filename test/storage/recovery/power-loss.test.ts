@@ -38,7 +38,7 @@ describe('a producer whose records were deleted is still deduplicated after a po
           machine.send(8, 1);
           ended = await runFor(machine, steps, deleting);
           await losePower(machine, seed);
-          expect(await machine.tell(7, 0), `seed ${seed}`).toBe('again 0');
+          expect(await machine.produce(7, 0), `seed ${seed}`).toBe('again 0');
           if (ended) expect(machine.log.logStartOffset).toBe(1);
         }
       }
@@ -47,28 +47,28 @@ describe('a producer whose records were deleted is still deduplicated after a po
 
   it('while DeleteRecords waits for an append that never reaches the disk', async () => {
     const machine = await ProducerLog.open({}, { segmentBytes: 1 });
-    await machine.tell(7, 0);
+    await machine.produce(7, 0);
     machine.files.arm({ kind: 'write-hangs' });
     machine.send(8, 0);
     void machine.log.deleteRecords(1);
     await drain(machine);
     expect(machine.files.isHanging).toBe(true);
     await machine.crash();
-    expect(await machine.tell(7, 0)).toBe('again 0');
+    expect(await machine.produce(7, 0)).toBe('again 0');
   });
 
   it.each(['completed', 'pending'])('after a clean stop with DeleteRecords %s', async (state) => {
     for (let seed = 0; seed < 30; seed++) {
       const machine = await ProducerLog.open();
-      await machine.tell(7, 0);
+      await machine.produce(7, 0);
       const deleting = machine.log.deleteRecords(1).catch(() => {});
-      if (state === 'completed') await deleting.then(() => machine.tell(8, 0));
+      if (state === 'completed') await deleting.then(() => machine.produce(8, 0));
       await machine.log.close();
       await machine.close();
       await losePower(machine, seed);
       // The first recovery may still find the deleted segment, and removes it.
       await machine.crash('everything');
-      expect(await machine.tell(7, 0), `seed ${seed}`).toBe('again 0');
+      expect(await machine.produce(7, 0), `seed ${seed}`).toBe('again 0');
     }
   });
 
@@ -77,10 +77,10 @@ describe('a producer whose records were deleted is still deduplicated after a po
       const machine = await ProducerLog.open();
       await append(machine.log, [record('no producer')]).flushed;
       await machine.reopen();
-      await machine.tell(7, 0);
+      await machine.produce(7, 0);
       await machine.log.deleteRecords(2);
       await losePower(machine, seed);
-      expect(await machine.tell(7, 0), `seed ${seed}`).toBe('again 1');
+      expect(await machine.produce(7, 0), `seed ${seed}`).toBe('again 1');
     }
   });
 });
@@ -89,7 +89,7 @@ describe('a kill between truncating preallocated space and flushing', () => {
   it('leaves no zeros in the segment once it has a successor', async () => {
     const segment = `${PARTITION_DIRECTORY}/00000001-00000000000000000000.log`;
     // With a checkpoint at the end of the segment, recovery does not open the file.
-    const machine = new ProducerLog({ roomAfterBytes: 1000, checkpointBytes: 1, diskReserveBytes: 1 });
+    const machine = new ProducerLog({ preallocateAfterBytes: 1000, checkpointBytes: 1, diskReserveBytes: 1 });
     const { files } = machine;
     files.overwritesInPlace = true;
     await machine.open();

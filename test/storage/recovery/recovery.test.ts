@@ -1,6 +1,6 @@
 // Recovery from torn tails, bad checkpoints, corruption and newer formats.
 import { describe, expect, it } from 'vitest';
-import { jsonFileOf } from '../../../storage/files/metadata-file.ts';
+import { encodeJsonFile } from '../../../storage/files/metadata-file.ts';
 import { batchByteLengthAt, batchChecksum, viewOf } from '../../../storage/format/frame.ts';
 import { CUT_ZEROS_MAX } from '../../../storage/limits.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
@@ -550,7 +550,7 @@ describe('a newer format version', () => {
       await machine.stoppedAfterSix();
       machine.change(path, (bytes) => {
         const { checksum: _, ...fields } = JSON.parse(bytes.toString());
-        return Buffer.from(jsonFileOf({ ...fields, formatVersion: 3 }));
+        return Buffer.from(encodeJsonFile({ ...fields, formatVersion: 3 }));
       });
       await expect(machine.open()).rejects.toMatchObject({
         code: 'format',

@@ -4,7 +4,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { inspectBatches } from '../../../storage/inspect/batches.ts';
 import { dumpFrames, INVALID_REASONS } from '../../../storage/inspect/dump.ts';
-import { planCut } from '../../../storage/inspect/truncate.ts';
+import { planTruncation } from '../../../storage/inspect/truncate.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
@@ -39,8 +39,8 @@ const openOn = (
     directory: '/data',
     fileSystem,
     index: new MemoryIndex(),
-    roomAfterBytes: preallocateAfterBytes,
-    commitBesideBytes: 1,
+    preallocateAfterBytes,
+    concurrentFlushBytes: 1,
     diskReserveBytes: 1,
   });
 
@@ -341,10 +341,13 @@ describe('preallocated space', () => {
       if (part.kind === 'invalid') parts.push([part.status, part.position, part.endsFile]);
     }
     expect(parts).toEqual([['preallocated', end, true]]);
-    expect(await planCut(files.process(), LOG, 10)).toMatchObject({ cutBytes: 0, shortened: undefined });
-    const { cutBytes, shortened } = await planCut(files.process(), LOG, 9);
+    expect(await planTruncation(files.process(), LOG, 10)).toMatchObject({
+      cutBytes: 0,
+      shortened: undefined,
+    });
+    const { cutBytes, shortened } = await planTruncation(files.process(), LOG, 9);
     expect(cutBytes).toBe(end - (shortened?.position ?? 0));
-    expect(await codeOf(planCut(files.process(), LOG, 11))).toBe('offset-out-of-range');
+    expect(await codeOf(planTruncation(files.process(), LOG, 11))).toBe('offset-out-of-range');
   });
 
   it('does not grow while flushing is deferred, and is truncated on roll', async () => {

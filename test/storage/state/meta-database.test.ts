@@ -131,7 +131,7 @@ test('entries written after a downgrade are accepted, and covered from the next 
 test('a write needs no new file descriptor', async () => {
   const fileSystem = { ...nodeFileSystem };
   const database = await openMetaDatabase(temporaryDirectory(), fileSystem);
-  fileSystem.open = fileSystem.syncDirectory = () => Promise.reject(new Error('EMFILE'));
+  fileSystem.open = fileSystem.syncDirectory = () => Promise.reject<never>(new Error('EMFILE'));
   await database.write([{ type: 'put', key: 'a', value: 1 }]);
   expect(database.get('a')).toBe(1);
   await database.close();

@@ -6,7 +6,7 @@ import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import { NO_OPTIONS } from '../../../storage/format/batch-frame.ts';
 import { BatchWriter } from '../../../storage/write/batch-writer.ts';
 
-const owner: ChunkOwner = { forget: () => {} };
+const owner: ChunkOwner = { evict: () => {} };
 const KEYS = [Buffer.from('a/key'), Buffer.alloc(60, 'k'), Buffer.alloc(0)];
 const ATTRIBUTES = [null, Buffer.from([0x90]), Buffer.from([0x92, 0xa1, 0x61, 0xc4, 0x01, 0x01])];
 /** Every part of each source is unique. */

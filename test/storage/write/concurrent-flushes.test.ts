@@ -48,7 +48,7 @@ const openOn = (files: FaultyFileSystem, concurrentFlushBytes = 1): Promise<Stor
     directory: '/data',
     fileSystem: files.process(),
     index: new MemoryIndex(),
-    commitBesideBytes: concurrentFlushBytes,
+    concurrentFlushBytes,
   });
 
 /** A log with `a` flushed and the flush of `b` hanging. */
@@ -114,7 +114,7 @@ describe('a second concurrent flush', () => {
     const { store } = await openStore({
       directory: '/data',
       index: new MemoryIndex(),
-      commitBesideBytes: 1,
+      concurrentFlushBytes: 1,
       fileSystem: {
         ...fileSystem,
         async open(path, mode, synchronous) {

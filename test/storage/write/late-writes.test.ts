@@ -29,7 +29,7 @@ describe('a log that has failed and was closed', () => {
     const files = new FaultyFileSystem(['/']);
     const fileSystem = files.process();
     const { store } = await openOn(fileSystem);
-    const release = store.holdSmallWrites();
+    const release = store.pauseMetadataWrites();
     const first = await store.openPartition(PARTITION);
     await append(first, [record('a'), record('b')]).flushed;
     files.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 0 });

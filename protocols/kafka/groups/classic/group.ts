@@ -63,7 +63,7 @@ export interface Group {
   readonly pendingSync: Set<string>;
   readonly replacements: Map<string, Replacement>;
   /** The group was empty, so this rebalance waits for more members (KIP-134). */
-  isInitialRound: boolean;
+  isInitialRebalance: boolean;
   hasNewMember: boolean;
   /** How much longer the initial rebalance delay may be extended. */
   initialDelayLeftMs: number;
@@ -105,7 +105,7 @@ export function createGroup(groupId: string, nowMs: number): Group {
     pendingMembers: new Set(),
     pendingSync: new Set(),
     replacements: new Map(),
-    isInitialRound: false,
+    isInitialRebalance: false,
     hasNewMember: false,
     initialDelayLeftMs: 0,
     isRecordingAssignment: false,
@@ -174,7 +174,7 @@ export function replaceStaticMember(group: Group, oldMemberId: string, member: M
 }
 
 /** Checks that the member exists and owns its instance id (KIP-345). */
-export function memberFault(group: Group, memberId: string, groupInstanceId: string | null): ErrorCode {
+export function validateMember(group: Group, memberId: string, groupInstanceId: string | null): ErrorCode {
   if (groupInstanceId !== null) {
     const holder = group.staticMembers.get(groupInstanceId);
     if (holder === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
@@ -184,7 +184,7 @@ export function memberFault(group: Group, memberId: string, groupInstanceId: str
 }
 
 /** Whether all other members support at least one of the request's protocols. */
-export function suitsProtocols(group: Group, request: JoinRequest): boolean {
+export function supportsProtocols(group: Group, request: JoinRequest): boolean {
   if (group.state === 'empty') return request.protocolType !== '' && request.protocols.length > 0;
   if (group.protocolType !== request.protocolType) return false;
   // Count each protocol's supporters in one pass, without allocating a set per member.
@@ -240,7 +240,7 @@ export function sameProtocols(member: Member, protocols: readonly Protocol[]): b
   );
 }
 
-export function everyoneJoined(group: Group): boolean {
+export function allMembersJoined(group: Group): boolean {
   if (group.pendingMembers.size > 0) return false;
   for (const member of group.members.values()) if (member.joinTicket === undefined) return false;
   return true;

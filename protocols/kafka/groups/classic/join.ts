@@ -9,15 +9,15 @@
 
 import { ERROR_CODES } from '../../error-codes.ts';
 import {
-  currentRound,
+  currentJoinResult,
   type GroupRecord,
-  type JoinAnswer,
+  type JoinResult,
   memberTimer,
   NEW_MEMBER_JOIN_TIMEOUT_MS,
   recordOf,
-  refuseJoin,
-  refuseSync,
-  type Turn,
+  rejectJoin,
+  rejectSync,
+  type Transition,
 } from '../effects.ts';
 import {
   addMember,
@@ -25,24 +25,24 @@ import {
   type Group,
   type JoinRequest,
   type Member,
-  memberFault,
   metadataOf,
   type Replacement,
   replaceStaticMember,
   sameProtocols,
   selectProtocol,
-  suitsProtocols,
+  supportsProtocols,
+  validateMember,
 } from './group.ts';
 import { rebalance, startSession } from './rebalance.ts';
 
-export function joinGroup(group: Group, request: JoinRequest, ticket: number, ctx: Turn): void {
+export function joinGroup(group: Group, request: JoinRequest, ticket: number, ctx: Transition): void {
   const { memberId } = request;
   if (group.state === 'dead') {
-    refuseJoin(ctx, ticket, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, memberId);
+    rejectJoin(ctx, ticket, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, memberId);
   } else if (isFull(group, request, ctx)) {
-    refuseJoin(ctx, ticket, ERROR_CODES.GROUP_MAX_SIZE_REACHED, '');
-  } else if (!suitsProtocols(group, request)) {
-    refuseJoin(ctx, ticket, ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL, memberId);
+    rejectJoin(ctx, ticket, ERROR_CODES.GROUP_MAX_SIZE_REACHED, '');
+  } else if (!supportsProtocols(group, request)) {
+    rejectJoin(ctx, ticket, ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL, memberId);
   } else if (memberId === '') {
     joinWithoutId(group, request, ticket, ctx);
   } else if (group.pendingMembers.has(memberId) && request.groupInstanceId === null) {
@@ -53,13 +53,13 @@ export function joinGroup(group: Group, request: JoinRequest, ticket: number, ct
 }
 
 /** Pending members count too; otherwise they would be unbounded. */
-function isFull(group: Group, request: JoinRequest, ctx: Turn): boolean {
+function isFull(group: Group, request: JoinRequest, ctx: Transition): boolean {
   if (group.members.has(request.memberId) || group.pendingMembers.has(request.memberId)) return false;
   if (request.groupInstanceId !== null && group.staticMembers.has(request.groupInstanceId)) return false;
   return group.members.size + group.pendingMembers.size >= ctx.settings.membersMax;
 }
 
-function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: Turn): void {
+function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: Transition): void {
   const { newMemberId, groupInstanceId } = request;
   if (groupInstanceId !== null) {
     const holder = group.members.get(group.staticMembers.get(groupInstanceId) ?? '');
@@ -72,13 +72,13 @@ function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: 
       key: memberTimer(newMemberId),
       delayMs: request.sessionTimeoutMs,
     });
-    refuseJoin(ctx, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
+    rejectJoin(ctx, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
   } else {
     admit(group, createMember(newMemberId, request), request, ticket, ctx);
   }
 }
 
-function admit(group: Group, member: Member, request: JoinRequest, ticket: number, ctx: Turn): void {
+function admit(group: Group, member: Member, request: JoinRequest, ticket: number, ctx: Transition): void {
   member.isNew = true;
   member.joinTicket = ticket;
   addMember(group, member, request.protocolType);
@@ -91,11 +91,11 @@ function admit(group: Group, member: Member, request: JoinRequest, ticket: numbe
   rebalance(group, ctx);
 }
 
-function rejoin(group: Group, request: JoinRequest, ticket: number, ctx: Turn): void {
-  const error = memberFault(group, request.memberId, request.groupInstanceId);
+function rejoin(group: Group, request: JoinRequest, ticket: number, ctx: Transition): void {
+  const error = validateMember(group, request.memberId, request.groupInstanceId);
   const member = group.members.get(request.memberId);
   if (error !== ERROR_CODES.NONE || member === undefined) {
-    refuseJoin(ctx, ticket, error, request.memberId);
+    rejectJoin(ctx, ticket, error, request.memberId);
     return;
   }
   const isLeader = group.leaderId === member.memberId;
@@ -105,8 +105,12 @@ function rejoin(group: Group, request: JoinRequest, ticket: number, ctx: Turn): 
   const isRetry =
     isUnchanged && (group.state === 'completing-rebalance' || (group.state === 'stable' && !isLeader));
   if (isRetry) {
-    const result = currentRound(group, member.memberId, isLeader && group.state === 'completing-rebalance');
-    ctx.effects.push({ kind: 'join-result', ticket, answer: result });
+    const result = currentJoinResult(
+      group,
+      member.memberId,
+      isLeader && group.state === 'completing-rebalance',
+    );
+    ctx.effects.push({ kind: 'join-result', ticket, result });
     startSession(member, ctx);
     return;
   }
@@ -114,10 +118,10 @@ function rejoin(group: Group, request: JoinRequest, ticket: number, ctx: Turn): 
   rebalance(group, ctx);
 }
 
-function updateMember(member: Member, request: JoinRequest, ticket: number, ctx: Turn): void {
+function updateMember(member: Member, request: JoinRequest, ticket: number, ctx: Transition): void {
   // A member has at most one pending join. The earlier one may belong to a lost connection.
   if (member.joinTicket !== undefined)
-    refuseJoin(ctx, member.joinTicket, ERROR_CODES.REBALANCE_IN_PROGRESS, member.memberId);
+    rejectJoin(ctx, member.joinTicket, ERROR_CODES.REBALANCE_IN_PROGRESS, member.memberId);
   member.protocols = request.protocols;
   member.sessionTimeoutMs = request.sessionTimeoutMs;
   member.rebalanceTimeoutMs = request.rebalanceTimeoutMs;
@@ -128,7 +132,7 @@ function updateMember(member: Member, request: JoinRequest, ticket: number, ctx:
  * Replaces a static member that returns without its member id. If the group is stable and keeps its protocol, the new
  * id is persisted first and there is no rebalance.
  */
-function takeOver(group: Group, holder: Member, request: JoinRequest, ticket: number, ctx: Turn): void {
+function takeOver(group: Group, holder: Member, request: JoinRequest, ticket: number, ctx: Transition): void {
   const member = createMember(request.newMemberId, request);
   const groupInstanceId = holder.groupInstanceId ?? '';
   dropReplacement(group, groupInstanceId, ctx);
@@ -178,36 +182,36 @@ function withReplacements(group: Group, record: GroupRecord): GroupRecord {
 }
 
 /** Fails the pending requests of the previous holder of an instance id. */
-function fence(holder: Member, ctx: Turn): void {
+function fence(holder: Member, ctx: Transition): void {
   ctx.effects.push({ kind: 'clear-timer', key: memberTimer(holder.memberId) });
   if (holder.joinTicket !== undefined)
-    refuseJoin(ctx, holder.joinTicket, ERROR_CODES.FENCED_INSTANCE_ID, holder.memberId);
-  if (holder.syncTicket !== undefined) refuseSync(ctx, holder.syncTicket, ERROR_CODES.FENCED_INSTANCE_ID);
+    rejectJoin(ctx, holder.joinTicket, ERROR_CODES.FENCED_INSTANCE_ID, holder.memberId);
+  if (holder.syncTicket !== undefined) rejectSync(ctx, holder.syncTicket, ERROR_CODES.FENCED_INSTANCE_ID);
   holder.joinTicket = undefined;
   holder.syncTicket = undefined;
 }
 
-function dropReplacement(group: Group, groupInstanceId: string, ctx: Turn): void {
+function dropReplacement(group: Group, groupInstanceId: string, ctx: Transition): void {
   const earlier = group.replacements.get(groupInstanceId);
   if (earlier === undefined) return;
   group.replacements.delete(groupInstanceId);
-  refuseJoin(ctx, earlier.ticket, ERROR_CODES.FENCED_INSTANCE_ID, earlier.member.memberId);
+  rejectJoin(ctx, earlier.ticket, ERROR_CODES.FENCED_INSTANCE_ID, earlier.member.memberId);
 }
 
 /**
  * Responds to a static member once its new id is persisted. Before v9 the response carries the old leader id, so that a
  * returning leader does not compute a new assignment (KIP-814).
  */
-export function answerReplacement(
+export function completeReplacement(
   group: Group,
   { member, ticket, request, oldLeaderId }: Replacement,
-  ctx: Turn,
+  ctx: Transition,
 ): void {
   const isLeader = group.leaderId === member.memberId;
   const skipAssignment = isLeader && request.supportsSkippingAssignment;
-  const current = currentRound(group, member.memberId, skipAssignment);
+  const current = currentJoinResult(group, member.memberId, skipAssignment);
   const leaderId = request.supportsSkippingAssignment ? current.leaderId : oldLeaderId;
-  const result: JoinAnswer = { ...current, leaderId, skipAssignment };
-  ctx.effects.push({ kind: 'join-result', ticket, answer: result });
+  const result: JoinResult = { ...current, leaderId, skipAssignment };
+  ctx.effects.push({ kind: 'join-result', ticket, result });
   startSession(member, ctx);
 }

@@ -1,12 +1,12 @@
 // Heartbeat, LeaveGroup and offset commit validation. Checks run in Kafka's order: member, generation, group state.
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
-import type { Turn } from '../effects.ts';
+import type { Transition } from '../effects.ts';
 import { memberTimer } from '../effects.ts';
-import { dropMember, type Group, type GroupState, memberFault } from './group.ts';
+import { dropMember, type Group, type GroupState, validateMember } from './group.ts';
 import { rebalance, removeMember, startSession } from './rebalance.ts';
 
-export interface MemberClaim {
+export interface MemberIdentity {
   readonly memberId: string;
   readonly groupInstanceId: string | null;
   readonly generation: number;
@@ -33,12 +33,12 @@ const COMMIT_CODES: Readonly<Record<GroupState, ErrorCode>> = {
   dead: ERROR_CODES.COORDINATOR_NOT_AVAILABLE,
 };
 
-export function heartbeat(group: Group, identity: MemberClaim, ctx: Turn): ErrorCode {
+export function heartbeat(group: Group, identity: MemberIdentity, ctx: Transition): ErrorCode {
   return checkMember(group, identity, HEARTBEAT_CODES, ctx);
 }
 
 /** Validates an offset commit. A commit without a member and generation requires an empty group. */
-export function checkCommit(group: Group, identity: MemberClaim, ctx: Turn): ErrorCode {
+export function checkCommit(group: Group, identity: MemberIdentity, ctx: Transition): ErrorCode {
   const isAnonymous =
     identity.generation < 0 && identity.memberId === '' && identity.groupInstanceId === null;
   if (identity.generation < 0 && group.state === 'empty') return ERROR_CODES.NONE;
@@ -50,23 +50,23 @@ export function checkCommit(group: Group, identity: MemberClaim, ctx: Turn): Err
  * Validates a transactional offset commit (KIP-447). Older producers send no member identity and are accepted. A
  * rebalance in progress is not an error, because the offsets take effect only when the transaction ends.
  */
-export function transactionalCommitFault(group: Group, identity: MemberClaim): ErrorCode {
+export function checkTransactionalCommit(group: Group, identity: MemberIdentity): ErrorCode {
   if (group.state === 'dead') return COMMIT_CODES.dead;
   const isAnonymous = identity.memberId === '' && identity.groupInstanceId === null;
   if (identity.generation < 0 && (group.state === 'empty' || isAnonymous)) return ERROR_CODES.NONE;
-  const error = memberFault(group, identity.memberId, identity.groupInstanceId);
+  const error = validateMember(group, identity.memberId, identity.groupInstanceId);
   if (error !== ERROR_CODES.NONE) return error;
   return identity.generation === group.generation ? ERROR_CODES.NONE : ERROR_CODES.ILLEGAL_GENERATION;
 }
 
 function checkMember(
   group: Group,
-  identity: MemberClaim,
+  identity: MemberIdentity,
   codes: Readonly<Record<GroupState, ErrorCode>>,
-  ctx: Turn,
+  ctx: Transition,
 ): ErrorCode {
   if (group.state === 'dead') return codes.dead;
-  const error = memberFault(group, identity.memberId, identity.groupInstanceId);
+  const error = validateMember(group, identity.memberId, identity.groupInstanceId);
   if (error !== ERROR_CODES.NONE) return error;
   if (identity.generation !== group.generation) return ERROR_CODES.ILLEGAL_GENERATION;
   const member = group.members.get(identity.memberId);
@@ -74,14 +74,14 @@ function checkMember(
   return codes[group.state];
 }
 
-export interface Leaver {
+export interface LeavingMember {
   /** Empty when an administrator removes a static member by instance id (KIP-345). */
   readonly memberId: string;
   readonly groupInstanceId: string | null;
 }
 
 /** Removes the members with a single rebalance. Returns one code per member. */
-export function leaveGroup(group: Group, leavers: readonly Leaver[], ctx: Turn): ErrorCode[] {
+export function leaveGroup(group: Group, leavers: readonly LeavingMember[], ctx: Transition): ErrorCode[] {
   if (group.state === 'dead') return leavers.map(() => ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
   const membersBefore = group.members.size;
   const codes = leavers.map((leaver) => leave(group, leaver, ctx));
@@ -90,7 +90,7 @@ export function leaveGroup(group: Group, leavers: readonly Leaver[], ctx: Turn):
   return codes;
 }
 
-function leave(group: Group, { memberId, groupInstanceId }: Leaver, ctx: Turn): ErrorCode {
+function leave(group: Group, { memberId, groupInstanceId }: LeavingMember, ctx: Transition): ErrorCode {
   if (memberId === '') {
     const holder = groupInstanceId === null ? undefined : group.staticMembers.get(groupInstanceId);
     if (holder === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
@@ -102,7 +102,7 @@ function leave(group: Group, { memberId, groupInstanceId }: Leaver, ctx: Turn): 
     ctx.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
     return ERROR_CODES.NONE;
   }
-  const error = memberFault(group, memberId, groupInstanceId);
+  const error = validateMember(group, memberId, groupInstanceId);
   if (error === ERROR_CODES.NONE) removeMember(group, memberId, ctx);
   return error;
 }

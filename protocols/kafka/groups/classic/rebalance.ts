@@ -1,11 +1,18 @@
 // The classic rebalance: all members join, a protocol is selected, and the leader assigns partitions.
 
 import { ERROR_CODES } from '../../error-codes.ts';
-import { currentRound, memberTimer, recordOf, refuseJoin, refuseSync, type Turn } from '../effects.ts';
 import {
+  currentJoinResult,
+  memberTimer,
+  recordOf,
+  rejectJoin,
+  rejectSync,
+  type Transition,
+} from '../effects.ts';
+import {
+  allMembersJoined,
   dropMember,
   electJoinedLeader,
-  everyoneJoined,
   type Group,
   type Member,
   NO_ASSIGNMENT,
@@ -15,20 +22,20 @@ import {
 } from './group.ts';
 
 /** Call after a membership change. Starts a rebalance, or completes the join phase if all members have joined. */
-export function rebalance(group: Group, ctx: Turn): void {
+export function rebalance(group: Group, ctx: Transition): void {
   if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, ctx);
   else prepareRebalance(group, ctx);
 }
 
-function prepareRebalance(group: Group, ctx: Turn): void {
+function prepareRebalance(group: Group, ctx: Transition): void {
   // Members waiting for the previous generation's assignment must rejoin.
-  if (group.state === 'completing-rebalance') refuseEverySync(group, ctx, ERROR_CODES.REBALANCE_IN_PROGRESS);
+  if (group.state === 'completing-rebalance') rejectAllSyncs(group, ctx, ERROR_CODES.REBALANCE_IN_PROGRESS);
   ctx.effects.push({ kind: 'clear-timer', key: 'sync' });
   group.pendingSync.clear();
-  group.isInitialRound = group.state === 'empty';
+  group.isInitialRebalance = group.state === 'empty';
   transition(group, 'preparing-rebalance', ctx.nowMs);
-  if (!group.isInitialRound) {
-    if (everyoneJoined(group)) completeJoin(group, ctx);
+  if (!group.isInitialRebalance) {
+    if (allMembersJoined(group)) completeJoin(group, ctx);
     else ctx.effects.push({ kind: 'set-timer', key: 'join', delayMs: rebalanceTimeoutMs(group) });
     return;
   }
@@ -39,24 +46,28 @@ function prepareRebalance(group: Group, ctx: Turn): void {
   ctx.effects.push({ kind: 'set-timer', key: 'join', delayMs });
 }
 
-export function refuseEverySync(group: Group, ctx: Turn, errorCode: Parameters<typeof refuseSync>[2]): void {
+export function rejectAllSyncs(
+  group: Group,
+  ctx: Transition,
+  errorCode: Parameters<typeof rejectSync>[2],
+): void {
   group.isRecordingAssignment = false;
   for (const member of group.members.values()) {
     member.assignment = NO_ASSIGNMENT;
     if (member.syncTicket === undefined) continue;
-    refuseSync(ctx, member.syncTicket, errorCode);
+    rejectSync(ctx, member.syncTicket, errorCode);
     member.syncTicket = undefined;
     startSession(member, ctx);
   }
 }
 
-function maybeCompleteJoin(group: Group, ctx: Turn): void {
-  if (!group.isInitialRound && everyoneJoined(group)) completeJoin(group, ctx);
+function maybeCompleteJoin(group: Group, ctx: Transition): void {
+  if (!group.isInitialRebalance && allMembersJoined(group)) completeJoin(group, ctx);
 }
 
-export function joinTimerFired(group: Group, ctx: Turn): void {
+export function joinTimerFired(group: Group, ctx: Transition): void {
   if (group.state !== 'preparing-rebalance') return;
-  if (group.isInitialRound && group.hasNewMember && group.initialDelayLeftMs > 0) {
+  if (group.isInitialRebalance && group.hasNewMember && group.initialDelayLeftMs > 0) {
     const delayMs = Math.min(ctx.settings.initialRebalanceDelayMs, group.initialDelayLeftMs);
     group.hasNewMember = false;
     group.initialDelayLeftMs -= delayMs;
@@ -66,7 +77,7 @@ export function joinTimerFired(group: Group, ctx: Turn): void {
   completeJoin(group, ctx);
 }
 
-function completeJoin(group: Group, ctx: Turn): void {
+function completeJoin(group: Group, ctx: Transition): void {
   ctx.effects.push({ kind: 'clear-timer', key: 'join' });
   for (const member of [...group.members.values()]) {
     // A static member remains until its session expires (KIP-345).
@@ -80,20 +91,20 @@ function completeJoin(group: Group, ctx: Turn): void {
     return;
   }
   group.generation = group.generation === 0x7fffffff ? 1 : group.generation + 1;
-  group.isInitialRound = false;
+  group.isInitialRebalance = false;
   group.pendingSync.clear();
   if (group.members.size === 0) becomeEmpty(group, ctx);
   else beginSync(group, ctx);
 }
 
-function becomeEmpty(group: Group, ctx: Turn): void {
+function becomeEmpty(group: Group, ctx: Transition): void {
   group.protocolName = null;
   group.leaderId = null;
   transition(group, 'empty', ctx.nowMs);
   ctx.effects.push({ kind: 'record', record: recordOf(group, ctx.nowMs), purpose: { kind: 'empty' } });
 }
 
-function beginSync(group: Group, ctx: Turn): void {
+function beginSync(group: Group, ctx: Transition): void {
   group.protocolName = selectProtocol(group);
   transition(group, 'completing-rebalance', ctx.nowMs);
   ctx.effects.push({ kind: 'set-timer', key: 'sync', delayMs: rebalanceTimeoutMs(group) });
@@ -102,14 +113,14 @@ function beginSync(group: Group, ctx: Turn): void {
     member.isNew = false;
     startSession(member, ctx);
     if (member.joinTicket === undefined) continue;
-    const result = currentRound(group, member.memberId, member.memberId === group.leaderId);
-    ctx.effects.push({ kind: 'join-result', ticket: member.joinTicket, answer: result });
+    const result = currentJoinResult(group, member.memberId, member.memberId === group.leaderId);
+    ctx.effects.push({ kind: 'join-result', ticket: member.joinTicket, result });
     member.joinTicket = undefined;
   }
 }
 
 /** Removes members that joined but did not send SyncGroup in time. */
-export function syncTimerFired(group: Group, ctx: Turn): void {
+export function syncTimerFired(group: Group, ctx: Transition): void {
   if (group.pendingSync.size === 0) return;
   if (group.state !== 'completing-rebalance' && group.state !== 'stable') return;
   for (const memberId of [...group.pendingSync]) {
@@ -119,7 +130,7 @@ export function syncTimerFired(group: Group, ctx: Turn): void {
 }
 
 /** Handles the expiry of a session, a new member's first join, or a pending member id. */
-export function memberTimerFired(group: Group, memberId: string, ctx: Turn): void {
+export function memberTimerFired(group: Group, memberId: string, ctx: Transition): void {
   if (group.pendingMembers.delete(memberId)) {
     if (group.state === 'preparing-rebalance') maybeCompleteJoin(group, ctx);
     return;
@@ -134,16 +145,16 @@ export function memberTimerFired(group: Group, memberId: string, ctx: Turn): voi
 }
 
 /** Removes a member and fails its pending requests. The caller must then call `rebalance`. */
-export function removeMember(group: Group, memberId: string, ctx: Turn): void {
+export function removeMember(group: Group, memberId: string, ctx: Transition): void {
   const member = group.members.get(memberId);
   ctx.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
   if (member?.joinTicket !== undefined)
-    refuseJoin(ctx, member.joinTicket, ERROR_CODES.UNKNOWN_MEMBER_ID, memberId);
-  if (member?.syncTicket !== undefined) refuseSync(ctx, member.syncTicket, ERROR_CODES.UNKNOWN_MEMBER_ID);
+    rejectJoin(ctx, member.joinTicket, ERROR_CODES.UNKNOWN_MEMBER_ID, memberId);
+  if (member?.syncTicket !== undefined) rejectSync(ctx, member.syncTicket, ERROR_CODES.UNKNOWN_MEMBER_ID);
   dropMember(group, memberId);
 }
 
-export function startSession(member: Member, ctx: Turn): void {
+export function startSession(member: Member, ctx: Transition): void {
   ctx.effects.push({
     kind: 'set-timer',
     key: memberTimer(member.memberId),

@@ -6,21 +6,21 @@ import {
   type RecordedMember,
   type RecordPurpose,
   recordOf,
-  refuseJoin,
-  refuseSync,
-  type Turn,
+  rejectJoin,
+  rejectSync,
+  type Transition,
 } from '../effects.ts';
 import {
   type Group,
   type Member,
-  memberFault,
   NO_ASSIGNMENT,
   type Replacement,
   rebalanceTimeoutMs,
   transition,
+  validateMember,
 } from './group.ts';
-import { answerReplacement, joinGroup } from './join.ts';
-import { rebalance, refuseEverySync, startSession } from './rebalance.ts';
+import { completeReplacement, joinGroup } from './join.ts';
+import { rebalance, rejectAllSyncs, startSession } from './rebalance.ts';
 
 export interface SyncRequest {
   readonly memberId: string;
@@ -33,11 +33,11 @@ export interface SyncRequest {
   readonly assignments: ReadonlyMap<string, Buffer>;
 }
 
-export function syncGroup(group: Group, request: SyncRequest, ticket: number, ctx: Turn): void {
+export function syncGroup(group: Group, request: SyncRequest, ticket: number, ctx: Transition): void {
   const error = validateSync(group, request);
   const member = group.members.get(request.memberId);
   if (error !== ERROR_CODES.NONE || member === undefined) {
-    refuseSync(ctx, ticket, error);
+    rejectSync(ctx, ticket, error);
     return;
   }
   group.pendingSync.delete(member.memberId);
@@ -45,7 +45,7 @@ export function syncGroup(group: Group, request: SyncRequest, ticket: number, ct
     respondToSync(group, member, ticket, ctx);
     return;
   }
-  if (member.syncTicket !== undefined) refuseSync(ctx, member.syncTicket, ERROR_CODES.REBALANCE_IN_PROGRESS);
+  if (member.syncTicket !== undefined) rejectSync(ctx, member.syncTicket, ERROR_CODES.REBALANCE_IN_PROGRESS);
   member.syncTicket = ticket;
   if (group.leaderId !== member.memberId || group.isRecordingAssignment) return;
   group.isRecordingAssignment = true;
@@ -60,7 +60,7 @@ export function syncGroup(group: Group, request: SyncRequest, ticket: number, ct
 /** The order of the checks matches Kafka's. */
 function validateSync(group: Group, request: SyncRequest): ErrorCode {
   if (group.state === 'dead') return ERROR_CODES.COORDINATOR_NOT_AVAILABLE;
-  const error = memberFault(group, request.memberId, request.groupInstanceId);
+  const error = validateMember(group, request.memberId, request.groupInstanceId);
   if (error !== ERROR_CODES.NONE) return error;
   if (request.generation !== group.generation) return ERROR_CODES.ILLEGAL_GENERATION;
   const differs = (requested: string | null, chosen: string | null): boolean =>
@@ -71,10 +71,10 @@ function validateSync(group: Group, request: SyncRequest): ErrorCode {
   return group.state === 'empty' ? ERROR_CODES.UNKNOWN_MEMBER_ID : ERROR_CODES.NONE;
 }
 
-function respondToSync(group: Group, member: Member, ticket: number, ctx: Turn): void {
+function respondToSync(group: Group, member: Member, ticket: number, ctx: Transition): void {
   const { protocolType, protocolName } = group;
   const result = { errorCode: ERROR_CODES.NONE, protocolType, protocolName, assignment: member.assignment };
-  ctx.effects.push({ kind: 'sync-result', ticket, answer: result });
+  ctx.effects.push({ kind: 'sync-result', ticket, result });
   startSession(member, ctx);
 }
 
@@ -140,12 +140,17 @@ function memberOfRecord(record: GroupRecord, recorded: RecordedMember): Member {
 }
 
 /** Responds to the requests that were waiting for a record, once it is durable and applied. */
-export function groupRecorded(group: Group, record: GroupRecord, purpose: RecordPurpose, ctx: Turn): void {
+export function onGroupWritten(
+  group: Group,
+  record: GroupRecord,
+  purpose: RecordPurpose,
+  ctx: Transition,
+): void {
   if (purpose.kind === 'static-member') {
     const replacement = takeReplacement(group, purpose);
     if (replacement === undefined) return;
     // If a rebalance started during the write, process the join again.
-    if (group.members.has(purpose.memberId)) answerReplacement(group, replacement, ctx);
+    if (group.members.has(purpose.memberId)) completeReplacement(group, replacement, ctx);
     else joinGroup(group, replacement.request, replacement.ticket, ctx);
     return;
   }
@@ -161,22 +166,22 @@ export function groupRecorded(group: Group, record: GroupRecord, purpose: Record
 }
 
 /** Fails the requests that were waiting for a record that could not be written. */
-export function groupNotRecorded(
+export function onGroupWriteFailed(
   group: Group,
   record: GroupRecord,
   purpose: RecordPurpose,
   errorCode: ErrorCode,
-  ctx: Turn,
+  ctx: Transition,
 ): void {
   if (purpose.kind === 'static-member') {
     const replacement = takeReplacement(group, purpose);
-    if (replacement !== undefined) refuseJoin(ctx, replacement.ticket, errorCode, '');
+    if (replacement !== undefined) rejectJoin(ctx, replacement.ticket, errorCode, '');
     return;
   }
   // Safe to ignore: a restart restores the last members, whose sessions then expire.
   if (purpose.kind === 'empty') return;
   if (group.state !== 'completing-rebalance' || group.generation !== record.generation) return;
-  refuseEverySync(group, ctx, errorCode);
+  rejectAllSyncs(group, ctx, errorCode);
   rebalance(group, ctx);
 }
 

@@ -3,10 +3,10 @@
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import type { JoinRequest, Protocol } from '../classic/group.ts';
-import type { Leaver, MemberClaim } from '../classic/membership.ts';
+import type { LeavingMember, MemberIdentity } from '../classic/membership.ts';
 import type { SyncRequest } from '../classic/sync.ts';
 import { decodeSubscription, encodeAssignment, type Subscription } from '../consumer-protocol.ts';
-import { failedJoin, type JoinAnswer, type SyncAnswer } from '../effects.ts';
+import { failedJoin, type JoinResult, type SyncResult } from '../effects.ts';
 import { CONSUMER_PROTOCOL_TYPE } from '../group-types.ts';
 import {
   type Assignment,
@@ -20,7 +20,7 @@ import { dropUnusedRegex, removeMembers, replaceStaticMember } from './members.t
 import { reconcile, waitsForOthers } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
 import {
-  type ConsumerTurn,
+  type ConsumerTransition,
   clearTimer,
   ensureTimer,
   setTimer,
@@ -28,7 +28,7 @@ import {
   write,
 } from './transition.ts';
 
-export function joinClassic(group: ConsumerGroup, request: JoinRequest, ctx: ConsumerTurn): JoinAnswer {
+export function joinClassic(group: ConsumerGroup, request: JoinRequest, ctx: ConsumerTransition): JoinResult {
   const memberId = request.memberId === '' ? request.newMemberId : request.memberId;
   const subscription = decodeSubscription(request.protocols[0]?.metadata ?? Buffer.alloc(0));
   const code = checkJoin(group, request, subscription, ctx);
@@ -54,7 +54,7 @@ function checkJoin(
   group: ConsumerGroup,
   request: JoinRequest,
   subscription: Subscription | undefined,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): ErrorCode {
   const { memberId, groupInstanceId, protocolType, protocols } = request;
   const isCommon = commonProtocols(group, memberId);
@@ -106,7 +106,7 @@ export function classicMember(
   };
 }
 
-function joined({ memberId, classic }: ConsumerMember, epoch: number): JoinAnswer {
+function joined({ memberId, classic }: ConsumerMember, epoch: number): JoinResult {
   return {
     errorCode: ERROR_CODES.NONE,
     memberId,
@@ -119,7 +119,7 @@ function joined({ memberId, classic }: ConsumerMember, epoch: number): JoinAnswe
   };
 }
 
-export function syncClassic(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTurn): SyncAnswer {
+export function syncClassic(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTransition): SyncResult {
   const { memberId } = request;
   const classic = group.members.get(memberId)?.classic;
   const code = checkSync(group, request, ctx);
@@ -135,7 +135,7 @@ export function syncClassic(group: ConsumerGroup, request: SyncRequest, ctx: Con
   };
 }
 
-function checkSync(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTurn): ErrorCode {
+function checkSync(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTransition): ErrorCode {
   const { memberId, groupInstanceId, generation, protocolType, protocolName } = request;
   const code = checkClassicMember(group, { memberId, groupInstanceId, generation });
   const member = group.members.get(memberId);
@@ -152,7 +152,11 @@ function checkSync(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTurn
 }
 
 /** Returns REBALANCE_IN_PROGRESS if there is a new epoch, or partitions to revoke or acquire. */
-export function heartbeatClassic(group: ConsumerGroup, identity: MemberClaim, ctx: ConsumerTurn): ErrorCode {
+export function heartbeatClassic(
+  group: ConsumerGroup,
+  identity: MemberIdentity,
+  ctx: ConsumerTransition,
+): ErrorCode {
   const code = checkClassicMember(group, identity);
   const member = group.members.get(identity.memberId);
   if (code !== ERROR_CODES.NONE || member === undefined) return code;
@@ -174,8 +178,8 @@ export function heartbeatClassic(group: ConsumerGroup, identity: MemberClaim, ct
 /** Returns one code per member. Administrators use LeaveGroup to remove members of either protocol. */
 export function leaveClassic(
   group: ConsumerGroup,
-  leavers: readonly Leaver[],
-  ctx: ConsumerTurn,
+  leavers: readonly LeavingMember[],
+  ctx: ConsumerTransition,
 ): ErrorCode[] {
   const leaving: string[] = [];
   const codes = leavers.map(({ memberId, groupInstanceId }) => {
@@ -192,7 +196,7 @@ export function leaveClassic(
 }
 
 /** The order of the checks matches Kafka's. */
-function checkClassicMember(group: ConsumerGroup, identity: MemberClaim): ErrorCode {
+function checkClassicMember(group: ConsumerGroup, identity: MemberIdentity): ErrorCode {
   const { memberId, groupInstanceId, generation } = identity;
   if (groupInstanceId !== null) {
     const holderId = group.staticMembers.get(groupInstanceId);

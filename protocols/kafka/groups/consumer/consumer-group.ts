@@ -40,11 +40,11 @@ export interface CurrentAssignment {
   readonly assigned: Assignment;
   readonly pendingRevocation: Assignment;
   /** The epoch in which each partition was assigned (KIP-1251). Defaults to `epoch`. */
-  readonly assignmentEpochs?: SinceEpochs;
+  readonly assignmentEpochs?: AssignmentEpochs;
 }
 
 /** topicId → partition → epoch. */
-export type SinceEpochs = ReadonlyMap<string, ReadonlyMap<number, number>>;
+export type AssignmentEpochs = ReadonlyMap<string, ReadonlyMap<number, number>>;
 
 export const STATIC_LEAVE_EPOCH = -2;
 
@@ -294,7 +294,7 @@ export function currentOf(group: ConsumerGroup, memberId: string): CurrentAssign
 }
 
 /** The epoch in which a partition was assigned, if the member owns it or has yet to revoke it. */
-export function sinceEpochOf(
+export function assignmentEpochOf(
   current: CurrentAssignment,
   topicId: string,
   partition: number,
@@ -309,7 +309,7 @@ function isReconciled(group: ConsumerGroup, memberId: string): boolean {
 }
 
 /** Whether only classic members remain. */
-export function isClassicAgain(group: ConsumerGroup): boolean {
+export function shouldDowngrade(group: ConsumerGroup): boolean {
   if (group.members.size === 0) return false;
   for (const { classic } of group.members.values()) if (classic === null) return false;
   return true;

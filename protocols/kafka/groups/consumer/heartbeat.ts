@@ -14,7 +14,7 @@ import {
 import { dropUnusedRegex, replaceStaticMember } from './members.ts';
 import { reconcile } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
-import { type ConsumerTurn, type Fault, fault, setTimer, write } from './transition.ts';
+import { type ConsumerTransition, type GroupFailure, groupFailure, setTimer, write } from './transition.ts';
 
 /** A null field is unchanged since the previous heartbeat. */
 export interface HeartbeatRequest {
@@ -36,7 +36,7 @@ export interface HeartbeatRequest {
   readonly owned: Assignment | null;
 }
 
-export interface HeartbeatAnswer {
+export interface HeartbeatResult {
   readonly memberId: string;
   readonly memberEpoch: number;
   /** Null if unchanged. */
@@ -46,9 +46,9 @@ export interface HeartbeatAnswer {
 export function heartbeat(
   group: ConsumerGroup,
   request: HeartbeatRequest,
-  ctx: ConsumerTurn,
-): HeartbeatAnswer | Fault {
-  const rejection = heartbeatFault(group, request, ctx);
+  ctx: ConsumerTransition,
+): HeartbeatResult | GroupFailure {
+  const rejection = checkHeartbeat(group, request, ctx);
   if (rejection !== undefined) return rejection;
   const { memberId } = request;
   const isNew = prepareMember(group, request, ctx);
@@ -61,17 +61,17 @@ export function heartbeat(
 }
 
 /** Validates a heartbeat without changing the group. */
-export function heartbeatFault(
+export function checkHeartbeat(
   group: ConsumerGroup,
   request: HeartbeatRequest,
-  ctx: ConsumerTurn,
-): Fault | undefined {
+  ctx: ConsumerTransition,
+): GroupFailure | undefined {
   const { memberId, memberEpoch, instanceId } = request;
   const isMember = group.members.has(memberId);
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
   const isReplacement = holderId !== undefined && holderId !== memberId;
   if (!isMember && !isReplacement && group.members.size >= ctx.settings.membersMax)
-    return fault(
+    return groupFailure(
       'GROUP_MAX_SIZE_REACHED',
       `The consumer group has reached its maximum capacity of ${ctx.settings.membersMax} members.`,
     );
@@ -79,23 +79,29 @@ export function heartbeatFault(
     // A classic member cannot announce a temporary leave, so it can be replaced at any time.
     const isHeld = isReplacement && group.members.get(holderId)?.classic === null;
     if (isHeld && currentOf(group, holderId).epoch !== STATIC_LEAVE_EPOCH)
-      return fault('UNRELEASED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
+      return groupFailure(
+        'UNRELEASED_INSTANCE_ID',
+        `Instance id ${instanceId} is held by member ${holderId}.`,
+      );
     return undefined;
   }
   if (instanceId !== null && holderId === undefined)
-    return fault('UNKNOWN_MEMBER_ID', `Instance id ${instanceId} is unknown.`);
+    return groupFailure('UNKNOWN_MEMBER_ID', `Instance id ${instanceId} is unknown.`);
   if (isReplacement)
-    return fault('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
-  if (!isMember) return fault('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
+    return groupFailure('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
+  if (!isMember) return groupFailure('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
   return checkEpoch(currentOf(group, memberId), request);
 }
 
 /** Tolerates a lost response: the previous epoch is accepted if the member owns only assigned partitions. */
-function checkEpoch(current: CurrentAssignment, { memberEpoch, owned }: HeartbeatRequest): Fault | undefined {
+function checkEpoch(
+  current: CurrentAssignment,
+  { memberEpoch, owned }: HeartbeatRequest,
+): GroupFailure | undefined {
   if (memberEpoch === current.epoch) return undefined;
   if (memberEpoch === current.previousEpoch && owned !== null && isSubset(owned, current.assigned))
     return undefined;
-  return fault(
+  return groupFailure(
     'FENCED_MEMBER_EPOCH',
     `Member epoch ${memberEpoch} does not match the current epoch ${current.epoch}. The member must abandon all its partitions and rejoin.`,
   );
@@ -113,7 +119,7 @@ function isSubset(owned: Assignment, assigned: Assignment): boolean {
 function prepareMember(
   group: ConsumerGroup,
   { memberId, instanceId }: HeartbeatRequest,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): boolean {
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
   if (holderId === undefined || holderId === memberId) return !group.members.has(memberId);
@@ -122,7 +128,7 @@ function prepareMember(
 }
 
 /** Returns whether the subscription changed. */
-function updateMember(group: ConsumerGroup, request: HeartbeatRequest, ctx: ConsumerTurn): boolean {
+function updateMember(group: ConsumerGroup, request: HeartbeatRequest, ctx: ConsumerTransition): boolean {
   const before = group.members.get(request.memberId);
   const after = updated(before, request);
   if (before !== undefined && isSame(before, after)) return false;

@@ -2,21 +2,21 @@
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import {
+  assignmentEpochOf,
   type ConsumerGroup,
   currentOf,
-  isClassicAgain,
   NO_PARTITIONS,
   STATIC_LEAVE_EPOCH,
-  sinceEpochOf,
+  shouldDowngrade,
 } from './consumer-group.ts';
 import { refreshTarget } from './target-assignment.ts';
 import {
   type ConsumerTimerKind,
-  type ConsumerTurn,
+  type ConsumerTransition,
   clearTimer,
   clearTimers,
-  type Fault,
-  fault,
+  type GroupFailure,
+  groupFailure,
   setTimer,
   write,
 } from './transition.ts';
@@ -30,22 +30,26 @@ export interface LeaveRequest {
   readonly memberEpoch: number;
 }
 
-export function leave(group: ConsumerGroup, request: LeaveRequest, ctx: ConsumerTurn): LeaveRequest | Fault {
+export function leave(
+  group: ConsumerGroup,
+  request: LeaveRequest,
+  ctx: ConsumerTransition,
+): LeaveRequest | GroupFailure {
   const { memberId, instanceId, memberEpoch } = request;
   const holderId = instanceId === null ? undefined : group.staticMembers.get(instanceId);
   if (instanceId !== null && holderId === undefined)
-    return fault('UNKNOWN_MEMBER_ID', `Instance id ${instanceId} is unknown.`);
+    return groupFailure('UNKNOWN_MEMBER_ID', `Instance id ${instanceId} is unknown.`);
   if (holderId !== undefined && holderId !== memberId)
-    return fault('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
+    return groupFailure('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
   if (!group.members.has(memberId))
-    return fault('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
+    return groupFailure('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
   if (memberEpoch === STATIC_LEAVE_EPOCH) leaveTemporarily(group, memberId, ctx);
   else removeMembers(group, [memberId], ctx);
   return request;
 }
 
 /** The member keeps its partitions until it returns or its session expires. */
-function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerTurn): void {
+function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerTransition): void {
   const current = currentOf(group, memberId);
   const { epoch, assigned } = current;
   const since = [...assigned].map(
@@ -53,7 +57,7 @@ function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerT
       [
         topicId,
         new Map(
-          partitions.map((partition) => [partition, sinceEpochOf(current, topicId, partition) ?? epoch]),
+          partitions.map((partition) => [partition, assignmentEpochOf(current, topicId, partition) ?? epoch]),
         ),
       ] as const,
   );
@@ -68,17 +72,21 @@ function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerT
   clearTimer(ctx, 'rebalance', memberId);
 }
 
-export function removeMembers(group: ConsumerGroup, memberIds: readonly string[], ctx: ConsumerTurn): void {
+export function removeMembers(
+  group: ConsumerGroup,
+  memberIds: readonly string[],
+  ctx: ConsumerTransition,
+): void {
   for (const memberId of memberIds) {
     const member = group.members.get(memberId);
     deleteMember(group, memberId, ctx);
     dropUnusedRegex(group, member?.topicRegex ?? null, ctx);
   }
   // A downgraded group keeps its epoch, which classic members use as the generation in offset commits.
-  if (!isClassicAgain(group)) refreshTarget(group, true, ctx);
+  if (!shouldDowngrade(group)) refreshTarget(group, true, ctx);
 }
 
-function deleteMember(group: ConsumerGroup, memberId: string, ctx: ConsumerTurn): void {
+function deleteMember(group: ConsumerGroup, memberId: string, ctx: ConsumerTransition): void {
   clearTimers(ctx, memberId);
   if (group.currents.has(memberId)) write(group, ctx, { kind: 'current', memberId, value: null });
   if (group.targets.has(memberId)) write(group, ctx, { kind: 'target', memberId, value: null });
@@ -90,7 +98,7 @@ export function replaceStaticMember(
   group: ConsumerGroup,
   oldMemberId: string,
   memberId: string,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): void {
   const member = group.members.get(oldMemberId);
   if (member === undefined) return;
@@ -102,7 +110,7 @@ export function replaceStaticMember(
   write(group, ctx, { kind: 'current', memberId, value: { ...current, epoch: 0, previousEpoch: 0 } });
 }
 
-export function dropUnusedRegex(group: ConsumerGroup, before: string | null, ctx: ConsumerTurn): void {
+export function dropUnusedRegex(group: ConsumerGroup, before: string | null, ctx: ConsumerTransition): void {
   if (before === null || !group.regexes.has(before)) return;
   for (const { topicRegex } of group.members.values()) if (topicRegex === before) return;
   write(group, ctx, { kind: 'regex', regex: before, value: null });
@@ -112,7 +120,7 @@ export function dropUnusedRegex(group: ConsumerGroup, before: string | null, ctx
 export function regexesResolved(
   group: ConsumerGroup,
   topicsByRegex: ReadonlyMap<string, readonly string[]>,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): void {
   const used = new Set([...group.members.values()].map(({ topicRegex }) => topicRegex));
   let isChanged = false;
@@ -130,7 +138,7 @@ export function timerFired(
   group: ConsumerGroup,
   kind: ConsumerTimerKind,
   memberId: string,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): void {
   if (!group.members.has(memberId)) return;
   if (kind === 'rebalance' && currentOf(group, memberId).state !== 'unrevoked') return;
@@ -138,7 +146,7 @@ export function timerFired(
 }
 
 /** Gives every member a full session timeout after a restart. */
-export function startSessions(group: ConsumerGroup, ctx: ConsumerTurn): void {
+export function startSessions(group: ConsumerGroup, ctx: ConsumerTransition): void {
   for (const { memberId, classic, rebalanceTimeoutMs } of group.members.values()) {
     setTimer(ctx, 'session', memberId, classic?.sessionTimeoutMs ?? ctx.settings.sessionTimeoutMs);
     if (classic === null && currentOf(group, memberId).state === 'unrevoked')
@@ -149,13 +157,13 @@ export function startSessions(group: ConsumerGroup, ctx: ConsumerTurn): void {
 /** First OffsetCommit version that carries the member epoch (KIP-848). */
 export const EPOCH_VERSION_MIN = 9;
 
-export interface EpochClaim {
+export interface MemberEpoch {
   readonly memberId: string;
   /** Member epoch, or generation for a classic member. Negative for a non-member. */
   readonly epoch: number;
 }
 
-export interface ClaimedPartition {
+export interface TopicIdPartition {
   readonly topicId: string;
   readonly partition: number;
 }
@@ -164,11 +172,11 @@ export interface ClaimedPartition {
  * Validates an offset commit. Non-members may commit only to an empty group. An older epoch is accepted for partitions
  * that the member has owned since that epoch (KIP-1251).
  */
-export function commitFault(
+export function checkMemberCommit(
   group: ConsumerGroup,
-  identity: EpochClaim,
+  identity: MemberEpoch,
   version: number,
-  partitions: readonly ClaimedPartition[],
+  partitions: readonly TopicIdPartition[],
 ): ErrorCode {
   if (identity.epoch < 0 && group.members.size === 0) return ERROR_CODES.NONE;
   const member = group.members.get(identity.memberId);
@@ -177,18 +185,18 @@ export function commitFault(
   const error = checkEpoch(group, identity);
   if (error !== ERROR_CODES.STALE_MEMBER_EPOCH || identity.epoch < 0) return error;
   const current = currentOf(group, identity.memberId);
-  const isStillOwned = ({ topicId, partition }: ClaimedPartition): boolean =>
-    identity.epoch >= (sinceEpochOf(current, topicId, partition) ?? Number.POSITIVE_INFINITY);
+  const isStillOwned = ({ topicId, partition }: TopicIdPartition): boolean =>
+    identity.epoch >= (assignmentEpochOf(current, topicId, partition) ?? Number.POSITIVE_INFINITY);
   return identity.epoch < current.epoch && partitions.every(isStillOwned) ? ERROR_CODES.NONE : error;
 }
 
 /** Validates an offset fetch. A member must use its current epoch. */
-export function fetchFault(group: ConsumerGroup, identity: EpochClaim): ErrorCode {
+export function checkOffsetFetch(group: ConsumerGroup, identity: MemberEpoch): ErrorCode {
   if (!group.members.has(identity.memberId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
   return checkEpoch(group, identity);
 }
 
-function checkEpoch(group: ConsumerGroup, { memberId, epoch }: EpochClaim): ErrorCode {
+function checkEpoch(group: ConsumerGroup, { memberId, epoch }: MemberEpoch): ErrorCode {
   if (currentOf(group, memberId).epoch === epoch) return ERROR_CODES.NONE;
   const isClassic = group.members.get(memberId)?.classic !== null;
   return isClassic ? ERROR_CODES.ILLEGAL_GENERATION : ERROR_CODES.STALE_MEMBER_EPOCH;

@@ -8,7 +8,7 @@ import type { GroupRecord, RecordedMember } from '../effects.ts';
 import { CONSUMER_PROTOCOL_TYPE } from '../group-types.ts';
 import { classicAssignment, classicMember } from './classic-members.ts';
 import { type Assignment, type ConsumerGroup, groupEpochOf, NO_PARTITIONS } from './consumer-group.ts';
-import { type ConsumerTurn, ensureTimer, setTimer, type TopicImage, write } from './transition.ts';
+import { type ConsumerTransition, ensureTimer, setTimer, type TopicImage, write } from './transition.ts';
 
 /** Returns the reason that a classic group cannot be upgraded, if any. */
 export function upgradeProblem(group: Group, membersMax: number): string | undefined {
@@ -21,7 +21,7 @@ export function upgradeProblem(group: Group, membersMax: number): string | undef
 }
 
 /** Imports the members and assignments of a classic group. */
-export function upgrade(from: Group, group: ConsumerGroup, ctx: ConsumerTurn): void {
+export function upgrade(from: Group, group: ConsumerGroup, ctx: ConsumerTransition): void {
   const epoch = Math.max(1, from.generation);
   // Hash 0 means no topics, so the first refresh bumps the epoch.
   write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
@@ -34,7 +34,7 @@ function importMember(
   member: Member,
   group: ConsumerGroup,
   epoch: number,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): void {
   const { memberId, rebalanceTimeoutMs, sessionTimeoutMs } = member;
   const subscription = subscriptionOf(from, member);

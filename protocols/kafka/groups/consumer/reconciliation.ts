@@ -7,23 +7,23 @@
 
 import {
   type Assignment,
+  type AssignmentEpochs,
   type ConsumerGroup,
   type CurrentAssignment,
   currentOf,
   NO_PARTITIONS,
-  type SinceEpochs,
   sameAssignment,
   targetEpochOf,
   union,
 } from './consumer-group.ts';
-import { type ConsumerTurn, clearTimer, setTimer, write } from './transition.ts';
+import { type ConsumerTransition, clearTimer, setTimer, write } from './transition.ts';
 
 /** @param owned the partitions that the member reports, or null if it omitted them */
 export function reconcile(
   group: ConsumerGroup,
   memberId: string,
   owned: Assignment | null,
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
 ): CurrentAssignment {
   const before = currentOf(group, memberId);
   const after = nextAssignment(group, memberId, before, owned);
@@ -111,7 +111,7 @@ function changed(
 function retainedEpochs(
   current: CurrentAssignment,
   next: Pick<CurrentAssignment, 'epoch' | 'assigned' | 'pendingRevocation'>,
-): SinceEpochs {
+): AssignmentEpochs {
   const kept = new Map<string, ReadonlyMap<number, number>>();
   for (const topicId of new Set([...next.assigned.keys(), ...next.pendingRevocation.keys()])) {
     const previous = epochsOf(current, topicId);

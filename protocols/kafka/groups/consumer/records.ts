@@ -18,11 +18,11 @@ import type { Fields, StructInput, StructValue } from '../../wire/schema.ts';
 import { WireWriter } from '../../wire/writer.ts';
 import {
   type Assignment,
+  type AssignmentEpochs,
+  assignmentEpochOf,
   type ConsumerRecord,
   type CurrentAssignment,
   type MemberState,
-  type SinceEpochs,
-  sinceEpochOf,
 } from './consumer-group.ts';
 
 const KEYS = { epoch: 3, member: 5, 'target-epoch': 6, target: 7, current: 8, regex: 16 } as const;
@@ -240,7 +240,7 @@ function currentValue(decoded: StructValue<FieldsOf<typeof CurrentValue>> | null
 function assignmentEpochsOf(
   memberEpoch: number,
   list: readonly (TopicPartitionsValue & { readonly assignmentEpochs: readonly number[] })[],
-): SinceEpochs {
+): AssignmentEpochs {
   const epochs = new Map<string, Map<number, number>>();
   for (const { topicId, partitions, assignmentEpochs } of list) {
     const byPartition = epochs.get(topicId) ?? new Map<number, number>();
@@ -269,7 +269,7 @@ function listWithEpochs(current: CurrentAssignment, assignment: Assignment) {
     topicId,
     partitions,
     assignmentEpochs: partitions.map(
-      (partition) => sinceEpochOf(current, topicId, partition) ?? current.epoch,
+      (partition) => assignmentEpochOf(current, topicId, partition) ?? current.epoch,
     ),
   }));
 }

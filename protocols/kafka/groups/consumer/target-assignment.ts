@@ -13,7 +13,7 @@ import {
   subscriptionKey,
   targetEpochOf,
 } from './consumer-group.ts';
-import { type ConsumerTurn, type TopicImage, write } from './transition.ts';
+import { type ConsumerTransition, type TopicImage, write } from './transition.ts';
 
 /** A group's subscriptions, resolved against the existing topics. */
 interface ResolvedSubscriptions {
@@ -32,7 +32,7 @@ const FIRST_EPOCH = 2;
  * Bumps the group epoch if `isChanged` is set or the topics changed, then updates the target assignment. Call it after
  * applying a request's changes and before reconciling the member.
  */
-export function refreshTarget(group: ConsumerGroup, isChanged: boolean, ctx: ConsumerTurn): void {
+export function refreshTarget(group: ConsumerGroup, isChanged: boolean, ctx: ConsumerTransition): void {
   const { metadataHash } = resolve(group, ctx.topics);
   const before = group.epoch;
   if (isChanged || before === null || before.metadataHash !== metadataHash) {
@@ -61,7 +61,7 @@ export function topicNamesOf(group: ConsumerGroup, member: ConsumerMember): read
   return matched === undefined ? member.topicNames : [...new Set([...member.topicNames, ...matched])].sort();
 }
 
-function assign(group: ConsumerGroup, ctx: ConsumerTurn): void {
+function assign(group: ConsumerGroup, ctx: ConsumerTransition): void {
   const { byKey } = resolve(group, ctx.topics);
   const members: AssignedMember[] = [];
   for (const member of group.members.values()) {

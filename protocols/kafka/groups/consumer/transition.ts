@@ -38,7 +38,7 @@ export interface ConsumerTimer {
   readonly keepsRunning: boolean;
 }
 
-export interface ConsumerTurn {
+export interface ConsumerTransition {
   readonly nowMs: number;
   readonly settings: ConsumerSettings;
   readonly topics: TopicImage;
@@ -48,22 +48,25 @@ export interface ConsumerTurn {
   readonly timers: ConsumerTimer[];
 }
 
-export interface Fault {
+export interface GroupFailure {
   readonly errorCode: Exclude<ErrorCode, typeof ERROR_CODES.NONE>;
   readonly errorMessage: string;
 }
 
-export function fault(name: Exclude<keyof typeof ERROR_CODES, 'NONE'>, errorMessage: string): Fault {
+export function groupFailure(
+  name: Exclude<keyof typeof ERROR_CODES, 'NONE'>,
+  errorMessage: string,
+): GroupFailure {
   return { errorCode: ERROR_CODES[name], errorMessage };
 }
 
-export function write(group: ConsumerGroup, ctx: ConsumerTurn, record: ConsumerRecord): void {
+export function write(group: ConsumerGroup, ctx: ConsumerTransition, record: ConsumerRecord): void {
   ctx.records.push(record);
   ctx.undo.push(applyRecord(group, record, ctx.nowMs));
 }
 
 export function setTimer(
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
   kind: ConsumerTimerKind,
   memberId: string,
   delayMs: number,
@@ -73,7 +76,7 @@ export function setTimer(
 
 /** Starts the timer unless it is running. */
 export function ensureTimer(
-  ctx: ConsumerTurn,
+  ctx: ConsumerTransition,
   kind: ConsumerTimerKind,
   memberId: string,
   delayMs: number,
@@ -81,10 +84,10 @@ export function ensureTimer(
   ctx.timers.push({ kind, memberId, delayMs, keepsRunning: true });
 }
 
-export function clearTimer(ctx: ConsumerTurn, kind: ConsumerTimerKind, memberId: string): void {
+export function clearTimer(ctx: ConsumerTransition, kind: ConsumerTimerKind, memberId: string): void {
   ctx.timers.push({ kind, memberId, delayMs: undefined, keepsRunning: false });
 }
 
-export function clearTimers(ctx: ConsumerTurn, memberId: string): void {
+export function clearTimers(ctx: ConsumerTransition, memberId: string): void {
   for (const kind of ['session', 'rebalance', 'join', 'sync'] as const) clearTimer(ctx, kind, memberId);
 }

@@ -97,7 +97,7 @@ test.each([
     'transaction.state.log.replication.factor': '1',
   };
   const client = await kafka.connect();
-  const { results } = await client.ask(api.describeConfigs, 4, {
+  const { results } = await client.request(api.describeConfigs, 4, {
     resources: [{ resourceType: BROKER, resourceName: NODE, configurationKeys: null }],
     includeSynonyms: false,
     includeDocumentation: true,

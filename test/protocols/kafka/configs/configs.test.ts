@@ -30,7 +30,7 @@ async function describeOf(
   options: { keys?: string[] | null; version?: number; synonyms?: boolean; documentation?: boolean } = {},
 ) {
   const { keys = null, version = 4, synonyms = false, documentation = false } = options;
-  const { results } = await client.ask(api.describeConfigs, version, {
+  const { results } = await client.request(api.describeConfigs, version, {
     resources: [{ resourceType, resourceName, configurationKeys: keys }],
     includeSynonyms: synonyms,
     ...(version >= 3 ? { includeDocumentation: documentation } : {}),
@@ -56,7 +56,7 @@ async function alter(
   const configs = operations.map(([name, configOperation, value]) => ({ name, configOperation, value }));
   const resources = [{ resourceType, resourceName, configs }];
   const request = { resources, validateOnly };
-  return (await client.ask(api.incrementalAlterConfigs, 1, request)).responses[0]!;
+  return (await client.request(api.incrementalAlterConfigs, 1, request)).responses[0]!;
 }
 
 describe('DescribeConfigs', () => {
@@ -105,7 +105,7 @@ describe('DescribeConfigs', () => {
     const { name, client } = await topicOf();
     const resource = { resourceType: TOPIC, resourceName: name, configurationKeys: null };
     const requested = { resources: [resource, resource], includeSynonyms: false };
-    expect((await client.ask(api.describeConfigs, 2, requested)).results).toHaveLength(1);
+    expect((await client.request(api.describeConfigs, 2, requested)).results).toHaveLength(1);
   });
 
   test('filters by key, ignores unknown keys and returns all for an empty list', async () => {
@@ -248,7 +248,7 @@ describe('IncrementalAlterConfigs', () => {
       configs: [{ name: 'retention.ms', configOperation: SET, value: '5' }],
     });
     const resources = [resourceOf(name), resourceOf(other.name), resourceOf(name)];
-    const { responses } = await client.ask(api.incrementalAlterConfigs, 0, {
+    const { responses } = await client.request(api.incrementalAlterConfigs, 0, {
       resources,
       validateOnly: false,
     });
@@ -261,7 +261,7 @@ test.each([0, 1, 2])('AlterConfigs v%i resets omitted configs to their defaults'
   const { name, client } = await topicOf({ 'retention.ms': '5', 'max.message.bytes': '4000' });
   const replace = async (configs: { name: string; value: string | null }[]) => {
     const resources = [{ resourceType: TOPIC, resourceName: name, configs }];
-    return (await client.ask(api.alterConfigs, version, { resources, validateOnly: false })).responses[0];
+    return (await client.request(api.alterConfigs, version, { resources, validateOnly: false })).responses[0];
   };
   expect(await replace([{ name: 'max.message.bytes', value: '5000' }])).toMatchObject({ errorCode: 0 });
   expect(kafka.hub.topics.get(name)?.record.config).toEqual({ 'max.message.bytes': '5000' });
@@ -275,7 +275,7 @@ describe('a config in effect', () => {
     const batch = recordBatch([{ key: null, value: Buffer.alloc(3000), headers: [] }], {
       timestampsMs: [timestampMs],
     });
-    const { responses } = await client.ask(api.produce, 8, produceOf(topic, batch, { acks }));
+    const { responses } = await client.request(api.produce, 8, produceOf(topic, batch, { acks }));
     return responses[0]?.partitionResponses[0];
   }
 
@@ -334,7 +334,7 @@ describe('CreatePartitions', () => {
     topics: readonly [name: string, count: number, assignments?: readonly number[][] | null][],
     { version = 3, validateOnly = false } = {},
   ) {
-    const { results } = await client.ask(api.createPartitions, version, {
+    const { results } = await client.request(api.createPartitions, version, {
       topics: topics.map(([name, count, assignments]) => ({
         name,
         count,
@@ -349,12 +349,12 @@ describe('CreatePartitions', () => {
   test.each([0, 1, 2, 3])('version %i: the new partitions have leaders and take records', async (version) => {
     const { name, client } = await topicOf();
     expect(await extend(client, [[name, 3]], { version })).toEqual([[name, 0]]);
-    const { topics } = await client.ask(api.metadata, 12, metadataOf(name));
+    const { topics } = await client.request(api.metadata, 12, metadataOf(name));
     expect(topics[0]?.partitions.map(({ leaderId, errorCode }) => [leaderId, errorCode])).toEqual(
       Array(3).fill([7, 0]),
     );
     const batch = recordBatch([{ key: null, value: Buffer.from('v'), headers: [] }]);
-    const { responses } = await client.ask(api.produce, 8, produceOf(name, batch, { partition: 2 }));
+    const { responses } = await client.request(api.produce, 8, produceOf(name, batch, { partition: 2 }));
     expect(responses[0]?.partitionResponses[0]).toMatchObject({ errorCode: 0, baseOffset: 0 });
   });
 

@@ -25,10 +25,14 @@ async function cachedTopic(config: Record<string, string> = {}, fileSystem: File
   const partition = await kafka.createTopic('t', { 'segment.ms': '5000', ...config });
   const client = await kafka.connect();
   const produce = (key: string, value: Buffer | null = VALUE) =>
-    client.ask(api.produce, 7, produceOf('t', recordBatch([{ key: Buffer.from(key), value, headers: [] }])));
+    client.request(
+      api.produce,
+      7,
+      produceOf('t', recordBatch([{ key: Buffer.from(key), value, headers: [] }])),
+    );
   /** Returns the keys, or the error code. */
   const fetch = async (offset: number) => {
-    const { responses } = await client.ask(api.fetch, 11, fetchOf('t', offset));
+    const { responses } = await client.request(api.fetch, 11, fetchOf('t', offset));
     const { errorCode, records } = responses[0]!.partitions[0]!;
     if (errorCode !== ERROR_CODES.NONE) return errorCode;
     return (await readBatches(records!)).flatMap((batch) => batch.records.map(({ key }) => `${key}`));

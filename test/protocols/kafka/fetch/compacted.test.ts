@@ -44,7 +44,7 @@ async function compactedTopic(): Promise<Compacted> {
           headers: [],
         })),
       );
-      const { responses } = await client.ask(api.produce, 7, produceOf('compacted', batch));
+      const { responses } = await client.request(api.produce, 7, produceOf('compacted', batch));
       expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
     },
     async compact() {
@@ -56,7 +56,7 @@ async function compactedTopic(): Promise<Compacted> {
       expect([...kafka.log.events('error'), ...kafka.log.events('warn')]).toEqual([]);
     },
     async fetch(offset, options = {}) {
-      const { responses } = await client.ask(api.fetch, 11, fetchOf('compacted', offset, options));
+      const { responses } = await client.request(api.fetch, 11, fetchOf('compacted', offset, options));
       const response = responses[0]!.partitions[0]!;
       expect(response.errorCode).toBe(0);
       const batches = await readBatches(response.records ?? Buffer.alloc(0));

@@ -2,10 +2,10 @@
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { KafkaContext } from '../../../../protocols/kafka/api.ts';
 import {
-  type EncodedStretch,
-  EncodedStretches,
+  type EncodedRange,
+  EncodedRangeCache,
 } from '../../../../protocols/kafka/fetch/encoded-range-cache.ts';
-import { nextStretch } from '../../../../protocols/kafka/fetch/prefetch.ts';
+import { predictNextFetch } from '../../../../protocols/kafka/fetch/prefetch.ts';
 import type { FetchItem } from '../../../../protocols/kafka/fetch/reading.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { RecordReader } from '../../../../protocols/kafka/records/record-reader.ts';
@@ -20,13 +20,13 @@ const CACHE_MAX = 4;
 const NO_TIMER: Timer = { cancel() {} };
 
 describe('the cache', () => {
-  let rangeCache: EncodedStretches;
+  let rangeCache: EncodedRangeCache;
   let partition: { leaderEpoch: number; compactionCount: number };
   let end: number;
   let nowMs: number;
   beforeEach(() => {
     nowMs = 0;
-    rangeCache = new EncodedStretches(
+    rangeCache = new EncodedRangeCache(
       { monotonic: () => nowMs, setTimer: () => NO_TIMER },
       CACHE_MAX * RANGE_BYTES,
     );
@@ -36,7 +36,7 @@ describe('the cache', () => {
 
   const asPartition = (): Partition => partition as unknown as Partition;
 
-  function offer(firstOffset: number, length = RANGE_BYTES, leaderEpoch = 1): EncodedStretch | undefined {
+  function offer(firstOffset: number, length = RANGE_BYTES, leaderEpoch = 1): EncodedRange | undefined {
     const bytes = Buffer.alloc(length, firstOffset);
     const range = {
       firstOffset,
@@ -149,7 +149,7 @@ describe('the cache', () => {
 test('entries expire without any fetches', () => {
   const clock = new TestClock();
   let cachedBytes = 0;
-  const rangeCache = new EncodedStretches(clock, undefined, (bytes) => {
+  const rangeCache = new EncodedRangeCache(clock, undefined, (bytes) => {
     cachedBytes += bytes;
   });
   const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition;
@@ -173,17 +173,17 @@ test('entries expire without any fetches', () => {
 describe('prefetching', () => {
   const PREFETCH_MAX = 8;
   const bytesMax = RANGE_BYTES;
-  let rangeCache: EncodedStretches;
+  let rangeCache: EncodedRangeCache;
   const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition;
   beforeEach(() => {
-    rangeCache = new EncodedStretches(
+    rangeCache = new EncodedRangeCache(
       { monotonic: () => 0, setTimer: () => NO_TIMER },
       PREFETCH_MAX * RANGE_BYTES,
     );
   });
 
   const begin = (offset: number): boolean =>
-    rangeCache.beginAhead(partition, 'highWatermark', offset, bytesMax);
+    rangeCache.beginPrefetch(partition, 'highWatermark', offset, bytesMax);
   function end(offset: number, leaderEpoch = 1): void {
     const bytes = Buffer.alloc(RANGE_BYTES, offset);
     const range = {
@@ -195,7 +195,7 @@ describe('prefetching', () => {
       leaderEpoch,
       compactionCount: 0,
     };
-    rangeCache.endAhead(partition, 'highWatermark', { offset, bytesMax }, range);
+    rangeCache.endPrefetch(partition, 'highWatermark', { offset, bytesMax }, range);
   }
   const find = (offset: number) =>
     rangeCache.find(partition, 'highWatermark', { offset, end: 1e6, bytesMax: RANGE_BYTES });
@@ -218,10 +218,10 @@ describe('prefetching', () => {
       const request = { fetchOffset: offset };
       const item = { partition: { ...partition, ...ends }, request } as unknown as FetchItem;
       const kafka = {
-        stretches: Object.assign(rangeCache, { recordFullResponse: () => true }),
-      } as Pick<KafkaContext, 'stretches'> as KafkaContext;
+        rangeCache: Object.assign(rangeCache, { recordFullResponse: () => true }),
+      } as Pick<KafkaContext, 'rangeCache'> as KafkaContext;
       const end = { offset: offset + 10, byteLength: RANGE_BYTES, bytesMax };
-      return nextStretch(kafka, item, 'highWatermark', end);
+      return predictNextFetch(kafka, item, 'highWatermark', end);
     };
     expect(next(0, RANGE_BYTES)).toMatchObject({ offset: 10, bytesMax: RANGE_BYTES });
     for (const [index, limit] of [RANGE_BYTES - 1, 1, 0, -1].entries())
@@ -256,7 +256,7 @@ describe('prefetching', () => {
   test('is skipped until capacity is available', () => {
     const offsets = Array.from({ length: PREFETCH_MAX + 1 }, (_, index) => 10 * index);
     expect(offsets.map(begin)).toEqual([...offsets.slice(1).map(() => true), false]);
-    rangeCache.endAhead(partition, 'highWatermark', { offset: 0, bytesMax }, undefined);
+    rangeCache.endPrefetch(partition, 'highWatermark', { offset: 0, bytesMax }, undefined);
     end(10);
     expect(begin(1000)).toBe(true);
     expect(begin(1010)).toBe(false);
@@ -308,7 +308,7 @@ describe('over sockets', () => {
       }));
       return [api.produce, 7, produceOf(topic, recordBatch(records))] as const;
     });
-    for (const { responses } of await client.askAtOnce(requests))
+    for (const { responses } of await client.pipeline(requests))
       expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
   }
 
@@ -319,7 +319,7 @@ describe('over sockets', () => {
     offset: number,
     maxBytes: number,
   ): Promise<Buffer> {
-    const { responses } = await client.ask(
+    const { responses } = await client.request(
       api.fetch,
       11,
       fetchOf(topic, offset, { partitionMaxBytes: maxBytes }),
@@ -410,7 +410,7 @@ describe('over sockets', () => {
     expect((await fetched(reader, 'hot', 0, 1e6)).equals(first)).toBe(true);
     stuck.socket.pause();
     for (let count = 0; count < 20; count++)
-      stuck.tell(api.fetch, 11, fetchOf('hot', 0, { partitionMaxBytes: 1e6 }));
+      stuck.sendOneWay(api.fetch, 11, fetchOf('hot', 0, { partitionMaxBytes: 1e6 }));
     for (let count = 0; count < 5; count++)
       expect((await fetched(reader, 'hot', 0, 1e6)).equals(first)).toBe(true);
     stuck.socket.destroy();
@@ -424,7 +424,7 @@ describe('over sockets', () => {
     await fill(client, 'hot');
     for (let count = 0; count < 3; count++) await fetched(client, 'hot', 0, 1e6);
     await partition.deleteRecords(100);
-    const { responses } = await client.ask(api.fetch, 11, fetchOf('hot', 0));
+    const { responses } = await client.request(api.fetch, 11, fetchOf('hot', 0));
     expect(responses[0]!.partitions[0]!.errorCode).toBe(1);
   });
 
@@ -439,7 +439,7 @@ describe('over sockets', () => {
     for (let offset = 0; offset < ROUNDS * BATCH_RECORDS; offset += BATCH_RECORDS) {
       const areWaiting = clock.waits(READERS);
       const wait = { maxWaitMs: WaitingClock.WAIT_MS };
-      const requested = readers.map((reader) => reader.ask(api.fetch, 11, fetchOf('hot', offset, wait)));
+      const requested = readers.map((reader) => reader.request(api.fetch, 11, fetchOf('hot', offset, wait)));
       await areWaiting;
       await fill(producer, 'hot', 1);
       for (const { responses } of await Promise.all(requested))

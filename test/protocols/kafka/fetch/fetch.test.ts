@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
-import { leaderEpochFault } from '../../../../protocols/kafka/requests/leader-epoch.ts';
+import { checkLeaderEpoch } from '../../../../protocols/kafka/requests/leader-epoch.ts';
 import type { Partition } from '../../../../protocols/port/index.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { type KafkaSocket, openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
@@ -27,7 +27,7 @@ async function topicOf(partitions = 1) {
 async function fill(topic: string, valueBytes: number, partition = 0): Promise<void> {
   const record = { key: null, value: Buffer.alloc(valueBytes, 0x76), headers: [] };
   const client = await kafka.connect();
-  const { responses } = await client.ask(
+  const { responses } = await client.request(
     api.produce,
     7,
     produceOf(topic, recordBatch([record]), { partition }),
@@ -36,7 +36,7 @@ async function fill(topic: string, valueBytes: number, partition = 0): Promise<v
 }
 
 async function fetch(client: KafkaSocket, topic: string, offset: number, options: FetchOptions = {}) {
-  const { responses } = await client.ask(api.fetch, 11, fetchOf(topic, offset, options));
+  const { responses } = await client.request(api.fetch, 11, fetchOf(topic, offset, options));
   return responses[0]!.partitions[0]!;
 }
 
@@ -81,7 +81,7 @@ describe('waiting', () => {
     const { name, partition, client } = await topicOf(2);
     const topics = [0, 1].map((index) => fetchOf(name, 0, { partition: index }).topics[0]!);
     const parked = whenCalled(partition, 'onAdvance');
-    const polled = client.ask(api.fetch, 11, {
+    const polled = client.request(api.fetch, 11, {
       ...fetchOf(name, 0, { maxWaitMs: FOREVER_MS, minBytes: 5_000 }),
       topics,
     });
@@ -148,9 +148,9 @@ describe('waiting', () => {
     const wait = { maxWaitMs: FOREVER_MS, minBytes: 1 };
     expect((await fetch(client, 'nope', 0, wait)).errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
     expect((await fetch(client, name, 7, wait)).errorCode).toBe(ERROR_CODES.OFFSET_OUT_OF_RANGE);
-    expect((await client.ask(api.fetch, 11, { ...fetchOf(name, 0, wait), topics: [] })).responses).toEqual(
-      [],
-    );
+    expect(
+      (await client.request(api.fetch, 11, { ...fetchOf(name, 0, wait), topics: [] })).responses,
+    ).toEqual([]);
   });
 });
 
@@ -170,7 +170,10 @@ describe('limits', () => {
     await fill(name, 1_000, 0);
     await fill(name, 1_000, 1);
     const topics = [0, 1].map((index) => fetchOf(name, 0, { partition: index }).topics[0]!);
-    const { responses } = await client.ask(api.fetch, 11, { ...fetchOf(name, 0, { maxBytes: 10 }), topics });
+    const { responses } = await client.request(api.fetch, 11, {
+      ...fetchOf(name, 0, { maxBytes: 10 }),
+      topics,
+    });
     expect(responses.map(({ partitions }) => partitions[0]?.records?.length ?? 0).map((n) => n > 0)).toEqual([
       true,
       false,
@@ -221,7 +224,7 @@ describe('bounds', () => {
     const { name, client } = await topicOf();
     await fill(name, 10);
     const topics = [fetchOf('nope', 0).topics[0]!, fetchOf(name, 0).topics[0]!];
-    const { responses } = await client.ask(api.fetch, 11, { ...fetchOf(name, 0), topics });
+    const { responses } = await client.request(api.fetch, 11, { ...fetchOf(name, 0), topics });
     expect(responses.map(({ topic, partitions }) => [topic, partitions[0]?.errorCode])).toEqual([
       [name, 0],
       ['nope', 3],
@@ -235,8 +238,8 @@ describe('bounds', () => {
       (await fetch(client, name, 0, { currentLeaderEpoch })).errorCode;
     expect(await codeOf(partition.leaderEpoch)).toBe(0);
     expect(await codeOf(partition.leaderEpoch + 1)).toBe(ERROR_CODES.UNKNOWN_LEADER_EPOCH);
-    expect(leaderEpochFault({ leaderEpoch: 5 }, 4)).toBe(ERROR_CODES.FENCED_LEADER_EPOCH);
-    expect(leaderEpochFault({ leaderEpoch: 5 }, -1)).toBe(0);
+    expect(checkLeaderEpoch({ leaderEpoch: 5 }, 4)).toBe(ERROR_CODES.FENCED_LEADER_EPOCH);
+    expect(checkLeaderEpoch({ leaderEpoch: 5 }, -1)).toBe(0);
   });
 
   test('read_committed has a list of aborted transactions, read_uncommitted has none', async () => {
@@ -255,7 +258,7 @@ describe('versions', () => {
       topicId,
       partitions,
     }));
-    const { responses } = await client.ask(api.fetch, 13, { maxWaitMs: 0, minBytes: 1, topics });
+    const { responses } = await client.request(api.fetch, 13, { maxWaitMs: 0, minBytes: 1, topics });
     expect(responses.map(({ topicId, partitions: [response] }) => [topicId, response?.errorCode])).toEqual([
       [topics[0]?.topicId, 0],
       [topics[1]?.topicId, ERROR_CODES.UNKNOWN_TOPIC_ID],
@@ -265,7 +268,7 @@ describe('versions', () => {
   test.each([4, 5, 7, 11, 12])('version %i', async (version) => {
     const { name, client } = await topicOf();
     await fill(name, 10);
-    const { responses } = await client.ask(api.fetch, version, fetchOf(name, 0));
+    const { responses } = await client.request(api.fetch, version, fetchOf(name, 0));
     expect(batchOffsets(responses[0]?.partitions[0]?.records ?? null)).toEqual([0]);
   });
 
@@ -277,7 +280,7 @@ describe('versions', () => {
       const wait = fetchOf(name, fetchOffset, { maxWaitMs: FOREVER_MS });
       const partitions = [{ ...wait.topics[0]!.partitions[0]!, lastFetchedEpoch }];
       const request = { ...wait, topics: [{ topicId, partitions }] };
-      return (await client.ask(api.fetch, 17, request)).responses[0]!.partitions[0]!;
+      return (await client.request(api.fetch, 17, request)).responses[0]!.partitions[0]!;
     };
     const within = await send(leaderEpoch, 0);
     expect(batchOffsets(within.records)).toEqual([0]);
@@ -295,13 +298,13 @@ describe('versions', () => {
       { topicId, partitions: fetchOf(name, 0, { currentLeaderEpoch: epoch }).topics[0]!.partitions },
     ];
     const replica = { ...fetchOf(name, 0), topics: topicsOf(-1), replicaState: { replicaId: 3 } };
-    const response = await client.ask(api.fetch, 17, replica);
+    const response = await client.request(api.fetch, 17, replica);
     expect(response.responses[0]?.partitions[0]).toMatchObject({
       errorCode: ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
       currentLeader: { leaderId: 7, leaderEpoch },
     });
     expect(response.nodeEndpoints).toMatchObject([{ nodeId: 7, port: kafka.port }]);
-    const unknown = await client.ask(api.fetch, 17, {
+    const unknown = await client.request(api.fetch, 17, {
       ...fetchOf(name, 0),
       topics: topicsOf(leaderEpoch + 1),
     });

@@ -1,11 +1,11 @@
 // Buffer ownership in a fetch when a read fails or the log changes.
 import { expect, test } from 'vitest';
-import { EncodedStretches } from '../../../../protocols/kafka/fetch/encoded-range-cache.ts';
+import { EncodedRangeCache } from '../../../../protocols/kafka/fetch/encoded-range-cache.ts';
 import {
-  dropUnfit,
   type FetchItem,
   type FetchReading,
   readItems,
+  trimToLimit,
 } from '../../../../protocols/kafka/fetch/reading.ts';
 import type { FetchedPartition } from '../../../../protocols/kafka/fetch/session.ts';
 import type { Partition, ReadResult, RecordCursor } from '../../../../protocols/port/index.ts';
@@ -49,7 +49,7 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
   };
   const item: FetchItem = {
     ...requested,
-    asked: requested,
+    source: requested,
     partition: partition as unknown as Partition,
     errorCode: 0,
     diverging: undefined,
@@ -66,14 +66,14 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     bytesMax: 1e6,
     isById: false,
     cursor,
-    stretches: new EncodedStretches({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
+    rangeCache: new EncodedRangeCache({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
   };
   const known = partition as unknown as Partition;
   return { fetch, item, partition: known, released: () => released };
 }
 
 /** Caches a range at this offset. */
-function share({ stretches: rangeCache }: FetchReading, partition: Partition, firstOffset: number): void {
+function share({ rangeCache }: FetchReading, partition: Partition, firstOffset: number): void {
   const nextOffset = firstOffset + RANGE_OFFSETS;
   const bytes = Buffer.alloc(CACHED_BYTES);
   const range = {
@@ -119,7 +119,7 @@ test('drops cached ranges that no longer fit, and the data after them', async ()
   for (const { bytesMax, atLeastOne, stay, ranges } of cases) {
     await readItems(fetch);
     const before = released();
-    expect(dropUnfit(item, bytesMax, atLeastOne)).toBe(stay * CACHED_BYTES);
+    expect(trimToLimit(item, bytesMax, atLeastOne)).toBe(stay * CACHED_BYTES);
     expect(item).toMatchObject({ encodedUpTo: stay * RANGE_OFFSETS });
     expect([item.encoded.length, item.ranges.length]).toEqual([stay, ranges]);
     expect(released() - before).toBe(7 - ranges);

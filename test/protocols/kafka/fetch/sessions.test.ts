@@ -26,7 +26,7 @@ async function topicOf(partitions = 1) {
 
 async function put(client: KafkaSocket, topic: string, partition = 0): Promise<void> {
   const batch = recordBatch([{ key: null, value: Buffer.alloc(100), headers: [] }]);
-  await client.ask(api.produce, 7, produceOf(topic, batch, { partition }));
+  await client.request(api.produce, 7, produceOf(topic, batch, { partition }));
 }
 
 interface FetchSpec {
@@ -57,7 +57,7 @@ function requestOf(sessionId: number, sessionEpoch: number, spec: FetchSpec = {}
 }
 
 async function fetch(client: KafkaSocket, id: number, epoch: number, spec: FetchSpec = {}, version = 11) {
-  const { errorCode, sessionId, responses } = await client.ask(
+  const { errorCode, sessionId, responses } = await client.request(
     api.fetch,
     version,
     requestOf(id, epoch, spec),
@@ -130,7 +130,7 @@ describe('a session', () => {
     expect(await errorsOf(id, 3)).toEqual([ERROR_CODES.INCONSISTENT_TOPIC_ID]);
 
     async function errorsOf(sessionId: number, epoch: number) {
-      const { responses } = await client.ask(api.fetch, 17, requestOf(sessionId, epoch));
+      const { responses } = await client.request(api.fetch, 17, requestOf(sessionId, epoch));
       return responses.flatMap(({ partitions }) => partitions.map(({ errorCode }) => errorCode));
     }
   });
@@ -179,7 +179,7 @@ describe('idle partitions of a session', () => {
     const { sessionId } = await fetch(client, 0, 0, { topic: name, offsets });
     let epoch = 1;
     const next = (spec: FetchSpec = {}, more: object = {}, by = client) =>
-      by.ask(api.fetch, 11, { ...requestOf(sessionId, epoch++, spec), ...more });
+      by.request(api.fetch, 11, { ...requestOf(sessionId, epoch++, spec), ...more });
     return { name, client, all, sessionId, made: created, listeners, next };
   }
   const partitionsOf = ({

@@ -49,7 +49,7 @@ test.each(['maxBytes', 'partitionMaxBytes'])(
     for (let reader = 0; reader < 3; reader++) {
       const received: string[] = [];
       for (let part = 0; part < 10; part++) {
-        const { responses } = await client.ask(
+        const { responses } = await client.request(
           api.fetch,
           11,
           fetchOf('t', received.length, { [limit]: LIMIT }),
@@ -118,7 +118,7 @@ test('every partition is split, and only the first record of a response may exce
     await append(kafka.hub.topics.partition('t', index)!, sizes);
   const partitions = batches.map((_, partition) => ({ partition, fetchOffset: 0, partitionMaxBytes: LIMIT }));
   const client = await kafka.connect();
-  const { responses } = await client.ask(api.fetch, 11, {
+  const { responses } = await client.request(api.fetch, 11, {
     ...fetchOf('t', 0),
     topics: [{ topic: 't', partitions }],
   });

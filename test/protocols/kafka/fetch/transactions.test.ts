@@ -50,7 +50,7 @@ class Log {
 
   async fetch(offset: number, isolationLevel = READ_COMMITTED) {
     const request = { ...fetchOf(this.topic, offset), isolationLevel };
-    const { responses } = await this.client.ask(api.fetch, 11, request);
+    const { responses } = await this.client.request(api.fetch, 11, request);
     return responses[0]!.partitions[0]!;
   }
 }
@@ -108,7 +108,7 @@ test('an open transaction limits only read_committed consumers', async () => {
   expect(batchesOf((await log.fetch(0, 0)).records)).toHaveLength(4);
   const latest = async (isolationLevel: number) => {
     const request = { ...offsetsOf(log.topic, Number(LATEST)), isolationLevel };
-    const { topics } = await log.client.ask(api.listOffsets, 5, request);
+    const { topics } = await log.client.request(api.listOffsets, 5, request);
     return topics[0]!.partitions[0]!.offset;
   };
   expect([await latest(0), await latest(READ_COMMITTED)]).toEqual([4, 2]);

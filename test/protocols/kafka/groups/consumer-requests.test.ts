@@ -47,7 +47,7 @@ interface HeartbeatFields {
 }
 
 function sendHeartbeat(client: KafkaSocket, groupId: string, memberId: string, request: HeartbeatFields) {
-  return client.ask(api.consumerGroupHeartbeat, 1, { groupId, memberId, memberEpoch: 0, ...request });
+  return client.request(api.consumerGroupHeartbeat, 1, { groupId, memberId, memberEpoch: 0, ...request });
 }
 
 const joined = (client: KafkaSocket, groupId: string, memberId: string, more: HeartbeatFields = {}) =>
@@ -60,7 +60,7 @@ const partitionsOf = (response: Awaited<ReturnType<typeof sendHeartbeat>>): numb
 
 async function described(client: KafkaSocket, groupId: string) {
   return (
-    await client.ask(api.consumerGroupDescribe, 1, {
+    await client.request(api.consumerGroupDescribe, 1, {
       groupIds: [groupId],
       includeAuthorizedOperations: false,
     })
@@ -74,7 +74,7 @@ test('group.version 1 and transaction.version 2 are features, at a level that ol
     [3, 1],
     [4, 0],
   ] as const) {
-    expect(await client.ask(api.apiVersions, version, reported)).toMatchObject({
+    expect(await client.request(api.apiVersions, version, reported)).toMatchObject({
       supportedFeatures: [
         { name: 'group.version', minVersion, maxVersion: 1 },
         { name: 'transaction.version', minVersion, maxVersion: 2 },
@@ -141,7 +141,7 @@ describe('heartbeats', () => {
     const client = await kafka.connect();
     const { subscribedTopicNames, ...rest } = JOIN;
     const request = { groupId: newGroup(), memberId: '', subscribedTopicNames, ...rest };
-    const { memberId, errorCode } = await client.ask(api.consumerGroupHeartbeat, 0, request);
+    const { memberId, errorCode } = await client.request(api.consumerGroupHeartbeat, 0, request);
     expect(errorCode).toBe(0);
     expect(memberId).toMatch(/^[0-9a-f-]{36}$/);
   });
@@ -192,7 +192,7 @@ describe('heartbeats', () => {
     }
     const consumer = newGroup();
     await joined(client, consumer, 'm');
-    const { groups } = await client.ask(api.describeGroups, 6, { groups: [consumer] });
+    const { groups } = await client.request(api.describeGroups, 6, { groups: [consumer] });
     expect(groups[0]).toMatchObject({ errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND, groupState: 'Dead' });
   });
 
@@ -207,7 +207,7 @@ describe('heartbeats', () => {
     expect(await commit(client, groupId, 5, { version: 9 })).toBe(ERROR_CODES.UNKNOWN_MEMBER_ID);
     const fetched = async (memberId: string | null, memberEpoch: number) => {
       const groups = [{ groupId, memberId, memberEpoch, topics: null }];
-      return (await client.ask(api.offsetFetch, 9, { groups })).groups[0]!;
+      return (await client.request(api.offsetFetch, 9, { groups })).groups[0]!;
     };
     expect(await fetched('m', 2)).toMatchObject({
       errorCode: 0,
@@ -217,7 +217,7 @@ describe('heartbeats', () => {
     expect(await fetched('m', 1)).toMatchObject({ errorCode: ERROR_CODES.STALE_MEMBER_EPOCH, topics: [] });
     expect(await fetched('x', 2)).toMatchObject({ errorCode: ERROR_CODES.UNKNOWN_MEMBER_ID });
     const topics = [{ name: 't', partitions: [{ partitionIndex: 0 }] }];
-    const deleted = await client.ask(api.offsetDelete, 0, { groupId, topics });
+    const deleted = await client.request(api.offsetDelete, 0, { groupId, topics });
     expect(deleted.topics[0]?.partitions[0]?.errorCode).toBe(ERROR_CODES.GROUP_SUBSCRIBED_TO_TOPIC);
   });
 
@@ -227,11 +227,11 @@ describe('heartbeats', () => {
     await joined(client, groupId, 'm');
     await commit(client, groupId, 5, { memberId: 'm', generation: 2, version: 9 });
     const deleteIt = async () =>
-      (await client.ask(api.deleteGroups, 2, { groupsNames: [groupId] })).results[0]!;
+      (await client.request(api.deleteGroups, 2, { groupsNames: [groupId] })).results[0]!;
     expect((await deleteIt()).errorCode).toBe(ERROR_CODES.NON_EMPTY_GROUP);
     await sendHeartbeat(client, groupId, 'm', { memberEpoch: -1 });
     const filter = { statesFilter: ['empty'], typesFilter: ['consumer'] };
-    const { groups } = await client.ask(api.listGroups, 5, filter);
+    const { groups } = await client.request(api.listGroups, 5, filter);
     const listed = { groupId, protocolType: 'consumer', groupState: 'Empty', groupType: 'consumer' };
     expect(groups).toContainEqual(listed);
     expect((await deleteIt()).errorCode).toBe(0);
@@ -365,12 +365,12 @@ describe('protocol migration', () => {
       ],
     });
     const identity = { groupId, memberId, generationId };
-    const sendClassicHeartbeat = async () => (await client.ask(api.heartbeat, 4, identity)).errorCode;
+    const sendClassicHeartbeat = async () => (await client.request(api.heartbeat, 4, identity)).errorCode;
     expect(await sendClassicHeartbeat()).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
     // An eager consumer revokes all partitions before it rejoins.
-    const rejoined = await client.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
+    const rejoined = await client.request(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     expect(rejoined).toMatchObject({ errorCode: 0, memberId, leader: '', members: [] });
-    const synced = await client.ask(api.syncGroup, 3, {
+    const synced = await client.request(api.syncGroup, 3, {
       groupId,
       memberId,
       generationId: rejoined.generationId,
@@ -386,7 +386,7 @@ describe('protocol migration', () => {
 
     await sendHeartbeat(other, groupId, 'new', { memberEpoch: -1 });
     expect(kafka.frontEnd.groups?.get(groupId)).toMatchObject({ state: 'preparing-rebalance' });
-    const last = await client.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
+    const last = await client.request(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     expect(last).toMatchObject({ errorCode: 0, leader: memberId });
     expect(last.generationId).toBeGreaterThan(epoch);
     expect(kafka.frontEnd.groups?.offsets(groupId)).toMatchObject([{ committed: 8 }]);
@@ -414,12 +414,12 @@ describe('protocol migration', () => {
   test('makes a member with a pending join rejoin', async () => {
     const [client, waiting] = [await kafka.connect(), await kafka.connect()];
     const { groupId } = await classicMember(client, newGroup());
-    const { memberId } = await waiting.ask(api.joinGroup, 5, joinOf(groupId, '', { protocols }));
-    const join = waiting.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
+    const { memberId } = await waiting.request(api.joinGroup, 5, joinOf(groupId, '', { protocols }));
+    const join = waiting.request(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     await expect.poll(() => kafka.frontEnd.groups?.get(groupId)?.state).toBe('preparing-rebalance');
     await joined(client, groupId, 'new');
     expect((await join).errorCode).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
-    const again = await waiting.ask(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
+    const again = await waiting.request(api.joinGroup, 5, joinOf(groupId, memberId, { protocols }));
     expect(again).toMatchObject({ errorCode: 0, memberId });
   });
 
@@ -427,7 +427,7 @@ describe('protocol migration', () => {
     const client = await kafka.connect();
     const groupId = newGroup();
     const { memberId } = await classicMember(client, groupId);
-    await client.ask(api.leaveGroup, 3, { groupId, members: [{ memberId }] });
+    await client.request(api.leaveGroup, 3, { groupId, members: [{ memberId }] });
     expect(await joined(client, groupId, 'new')).toMatchObject({ errorCode: 0 });
     await sendHeartbeat(client, groupId, 'new', { memberEpoch: -1 });
     await classicMember(client, groupId);
@@ -452,6 +452,6 @@ test('one address cannot exhaust the group limit', async () => {
   expect(await commit(client, 'one', 1)).toBe(0);
   expect(await commit(client, 'two', 1)).toBe(ERROR_CODES.POLICY_VIOLATION);
   expect(await joined(client, 'three', 'm')).toMatchObject({ errorCode: ERROR_CODES.POLICY_VIOLATION });
-  await client.ask(api.deleteGroups, 2, { groupsNames: ['one'] });
+  await client.request(api.deleteGroups, 2, { groupsNames: ['one'] });
   expect(await commit(client, 'two', 1)).toBe(0);
 });

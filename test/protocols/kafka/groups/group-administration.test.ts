@@ -25,25 +25,25 @@ async function connected(): Promise<KafkaSocket> {
 }
 
 const describeGroup = async (groupId: string, version = 6) =>
-  (await client.ask(api.describeGroups, version, { groups: [groupId] })).groups[0]!;
+  (await client.request(api.describeGroups, version, { groups: [groupId] })).groups[0]!;
 
 async function listed(version: number, filter: { statesFilter?: string[]; typesFilter?: string[] } = {}) {
   const request = {
     ...(version >= 4 ? { statesFilter: [] } : {}),
     ...(version >= 5 ? { typesFilter: [] } : {}),
   };
-  return (await client.ask(api.listGroups, version, { ...request, ...filter })).groups;
+  return (await client.request(api.listGroups, version, { ...request, ...filter })).groups;
 }
 
 const deleteGroups = async (...groupsNames: string[]) =>
-  (await client.ask(api.deleteGroups, 2, { groupsNames })).results.map(({ errorCode }) => errorCode);
+  (await client.request(api.deleteGroups, 2, { groupsNames })).results.map(({ errorCode }) => errorCode);
 
 async function deleteOffsets(groupId: string, targets: Readonly<Record<string, number[]>>) {
   const topics = Object.entries(targets).map(([name, partitions]) => ({
     name,
     partitions: partitions.map((partitionIndex) => ({ partitionIndex })),
   }));
-  const { errorCode, topics: results } = await client.ask(api.offsetDelete, 0, { groupId, topics });
+  const { errorCode, topics: results } = await client.request(api.offsetDelete, 0, { groupId, topics });
   return errorCode !== 0
     ? errorCode
     : results.flatMap(({ partitions }) => partitions.map((p) => p.errorCode));
@@ -81,13 +81,13 @@ describe('DescribeGroups', () => {
     await connected();
     const { groupId, memberId } = await stableMember(client, newGroup());
     const other = await kafka.connect();
-    const { memberId: pending } = await other.ask(api.joinGroup, 5, joinOf(groupId));
-    const joining = other.ask(api.joinGroup, 5, joinOf(groupId, pending));
+    const { memberId: pending } = await other.request(api.joinGroup, 5, joinOf(groupId));
+    const joining = other.request(api.joinGroup, 5, joinOf(groupId, pending));
     await expect.poll(async () => (await describeGroup(groupId)).groupState).toBe('PreparingRebalance');
     const { protocolData, members } = await describeGroup(groupId);
     expect(protocolData).toBe('');
     expect(members).toMatchObject([{ memberId, memberMetadata: Buffer.alloc(0) }, { memberId: pending }]);
-    await client.ask(api.leaveGroup, 3, { groupId, members: [{ memberId }] });
+    await client.request(api.leaveGroup, 3, { groupId, members: [{ memberId }] });
     await joining;
   });
 
@@ -108,7 +108,7 @@ describe('DescribeGroups', () => {
     const groupId = newGroup();
     await commit(client, groupId, 1);
     const requested = { groups: [groupId], includeAuthorizedOperations: true };
-    const { groups } = await client.ask(api.describeGroups, 3, requested);
+    const { groups } = await client.request(api.describeGroups, 3, requested);
     expect(groups[0]).toMatchObject({ groupState: 'Empty', authorizedOperations: 0b1101_0100_1000 });
     expect((await describeGroup(groupId, 3)).authorizedOperations).toBe(-0x8000_0000);
   });
@@ -158,7 +158,7 @@ describe('DeleteGroups', () => {
     ]);
     expect(await committed(client, idle)).toMatchObject({ committedOffset: -1 });
     expect(kafka.frontEnd.groups?.get(idle)).toBeUndefined();
-    expect((await client.ask(api.deleteGroups, 0, { groupsNames: ['nobody'] })).results).toMatchObject([
+    expect((await client.request(api.deleteGroups, 0, { groupsNames: ['nobody'] })).results).toMatchObject([
       { groupId: 'nobody', errorCode: 69 },
     ]);
   });
@@ -168,7 +168,7 @@ describe('DeleteGroups', () => {
     await createTopic('t');
     client = await connect();
     const { memberId } = await stableMember(client, 'g');
-    await client.ask(api.leaveGroup, 3, { groupId: 'g', members: [{ memberId }] });
+    await client.request(api.leaveGroup, 3, { groupId: 'g', members: [{ memberId }] });
     await commit(client, 'g', 3);
     expect(await deleteGroups('g')).toEqual([0]);
     expect(frontEnd.groups?.list()).toEqual([]);
@@ -230,7 +230,7 @@ test('a commit to an unknown group gets GROUP_ID_NOT_FOUND in v9, ILLEGAL_GENERA
 test('FindCoordinator 6 finds groups and transactions, and rejects share groups', async () => {
   await connected();
   const codeOf = async (keyType: number) =>
-    (await client.ask(api.findCoordinator, 6, { keyType, coordinatorKeys: ['k'] })).coordinators[0]!
+    (await client.request(api.findCoordinator, 6, { keyType, coordinatorKeys: ['k'] })).coordinators[0]!
       .errorCode;
   expect([await codeOf(0), await codeOf(1), await codeOf(2)]).toEqual([0, 0, 42]);
 });

@@ -24,15 +24,15 @@ export async function stableMember(
   more: object = {},
   assignment: string | Buffer = 'mine',
 ) {
-  const first = await client.ask(api.joinGroup, 5, joinOf(groupId, '', more));
+  const first = await client.request(api.joinGroup, 5, joinOf(groupId, '', more));
   const joined =
     first.errorCode === ERROR_CODES.MEMBER_ID_REQUIRED
-      ? await client.ask(api.joinGroup, 5, joinOf(groupId, first.memberId, more))
+      ? await client.request(api.joinGroup, 5, joinOf(groupId, first.memberId, more))
       : first;
   const { memberId, generationId } = joined;
   const bytes = Buffer.from(assignment);
   const assignments = [{ memberId, assignment: bytes }];
-  const synced = await client.ask(api.syncGroup, 3, { groupId, memberId, generationId, assignments });
+  const synced = await client.request(api.syncGroup, 3, { groupId, memberId, generationId, assignments });
   expect(synced).toMatchObject({ errorCode: 0, assignment: bytes });
   return { groupId, memberId, generationId };
 }
@@ -67,12 +67,12 @@ export async function commit(
       : { name: topic, partitions: partitions.map(({ committedLeaderEpoch: _epoch, ...rest }) => rest) },
   ];
   const request = { groupId, generationIdOrMemberEpoch: generation, memberId, topics };
-  return (await client.ask(api.offsetCommit, version, request)).topics[0]!.partitions[0]!.errorCode;
+  return (await client.request(api.offsetCommit, version, request)).topics[0]!.partitions[0]!.errorCode;
 }
 
 export async function committed(client: KafkaSocket, groupId: string, partition = 0) {
   const topics = [{ name: 't', partitionIndexes: [partition] }];
-  const response = await client.ask(api.offsetFetch, 5, { groupId, topics });
+  const response = await client.request(api.offsetFetch, 5, { groupId, topics });
   return response.topics[0]!.partitions[0]!;
 }
 

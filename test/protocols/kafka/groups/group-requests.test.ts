@@ -26,24 +26,26 @@ describe('membership', () => {
     const { groupId, memberId, generationId } = await stableMember(client, newGroup());
     expect(memberId).toMatch(/^test-[0-9a-f-]{36}$/);
     const sendHeartbeat = { groupId, memberId, generationId };
-    expect((await client.ask(api.heartbeat, 3, sendHeartbeat)).errorCode).toBe(0);
+    expect((await client.request(api.heartbeat, 3, sendHeartbeat)).errorCode).toBe(0);
     expect(kafka.frontEnd.groups?.get(groupId)).toMatchObject({
       state: 'stable',
       generation: 1,
       protocol: 'range',
     });
-    const left = await client.ask(api.leaveGroup, 3, {
+    const left = await client.request(api.leaveGroup, 3, {
       groupId,
       members: [{ memberId }, { memberId: 'stranger' }],
     });
     expect(left).toMatchObject({ errorCode: 0, members: [{ errorCode: 0 }, { errorCode: 25 }] });
-    expect((await client.ask(api.heartbeat, 3, sendHeartbeat)).errorCode).toBe(ERROR_CODES.UNKNOWN_MEMBER_ID);
+    expect((await client.request(api.heartbeat, 3, sendHeartbeat)).errorCode).toBe(
+      ERROR_CODES.UNKNOWN_MEMBER_ID,
+    );
   });
 
   test('MEMBER_ID_REQUIRED begins with version 4', async () => {
     const client = await kafka.connect();
     const codeOf = async (version: number) =>
-      (await client.ask(api.joinGroup, version, joinOf(newGroup()))).errorCode;
+      (await client.request(api.joinGroup, version, joinOf(newGroup()))).errorCode;
     expect(await Promise.all([0, 1, 3].map(codeOf))).toEqual([0, 0, 0]);
     expect(await codeOf(4)).toBe(ERROR_CODES.MEMBER_ID_REQUIRED);
     expect(await codeOf(9)).toBe(ERROR_CODES.MEMBER_ID_REQUIRED);
@@ -52,9 +54,9 @@ describe('membership', () => {
   test('protocol type and name are echoed where the version has them', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
-    const requested = await client.ask(api.joinGroup, 9, joinOf(groupId));
+    const requested = await client.request(api.joinGroup, 9, joinOf(groupId));
     expect(requested).toMatchObject({ protocolName: null, protocolType: null, leader: '' });
-    const joined = await client.ask(api.joinGroup, 9, joinOf(groupId, requested.memberId));
+    const joined = await client.request(api.joinGroup, 9, joinOf(groupId, requested.memberId));
     expect(joined).toMatchObject({
       errorCode: 0,
       protocolName: 'range',
@@ -63,7 +65,7 @@ describe('membership', () => {
     });
     const protocol = { protocolType: 'consumer', protocolName: 'range' };
     const { memberId, generationId } = joined;
-    const synced = await client.ask(api.syncGroup, 5, {
+    const synced = await client.request(api.syncGroup, 5, {
       groupId,
       memberId,
       generationId,
@@ -71,13 +73,13 @@ describe('membership', () => {
       ...protocol,
     });
     expect(synced).toMatchObject({ errorCode: 0, ...protocol });
-    expect((await client.ask(api.joinGroup, 5, joinOf(''))).protocolName).toBe('');
+    expect((await client.request(api.joinGroup, 5, joinOf(''))).protocolName).toBe('');
   });
 
   test('rejects invalid requests', async () => {
     const client = await kafka.connect();
     const codeOf = async (request: ReturnType<typeof joinOf>) =>
-      (await client.ask(api.joinGroup, 5, request)).errorCode;
+      (await client.request(api.joinGroup, 5, request)).errorCode;
     expect(await codeOf(joinOf(''))).toBe(ERROR_CODES.INVALID_GROUP_ID);
     expect(await codeOf(joinOf(newGroup(), '', { sessionTimeoutMs: 1 }))).toBe(
       ERROR_CODES.INVALID_SESSION_TIMEOUT,
@@ -88,30 +90,32 @@ describe('membership', () => {
     const many = Array.from({ length: 3_000 }, () => ({ name: '', metadata: Buffer.alloc(0) }));
     expect(await codeOf(joinOf(newGroup(), '', { protocols: many }))).toBe(ERROR_CODES.MESSAGE_TOO_LARGE);
     const unknown = { groupId: newGroup(), memberId: 'm', generationId: 1 };
-    expect((await client.ask(api.heartbeat, 0, unknown)).errorCode).toBe(ERROR_CODES.UNKNOWN_MEMBER_ID);
-    expect((await client.ask(api.syncGroup, 0, { ...unknown, assignments: [] })).errorCode).toBe(25);
+    expect((await client.request(api.heartbeat, 0, unknown)).errorCode).toBe(ERROR_CODES.UNKNOWN_MEMBER_ID);
+    expect((await client.request(api.syncGroup, 0, { ...unknown, assignments: [] })).errorCode).toBe(25);
     const { generationId: _generation, ...leaver } = unknown;
-    expect((await client.ask(api.leaveGroup, 0, leaver)).errorCode).toBe(25);
+    expect((await client.request(api.leaveGroup, 0, leaver)).errorCode).toBe(25);
   });
 
   test('rejected joins leave no groups behind', async () => {
     const client = await kafka.connect();
     const groupId = newGroup();
-    await client.ask(api.joinGroup, 5, joinOf(groupId, '', { protocols: [] }));
+    await client.request(api.joinGroup, 5, joinOf(groupId, '', { protocols: [] }));
     expect(kafka.frontEnd.groups?.get(groupId)).toBeUndefined();
   });
 
   test('enforces the group limit', async () => {
     const { connect } = await openTestKafka({ groupsMax: 1 });
     const client = await connect();
-    await client.ask(api.joinGroup, 5, joinOf('one'));
-    expect((await client.ask(api.joinGroup, 5, joinOf('two'))).errorCode).toBe(ERROR_CODES.POLICY_VIOLATION);
+    await client.request(api.joinGroup, 5, joinOf('one'));
+    expect((await client.request(api.joinGroup, 5, joinOf('two'))).errorCode).toBe(
+      ERROR_CODES.POLICY_VIOLATION,
+    );
   });
 
   test('a pending join gets NOT_COORDINATOR on shutdown', async () => {
     const { connect, frontEnd, log } = await openTestKafka({ groupInitialRebalanceDelayMs: 60_000 });
     const client = await connect();
-    const joined = client.ask(api.joinGroup, 3, joinOf('g'));
+    const joined = client.request(api.joinGroup, 3, joinOf('g'));
     await vi.waitFor(() => expect(frontEnd.groups?.get('g')?.members).toHaveLength(1));
     await frontEnd.drain();
     expect((await joined).errorCode).toBe(ERROR_CODES.NOT_COORDINATOR);
@@ -129,14 +133,14 @@ describe('offsets', () => {
     const third = { partitionIndex: 2, committedOffset: 7, committedLeaderEpoch: -1, metadata: '' };
     expect(await committed(client, groupId)).toMatchObject(first);
     expect(await committed(client, groupId, 1)).toMatchObject({ committedOffset: -1, errorCode: 0 });
-    const all = await client.ask(api.offsetFetch, 7, { groupId, topics: null, requireStable: true });
+    const all = await client.request(api.offsetFetch, 7, { groupId, topics: null, requireStable: true });
     expect(all.topics).toMatchObject([{ name: 't', partitions: [first, third] }]);
-    expect((await client.ask(api.offsetFetch, 7, { groupId, topics: [] })).topics).toEqual([]);
+    expect((await client.request(api.offsetFetch, 7, { groupId, topics: [] })).topics).toEqual([]);
     const groups = [
       { groupId, topics: null },
       { groupId: newGroup(), topics: [{ name: 't', partitionIndexes: [0] }] },
     ];
-    const both = await client.ask(api.offsetFetch, 8, { groups });
+    const both = await client.request(api.offsetFetch, 8, { groups });
     expect(both.groups[0]?.topics).toMatchObject([{ name: 't', partitions: [first, third] }]);
     expect(both.groups[1]?.topics[0]?.partitions[0]?.committedOffset).toBe(-1);
     expect(kafka.frontEnd.groups?.offsets(groupId)).toMatchObject([
@@ -173,7 +177,7 @@ describe('offsets', () => {
     await commit(client, groupId, 5, { topic: 'again' });
     await kafka.hub.topics.delete('again');
     await kafka.createTopic('again');
-    const all = await client.ask(api.offsetFetch, 7, { groupId, topics: null });
+    const all = await client.request(api.offsetFetch, 7, { groupId, topics: null });
     expect(all.topics).toEqual([]);
   });
 
@@ -208,8 +212,8 @@ describe('after a restart', () => {
 
     const after = await openTestKafka({ directory });
     const client = await after.connect();
-    expect((await client.ask(api.heartbeat, 3, { ...member, groupInstanceId: 'one' })).errorCode).toBe(0);
-    const synced = await client.ask(api.syncGroup, 3, { ...member, assignments: [] });
+    expect((await client.request(api.heartbeat, 3, { ...member, groupInstanceId: 'one' })).errorCode).toBe(0);
+    const synced = await client.request(api.syncGroup, 3, { ...member, assignments: [] });
     expect(synced).toMatchObject({ errorCode: 0, assignment: Buffer.from('mine') });
     expect(await committed(client, 'g')).toMatchObject({ committedOffset: 9 });
     expect(await commit(client, 'g', 10, identity)).toBe(0);

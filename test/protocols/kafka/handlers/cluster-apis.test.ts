@@ -27,7 +27,7 @@ async function topicOf(partitions = 1) {
 describe('OffsetForLeaderEpoch', () => {
   async function endOf(client: KafkaSocket, topic: string, leaderEpoch: number, options: object = {}) {
     const partition = { partition: 0, currentLeaderEpoch: -1, leaderEpoch, ...options };
-    const { topics } = await client.ask(api.offsetForLeaderEpoch, 4, {
+    const { topics } = await client.request(api.offsetForLeaderEpoch, 4, {
       topics: [{ topic, partitions: [partition] }],
     });
     const response = topics[0]!.partitions[0]!;
@@ -40,12 +40,12 @@ describe('OffsetForLeaderEpoch', () => {
     const first = await openKafka({ directory });
     await first.createTopic('t');
     const writer = await first.connect();
-    await writer.ask(api.produce, 8, produceOf('t', batch()));
-    await writer.ask(api.produce, 8, produceOf('t', batch()));
+    await writer.request(api.produce, 8, produceOf('t', batch()));
+    await writer.request(api.produce, 8, produceOf('t', batch()));
     await first.close();
     const client = await (await openTestKafka({ directory })).connect();
     expect(await endOf(client, 't', 1)).toEqual([0, 1, 2]);
-    await client.ask(api.produce, 8, produceOf('t', batch()));
+    await client.request(api.produce, 8, produceOf('t', batch()));
     expect(await endOf(client, 't', 0)).toEqual([0, 0, 2]);
     expect(await endOf(client, 't', 1)).toEqual([0, 1, 3]);
     expect(await endOf(client, 't', 0, { currentLeaderEpoch: 0 })).toEqual([74, -1, -1]);
@@ -64,7 +64,7 @@ describe('OffsetForLeaderEpoch', () => {
   test.each([2, 3])('version %i is served', async (version) => {
     const { name, client } = await topicOf();
     const partitions = [{ partition: 0, currentLeaderEpoch: -1, leaderEpoch: 0 }];
-    const { topics } = await client.ask(api.offsetForLeaderEpoch, version, {
+    const { topics } = await client.request(api.offsetForLeaderEpoch, version, {
       topics: [{ topic: name, partitions }],
     });
     expect(topics[0]?.partitions[0]).toMatchObject({ errorCode: 0, leaderEpoch: 0, endOffset: 0 });
@@ -79,7 +79,7 @@ describe('DescribeTopicPartitions', () => {
     names: readonly string[],
     options: { limit?: number; cursor?: ReturnType<typeof cursorAt> | null } = {},
   ) {
-    const { topics, nextCursor } = await client.ask(api.describeTopicPartitions, 0, {
+    const { topics, nextCursor } = await client.request(api.describeTopicPartitions, 0, {
       topics: names.map((name) => ({ name })),
       responsePartitionLimit: options.limit ?? 2000,
       cursor: options.cursor ?? null,
@@ -160,14 +160,14 @@ describe('DescribeTopicPartitions', () => {
 describe('DescribeLogDirs', () => {
   test.each([1, 2, 3, 4])('version %i returns the directory and partition sizes', async (version) => {
     const { name, client } = await topicOf(2);
-    await client.ask(api.produce, 8, produceOf(name, batch(), { partition: 1 }));
+    await client.request(api.produce, 8, produceOf(name, batch(), { partition: 1 }));
     const requested = {
       topics: [
         { topic: name, partitions: [0, 1, 1, 9] },
         { topic: 'nope', partitions: [0] },
       ],
     };
-    const { results } = await client.ask(api.describeLogDirs, version, requested);
+    const { results } = await client.request(api.describeLogDirs, version, requested);
     const byteSize = kafka.hub.topics.partition(name, 1)?.byteSize;
     expect(byteSize).toBeGreaterThan(0);
     expect(results).toMatchObject([{ errorCode: 0, logDir: kafka.directory }]);
@@ -187,7 +187,7 @@ describe('DescribeLogDirs', () => {
   test('null selects all topics, and an empty list none', async () => {
     const { name, client } = await topicOf();
     const topicsOf = async (topics: [] | null) =>
-      (await client.ask(api.describeLogDirs, 4, { topics })).results[0]?.topics.map((item) => item.name);
+      (await client.request(api.describeLogDirs, 4, { topics })).results[0]?.topics.map((item) => item.name);
     expect(await topicsOf(null)).toEqual(expect.arrayContaining([name, '__consumer_offsets']));
     expect(await topicsOf([])).toEqual([]);
   });
@@ -203,7 +203,7 @@ test('DescribeProducers returns active producers and per-partition errors', asyn
     },
   );
   await (appended.refused === undefined ? appended.acknowledged : undefined);
-  const { topics } = await client.ask(api.describeProducers, 0, {
+  const { topics } = await client.request(api.describeProducers, 0, {
     topics: [
       { name, partitionIndexes: [0, 9, 0] },
       { name: 'a/b', partitionIndexes: [0] },
@@ -231,7 +231,7 @@ test('DescribeProducers returns active producers and per-partition errors', asyn
 test('ListConfigResources: topics and nodes, by kind; an unknown kind is rejected', async () => {
   const { name, client } = await topicOf();
   const listOf = async (resourceTypes: number[]) => {
-    const response = await client.ask(api.listConfigResources, 1, { resourceTypes });
+    const response = await client.request(api.listConfigResources, 1, { resourceTypes });
     return { code: response.errorCode, listed: response.configResources };
   };
   const node = { resourceName: '7', resourceType: 4 };
@@ -241,7 +241,7 @@ test('ListConfigResources: topics and nodes, by kind; an unknown kind is rejecte
   expect(await listOf([4])).toEqual({ code: 0, listed: [node] });
   expect(await listOf([8, 16, 32])).toEqual({ code: 0, listed: [] });
   expect(await listOf([2, 77])).toEqual({ code: ERROR_CODES.UNSUPPORTED_VERSION, listed: [] });
-  expect(await client.ask(api.listConfigResources, 0, {})).toMatchObject({
+  expect(await client.request(api.listConfigResources, 0, {})).toMatchObject({
     errorCode: 0,
     configResources: [],
   });
@@ -250,7 +250,7 @@ test('ListConfigResources: topics and nodes, by kind; an unknown kind is rejecte
 test.each([0, 1, 2])('ElectLeaders %i: an election is not needed', async (version) => {
   const { name, client } = await topicOf();
   const send = async (electionType: number, partitions: number[]) => {
-    const response = await client.ask(api.electLeaders, version, {
+    const response = await client.request(api.electLeaders, version, {
       ...(version >= 1 ? { electionType } : {}),
       topicPartitions: [{ topic: name, partitions }],
       timeoutMs: 1000,
@@ -260,7 +260,7 @@ test.each([0, 1, 2])('ElectLeaders %i: an election is not needed', async (versio
   };
   expect(await send(0, [0, 9])).toEqual([0, ERROR_CODES.ELECTION_NOT_NEEDED, 3]);
   if (version >= 1) expect(await send(2, [0])).toEqual([42, 42]);
-  const all = await client.ask(api.electLeaders, version, { topicPartitions: null, timeoutMs: 1000 });
+  const all = await client.request(api.electLeaders, version, { topicPartitions: null, timeoutMs: 1000 });
   expect(all.replicaElectionResults).toContainEqual({ topic: name, partitionResult: [] });
 });
 
@@ -273,7 +273,7 @@ describe('reassignments', () => {
     ['to no replicas is rejected', [], ERROR_CODES.INVALID_REPLICA_ASSIGNMENT],
   ])('a reassignment %s', async (_title, replicas, code) => {
     const { name, client } = await topicOf();
-    const response = await client.ask(api.alterPartitionReassignments, 0, {
+    const response = await client.request(api.alterPartitionReassignments, 0, {
       timeoutMs: 1000,
       topics: [
         { name, partitions: [{ partitionIndex: 0, replicas }] },
@@ -287,7 +287,7 @@ describe('reassignments', () => {
   test('none is ever in progress', async () => {
     const { name, client } = await topicOf();
     for (const topics of [null, [{ name, partitionIndexes: [0, 9] }]]) {
-      const response = await client.ask(api.listPartitionReassignments, 0, { timeoutMs: 1000, topics });
+      const response = await client.request(api.listPartitionReassignments, 0, { timeoutMs: 1000, topics });
       expect(response).toMatchObject({ errorCode: 0, topics: [] });
     }
   });
@@ -296,7 +296,7 @@ describe('reassignments', () => {
 test('DescribeCluster 2 shows no broker as fenced', async () => {
   const client = await kafka.connect();
   const requested = { includeClusterAuthorizedOperations: false, includeFencedBrokers: true };
-  const response = await client.ask(api.describeCluster, 2, requested);
+  const response = await client.request(api.describeCluster, 2, requested);
   expect(response.brokers).toMatchObject([{ brokerId: 7, isFenced: false }]);
 });
 
@@ -312,8 +312,8 @@ test.each([
   'ListOffsets v%i: timestamp %i returns code %i and offset %i',
   async (version, timestamp, code, offset) => {
     const { name, client } = await topicOf();
-    await client.ask(api.produce, 8, produceOf(name, batch()));
-    const { topics } = await client.ask(api.listOffsets, version, {
+    await client.request(api.produce, 8, produceOf(name, batch()));
+    const { topics } = await client.request(api.listOffsets, version, {
       replicaId: -1,
       isolationLevel: 0,
       topics: [{ name, partitions: [{ partitionIndex: 0, currentLeaderEpoch: -1, timestamp }] }],
@@ -326,7 +326,7 @@ test.each([
 test('requests above the partition limit are rejected as a whole', async () => {
   const client = await kafka.connect();
   const partitions = Array.from({ length: 200_001 }, () => 0);
-  const elected = await client.ask(api.electLeaders, 2, {
+  const elected = await client.request(api.electLeaders, 2, {
     topicPartitions: [{ topic: 'nope', partitions }],
     timeoutMs: 1000,
   });

@@ -30,11 +30,11 @@ async function filledTopic(config: Readonly<Record<string, string>> = {}) {
   const partition = await kafka.createTopic(name, config, 2);
   const client = await kafka.connect();
   for (const value of [0, 2, 4]) {
-    await client.ask(api.produce, 7, produceOf(name, batchOf(String(value), String(value + 1))));
+    await client.request(api.produce, 7, produceOf(name, batchOf(String(value), String(value + 1))));
   }
   const deleteFrom = async (offset: number, version = 2, partitionIndex = 0) => {
     const requested = { topics: [{ name, partitions: [{ partitionIndex, offset }] }], timeoutMs: 10_000 };
-    const { topics } = await client.ask(api.deleteRecords, version, requested);
+    const { topics } = await client.request(api.deleteRecords, version, requested);
     const { lowWatermark, errorCode } = topics[0]!.partitions[0]!;
     return { lowWatermark, errorCode };
   };
@@ -45,13 +45,13 @@ describe('DeleteRecords', () => {
   test.each([0, 1, 2])('version %i advances the log start offset in all responses', async (version) => {
     const { name, client, deleteFrom } = await filledTopic();
     expect(await deleteFrom(4, version)).toEqual({ lowWatermark: 4, errorCode: 0 });
-    const earliest = await client.ask(api.listOffsets, 7, offsetsOf(name, EARLIEST));
+    const earliest = await client.request(api.listOffsets, 7, offsetsOf(name, EARLIEST));
     expect(earliest.topics[0]?.partitions[0]).toMatchObject({ offset: 4, errorCode: 0 });
-    const below = await client.ask(api.fetch, 11, fetchOf(name, 3));
+    const below = await client.request(api.fetch, 11, fetchOf(name, 3));
     expect(below.responses[0]?.partitions[0]).toMatchObject({ errorCode: ERROR_CODES.OFFSET_OUT_OF_RANGE });
-    const from = await client.ask(api.fetch, 11, fetchOf(name, 4));
+    const from = await client.request(api.fetch, 11, fetchOf(name, 4));
     expect(from.responses[0]?.partitions[0]).toMatchObject({ errorCode: 0, logStartOffset: 4 });
-    const produced = await client.ask(api.produce, 7, produceOf(name, batchOf('6')));
+    const produced = await client.request(api.produce, 7, produceOf(name, batchOf('6')));
     expect(produced.responses[0]?.partitionResponses[0]).toMatchObject({ baseOffset: 6, logStartOffset: 4 });
   });
 
@@ -75,7 +75,7 @@ describe('DeleteRecords', () => {
       { name, partitions },
       { name: '__consumer_offsets', partitions: [{ partitionIndex: 0, offset: 0 }] },
     ];
-    const response = await client.ask(api.deleteRecords, 2, { topics, timeoutMs: 0 });
+    const response = await client.request(api.deleteRecords, 2, { topics, timeoutMs: 0 });
     expect(response.topics.map((topic) => topic.partitions.map(({ errorCode }) => errorCode))).toEqual([
       partitions.map(() => ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION),
       partitions.map(() => 0),
@@ -96,9 +96,13 @@ describe('DeleteRecords', () => {
   test('immediately fails a waiting fetch whose offset was deleted', async () => {
     const { name, client, deleteFrom } = await filledTopic();
     const waiter = await kafka.connect();
-    const fetching = waiter.ask(api.fetch, 11, fetchOf(name, 3, { minBytes: 1 << 20, maxWaitMs: 600_000 }));
+    const fetching = waiter.request(
+      api.fetch,
+      11,
+      fetchOf(name, 3, { minBytes: 1 << 20, maxWaitMs: 600_000 }),
+    );
     // Make sure that the fetch is waiting first.
-    await client.ask(api.fetch, 11, fetchOf(name, 3));
+    await client.request(api.fetch, 11, fetchOf(name, 3));
     expect(await deleteFrom(HIGH_WATERMARK)).toEqual({ lowWatermark: 6, errorCode: 0 });
     const { responses } = await fetching;
     expect(responses[0]?.partitions[0]?.errorCode).toBe(ERROR_CODES.OFFSET_OUT_OF_RANGE);
@@ -110,14 +114,14 @@ describe('DeleteRecords', () => {
     const first = await openTestKafka({ directory });
     const partition = await first.createTopic('kept', {}, 1);
     const client = await first.connect();
-    await client.ask(api.produce, 7, produceOf('kept', batchOf('0', '1', '2')));
+    await client.request(api.produce, 7, produceOf('kept', batchOf('0', '1', '2')));
     expect(await partition.deleteRecords(3)).toEqual({ logStartOffset: 3 });
     expect(partition.byteSize).toBe(0);
     await first.close();
 
     const again = await (await openTestKafka({ directory })).connect();
-    await again.ask(api.produce, 7, produceOf('kept', batchOf('3')));
-    const { responses } = await again.ask(api.fetch, 11, fetchOf('kept', 3));
+    await again.request(api.produce, 7, produceOf('kept', batchOf('3')));
+    const { responses } = await again.request(api.fetch, 11, fetchOf('kept', 3));
     expect(responses[0]?.partitions[0]).toMatchObject({ highWatermark: 4, logStartOffset: 3 });
   });
 });

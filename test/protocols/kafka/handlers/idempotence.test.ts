@@ -48,13 +48,13 @@ class Producer {
 
   /** Error code, or base offset. */
   async send(sequence: number, count = 1, epoch = 0, acks = -1): Promise<string> {
-    const { errorCode, baseOffset } = await this.answerTo(sequence, count, epoch, acks);
+    const { errorCode, baseOffset } = await this.joinResult(sequence, count, epoch, acks);
     return errorCode === 0 ? `at ${baseOffset}` : `error ${errorCode}`;
   }
 
-  async answerTo(sequence: number, count = 1, epoch = 0, acks = -1) {
+  async joinResult(sequence: number, count = 1, epoch = 0, acks = -1) {
     const batch = batchOf(this.producerId, sequence, count, epoch);
-    const { responses } = await this.client.ask(api.produce, 9, produceOf(this.topic, batch, { acks }));
+    const { responses } = await this.client.request(api.produce, 9, produceOf(this.topic, batch, { acks }));
     return responses[0]!.partitionResponses[0]!;
   }
 }
@@ -66,7 +66,7 @@ async function producerOn(
   const topic = `idempotent-${topicNumber++}`;
   await from.createTopic(topic, config);
   const client = await from.connect();
-  const { producerId } = await client.ask(api.initProducerId, 5, {
+  const { producerId } = await client.request(api.initProducerId, 5, {
     transactionalId: null,
     transactionTimeoutMs: 1,
   });
@@ -90,7 +90,7 @@ describe('an idempotent producer', () => {
     for (const [sequence, count] of sends) responses.push(await producer.send(sequence, count));
     expect(responses).toEqual(['at 0', 'at 0', 'at 3', 'at 0', 'at 3']);
     expect(endOf(kafka, producer)).toBe(5);
-    const again = await producer.answerTo(3, 2);
+    const again = await producer.joinResult(3, 2);
     expect(again).toMatchObject({
       logAppendTimeMs: -1,
       logStartOffset: 0,
@@ -172,16 +172,16 @@ describe('an idempotent producer', () => {
   test('sequences are tracked with acks=0', async () => {
     const producer = await producerOn();
     const { client, topic, producerId } = producer;
-    client.tell(api.produce, 9, produceOf(topic, batchOf(producerId, 0), { acks: 0 }));
+    client.sendOneWay(api.produce, 9, produceOf(topic, batchOf(producerId, 0), { acks: 0 }));
     expect([await producer.send(0), await producer.send(1)]).toEqual(['at 0', 'at 1']);
   });
 
   test('with LogAppendTime a duplicate has the time of the first', async () => {
     const producer = await producerOn(kafka, { 'message.timestamp.type': 'LogAppendTime' });
-    const first = await producer.answerTo(0, 2);
+    const first = await producer.joinResult(0, 2);
     const firstAtMs = Date.now();
     while (Date.now() === firstAtMs); // wait for the clock to advance
-    expect(await producer.answerTo(0, 2)).toEqual(first);
+    expect(await producer.joinResult(0, 2)).toEqual(first);
     expect(first.logAppendTimeMs).toBeGreaterThan(0);
   });
 
@@ -200,7 +200,7 @@ describe('an idempotent producer', () => {
     const producer = await producerOn();
     const { client, topic, producerId } = producer;
     const wrong = batchOf(producerId, 0, 2, 0, { recordCount: 3, lastOffsetDelta: 2 });
-    const { responses } = await client.ask(api.produce, 9, produceOf(topic, wrong));
+    const { responses } = await client.request(api.produce, 9, produceOf(topic, wrong));
     expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(ERROR_CODES.INVALID_RECORD);
     expect(await producer.send(9)).toBe('at 0');
   });
@@ -218,7 +218,7 @@ describe('an idempotent producer', () => {
 test('InitProducerId rejects a partial identity and replaces a complete one', async () => {
   const client = await kafka.connect();
   const send = (producerId: number, producerEpoch: number) =>
-    client.ask(api.initProducerId, 5, {
+    client.request(api.initProducerId, 5, {
       transactionalId: null,
       transactionTimeoutMs: 1,
       producerId,
@@ -285,7 +285,7 @@ class RetryingProducer {
 
   async #send(client: KafkaSocket, sequence: number, onAcknowledged: (count: number) => void): Promise<void> {
     const batch = batchOf(this.#producerId, sequence);
-    const { responses } = await client.ask(api.produce, 9, produceOf(this.#topic, batch));
+    const { responses } = await client.request(api.produce, 9, produceOf(this.#topic, batch));
     const { errorCode, baseOffset } = responses[0]!.partitionResponses[0]!;
     if (errorCode !== 0 || baseOffset <= this.#offset) {
       this.wrong.push(`${sequence}: error ${errorCode}, offset ${baseOffset} behind ${this.#offset}`);
@@ -337,7 +337,7 @@ test('each record is stored once and in order across kills under load', { timeou
 async function valuesOf(client: KafkaSocket, topic: string): Promise<string[]> {
   const values: string[] = [];
   for (let offset = 0; ; ) {
-    const { responses } = await client.ask(api.fetch, 11, fetchOf(topic, offset));
+    const { responses } = await client.request(api.fetch, 11, fetchOf(topic, offset));
     const { records, highWatermark } = responses[0]!.partitions[0]!;
     const found = [...(records ?? Buffer.alloc(0)).toString('latin1').matchAll(/\d{4}\/\d+\+0/g)];
     values.push(...found.map(([value]) => value));

@@ -44,7 +44,7 @@ async function topicOf(config: Readonly<Record<string, string>> = {}, partitions
 }
 
 async function produce(client: KafkaSocket, ...args: Parameters<typeof produceOf>) {
-  const { responses } = await client.ask(api.produce, 9, produceOf(...args));
+  const { responses } = await client.request(api.produce, 9, produceOf(...args));
   return responses[0]!.partitionResponses[0]!;
 }
 
@@ -53,7 +53,7 @@ test('topics are named by id from version 13; an unknown id is error 100', async
   const { acks, timeoutMs, topicData } = produceOf(name, batch('v'));
   const ids = [partition.topicId, '00000000-0000-0000-0000-000000000112'];
   const byId = ids.map((topicId) => ({ topicId, partitionData: topicData[0]!.partitionData }));
-  const { responses } = await client.ask(api.produce, 13, { acks, timeoutMs, topicData: byId });
+  const { responses } = await client.request(api.produce, 13, { acks, timeoutMs, topicData: byId });
   expect(
     responses.map(({ topicId, partitionResponses: [response] }) => [topicId, response?.errorCode]),
   ).toEqual([
@@ -104,7 +104,11 @@ describe('a partition error', () => {
 
   test('zstd needs Produce 7', async () => {
     const { name, client } = await topicOf();
-    const { responses } = await client.ask(api.produce, 6, produceOf(name, withAttributes(batch('v'), 4)));
+    const { responses } = await client.request(
+      api.produce,
+      6,
+      produceOf(name, withAttributes(batch('v'), 4)),
+    );
     expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(ERROR_CODES.UNSUPPORTED_COMPRESSION_TYPE);
   });
 
@@ -119,7 +123,7 @@ describe('a partition error', () => {
       { name, partitionData },
       { name: 'nope', partitionData: [{ index: 0, records: batch('d') }] },
     ];
-    const { responses } = await client.ask(api.produce, 9, { acks: -1, timeoutMs: 1000, topicData });
+    const { responses } = await client.request(api.produce, 9, { acks: -1, timeoutMs: 1000, topicData });
     const codes = responses.map(({ partitionResponses }) =>
       partitionResponses.map(({ errorCode }) => errorCode),
     );
@@ -162,7 +166,7 @@ describe('appending', () => {
     const beforeMs = Date.now();
     const { logAppendTimeMs } = await produce(client, name, batch('a', 'b'));
     expect(logAppendTimeMs).toBeGreaterThanOrEqual(beforeMs);
-    const { topics } = await client.ask(api.listOffsets, 7, offsetsOf(name, -3));
+    const { topics } = await client.request(api.listOffsets, 7, offsetsOf(name, -3));
     expect(topics[0]?.partitions[0]).toMatchObject({ timestamp: logAppendTimeMs });
   });
 
@@ -170,14 +174,14 @@ describe('appending', () => {
     const { name, client } = await topicOf();
     const large = batch('x'.repeat(400_000));
     const compressed = withAttributes(large, 1, gzipSync(large.subarray(61)));
-    const results = await client.askAtOnce(
+    const results = await client.pipeline(
       [compressed, batch('small'), compressed, batch('small')].map(
         (bytes) => [api.produce, 9, produceOf(name, bytes)] as const,
       ),
     );
     const offsets = results.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset);
     expect(offsets).toEqual([0, 1, 2, 3]);
-    const { responses } = await client.ask(api.fetch, 11, fetchOf(name, 0));
+    const { responses } = await client.request(api.fetch, 11, fetchOf(name, 0));
     expect(responses[0]?.partitions[0]?.records?.length).toBeGreaterThan(800_000);
   });
 
@@ -200,20 +204,20 @@ describe('appending', () => {
           { length: 20 },
           (_, index) => [api.produce, 9, produceOf(name, batch(`${number}/${index}`, 'x'))] as const,
         );
-        const results = await producer.askAtOnce(requests);
+        const results = await producer.pipeline(requests);
         return results.map(({ responses }) => responses[0]!.partitionResponses[0]!.baseOffset);
       }),
     );
     for (const own of offsets) expect(own).toEqual([...own].sort((a, b) => a - b));
     const all = offsets.flat().sort((a, b) => a - b);
     expect(all).toEqual(Array.from({ length: 200 }, (_, index) => 2 * index));
-    const { topics } = await client.ask(api.listOffsets, 5, offsetsOf(name, -1));
+    const { topics } = await client.request(api.listOffsets, 5, offsetsOf(name, -1));
     expect(topics[0]?.partitions[0]?.offset).toBe(400);
   });
 
   test('stores the producer identity with the batch', async () => {
     const { name, client, partition } = await topicOf();
-    const { producerId } = await client.ask(api.initProducerId, 4, {
+    const { producerId } = await client.request(api.initProducerId, 4, {
       transactionalId: null,
       transactionTimeoutMs: 1,
     });
@@ -232,7 +236,7 @@ describe('appending', () => {
       batchProducerEpoch: 0,
       batchBaseSequence: 0,
     });
-    const { responses } = await client.ask(api.fetch, 11, fetchOf(name, 0));
+    const { responses } = await client.request(api.fetch, 11, fetchOf(name, 0));
     expect(responses[0]?.partitions[0]?.records?.readBigInt64BE(43)).toBe(BigInt(producerId));
   });
 });
@@ -245,7 +249,7 @@ test('a failed flush gets KAFKA_STORAGE_ERROR and exposes no records', async () 
   await produce(client, 't', batch('kept'));
   faulty.failFlushes = true;
   expect((await produce(client, 't', batch('lost'))).errorCode).toBe(ERROR_CODES.KAFKA_STORAGE_ERROR);
-  const { topics } = await client.ask(api.listOffsets, 5, offsetsOf('t', -1));
+  const { topics } = await client.request(api.listOffsets, 5, offsetsOf('t', -1));
   expect(topics[0]?.partitions[0]?.offset).toBe(1);
   faulty.failFlushes = false;
 });
@@ -263,7 +267,7 @@ test('timestamps are kept to the millisecond', async () => {
     [T + 6, 2, T + 9],
     [T + 10, -1, -1],
   ] as const) {
-    const { topics } = await client.ask(api.listOffsets, 5, offsetsOf(name, requested));
+    const { topics } = await client.request(api.listOffsets, 5, offsetsOf(name, requested));
     expect(topics[0]?.partitions[0]).toMatchObject({ offset, timestamp });
   }
 });

@@ -28,7 +28,7 @@ describe('Metadata', () => {
 
   test.each(metadataVersions)('version %i shows the topic with its leader', async (version) => {
     const { name, client } = await topicOf(2);
-    const { brokers, topics, controllerId } = await client.ask(api.metadata, version, metadataOf(name));
+    const { brokers, topics, controllerId } = await client.request(api.metadata, version, metadataOf(name));
     expect(brokers).toMatchObject([{ nodeId: 7, host: '127.0.0.1', port: kafka.port }]);
     if (version >= 1) expect(controllerId).toBe(7);
     expect(topics).toMatchObject([{ name, errorCode: 0 }]);
@@ -46,7 +46,7 @@ describe('Metadata', () => {
   test('version 0: an empty list means all; later null means all and empty none', async () => {
     const { name, client } = await topicOf();
     const namesIn = async (version: number, topics: [] | null) =>
-      (await client.ask(api.metadata, version, { topics })).topics.map((topic) => topic.name);
+      (await client.request(api.metadata, version, { topics })).topics.map((topic) => topic.name);
     expect(await namesIn(0, [])).toContain(name);
     expect(await namesIn(1, [])).toEqual([]);
     expect(await namesIn(1, null)).toContain(name);
@@ -57,20 +57,20 @@ describe('Metadata', () => {
     const client = await kafka.connect();
     const name = newName();
     const codeOf = async (topic: string, options: object) =>
-      (await client.ask(api.metadata, 4, { ...metadataOf(topic), ...options })).topics[0]?.errorCode;
+      (await client.request(api.metadata, 4, { ...metadataOf(topic), ...options })).topics[0]?.errorCode;
     expect(await codeOf(name, quiet)).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
     expect(kafka.hub.topics.get(name)).toBeUndefined();
     expect(await codeOf('a/b', { allowAutoTopicCreation: true })).toBe(ERROR_CODES.INVALID_TOPIC_EXCEPTION);
     expect(await codeOf('a/b', quiet)).toBe(ERROR_CODES.INVALID_TOPIC_EXCEPTION);
     expect(await codeOf(name, { allowAutoTopicCreation: true })).toBe(0);
     expect(
-      (await client.ask(api.metadata, 1, metadataOf(newName()))).topics[0]?.partitions[0]?.leaderId,
+      (await client.request(api.metadata, 1, metadataOf(newName()))).topics[0]?.partitions[0]?.leaderId,
     ).toBe(7);
   });
 
   test('the broker configuration can disable auto-creation', async () => {
     const { connect } = await openTestKafka({ topics: { autoCreate: false } });
-    const { topics } = await (await connect()).ask(api.metadata, 12, metadataOf('t'));
+    const { topics } = await (await connect()).request(api.metadata, 12, metadataOf('t'));
     expect(topics[0]?.errorCode).toBe(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   });
 
@@ -84,12 +84,12 @@ describe('Metadata', () => {
       ],
       ...quiet,
     };
-    const { topics } = await client.ask(api.metadata, 12, requested);
+    const { topics } = await client.request(api.metadata, 12, requested);
     expect(topics).toMatchObject([
       { name, topicId: partition.topicId, errorCode: 0 },
       { name: null, topicId: unknown, errorCode: ERROR_CODES.UNKNOWN_TOPIC_ID },
     ]);
-    const before = await client.ask(api.metadata, 10, requested);
+    const before = await client.request(api.metadata, 10, requested);
     expect(before.topics.map(({ errorCode }) => errorCode)).toEqual(
       Array(2).fill(ERROR_CODES.INVALID_REQUEST),
     );
@@ -97,7 +97,7 @@ describe('Metadata', () => {
 
   test('a topic named twice is shown once; each has its own error', async () => {
     const { name, client } = await topicOf();
-    const { topics } = await client.ask(api.metadata, 9, {
+    const { topics } = await client.request(api.metadata, 9, {
       ...metadataOf(name, 'nope', name, 'a b'),
       ...quiet,
     });
@@ -111,11 +111,11 @@ describe('Metadata', () => {
   test('returns authorized operations on request (KIP-430)', async () => {
     const { name, client } = await topicOf();
     const requested = { includeTopicAuthorizedOperations: true, includeClusterAuthorizedOperations: true };
-    const response = await client.ask(api.metadata, 8, { ...metadataOf(name), ...requested });
+    const response = await client.request(api.metadata, 8, { ...metadataOf(name), ...requested });
     expect([response.topics[0]?.topicAuthorizedOperations, response.clusterAuthorizedOperations]).toEqual([
       0b1101_1111_1000, 0b1_1111_1010_0000,
     ]);
-    const silent = await client.ask(api.metadata, 8, metadataOf(name));
+    const silent = await client.request(api.metadata, 8, metadataOf(name));
     expect(silent.topics[0]?.topicAuthorizedOperations).toBe(-0x8000_0000);
   });
 });
@@ -130,7 +130,7 @@ describe('CreateTopics', () => {
   ) {
     const whole = { numPartitions: -1, replicationFactor: -1, assignments: [], configs: [], ...topic };
     const request = { topics: [whole], timeoutMs: 10_000, validateOnly: options.validateOnly ?? false };
-    return (await client.ask(api.createTopics, options.version ?? 7, request)).topics[0]!;
+    return (await client.request(api.createTopics, options.version ?? 7, request)).topics[0]!;
   }
 
   test('-1 selects the default, which the response reports', async () => {
@@ -224,7 +224,7 @@ describe('CreateTopics', () => {
       assignments: [],
       configs: [],
     }));
-    const response = await client.ask(api.createTopics, 2, {
+    const response = await client.request(api.createTopics, 2, {
       topics,
       timeoutMs: 10_000,
       validateOnly: false,
@@ -235,7 +235,7 @@ describe('CreateTopics', () => {
       ['a/b', ERROR_CODES.INVALID_TOPIC_EXCEPTION],
     ]);
     expect(kafka.hub.topics.get(twice)).toBeUndefined();
-    const { topics: shown } = await client.ask(api.metadata, 4, { ...metadataOf(good), ...quiet });
+    const { topics: shown } = await client.request(api.metadata, 4, { ...metadataOf(good), ...quiet });
     expect(shown[0]?.partitions[0]?.leaderId).toBe(7);
   });
 });
@@ -245,7 +245,7 @@ describe('DeleteTopics', () => {
     const [one, two] = [await topicOf(), await topicOf()];
     const { client } = one;
     const requested = { topicNames: [one.name, 'nope', two.name, two.name], timeoutMs: 5_000 };
-    const { responses } = await client.ask(api.deleteTopics, 5, requested);
+    const { responses } = await client.request(api.deleteTopics, 5, requested);
     expect(responses.map(({ name, errorCode }) => [name, errorCode])).toEqual([
       [one.name, 0],
       ['nope', ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION],
@@ -264,7 +264,7 @@ describe('DeleteTopics', () => {
       topicId: '00000000-0000-0000-0000-000000000000',
       ...topic,
     }));
-    const { responses } = await client.ask(api.deleteTopics, 6, { topics, timeoutMs: 5_000 });
+    const { responses } = await client.request(api.deleteTopics, 6, { topics, timeoutMs: 5_000 });
     expect(responses.map(({ errorCode }) => errorCode)).toEqual([
       ...[0, ERROR_CODES.UNKNOWN_TOPIC_ID, ERROR_CODES.INVALID_REQUEST, ERROR_CODES.INVALID_REQUEST],
     ]);
@@ -274,7 +274,7 @@ describe('DeleteTopics', () => {
       { name, topicId: '00000000-0000-0000-0000-000000000000' },
       { name: null, topicId: againId },
     ];
-    const twice = await client.ask(api.deleteTopics, 6, { topics: byBoth, timeoutMs: 5_000 });
+    const twice = await client.request(api.deleteTopics, 6, { topics: byBoth, timeoutMs: 5_000 });
     expect(twice.responses).toMatchObject([
       { name, topicId: againId, errorCode: ERROR_CODES.INVALID_REQUEST },
     ]);
@@ -283,7 +283,7 @@ describe('DeleteTopics', () => {
 
   test('rejects internal topics', async () => {
     const client = await kafka.connect();
-    const { responses } = await client.ask(api.deleteTopics, 1, {
+    const { responses } = await client.request(api.deleteTopics, 1, {
       topicNames: ['__consumer_offsets'],
       timeoutMs: 1,
     });
@@ -297,13 +297,13 @@ describe('ListOffsets', () => {
   test('finds the earliest, latest, timestamp and max-timestamp offsets', async () => {
     const { name, client } = await topicOf();
     const records = [0, 1, 2].map((index) => ({ key: null, value: Buffer.of(index), headers: [] }));
-    await client.ask(
+    await client.request(
       api.produce,
       7,
       produceOf(name, recordBatch(records, { timestampsMs: [T, T + 50, T + 50] })),
     );
     const found = async (timestamp: number, version = 7) => {
-      const { topics } = await client.ask(api.listOffsets, version, offsetsOf(name, timestamp));
+      const { topics } = await client.request(api.listOffsets, version, offsetsOf(name, timestamp));
       const { errorCode, offset, timestamp: at } = topics[0]!.partitions[0]!;
       return [errorCode, offset, at];
     };
@@ -320,7 +320,7 @@ describe('ListOffsets', () => {
     const { name, client } = await topicOf();
     const offsets = [];
     for (const timestamp of [-1, -2, -3, 0]) {
-      const { topics } = await client.ask(api.listOffsets, 7, offsetsOf(name, timestamp));
+      const { topics } = await client.request(api.listOffsets, 7, offsetsOf(name, timestamp));
       offsets.push(topics[0]?.partitions[0]?.offset);
     }
     expect(offsets).toEqual([0, 0, -1, -1]);
@@ -333,7 +333,7 @@ describe('ListOffsets', () => {
       { name, partitions },
       { name: 'nope', partitions: partitions.slice(0, 1) },
     ];
-    const response = await client.ask(api.listOffsets, 5, { replicaId: -1, isolationLevel: 0, topics });
+    const response = await client.request(api.listOffsets, 5, { replicaId: -1, isolationLevel: 0, topics });
     expect(response.topics.map((topic) => topic.partitions.map(({ errorCode }) => errorCode))).toEqual([
       [ERROR_CODES.INVALID_REQUEST, 3],
       [3],
@@ -346,8 +346,8 @@ describe('the cluster', () => {
     const client = await kafka.connect();
     const here = { nodeId: 7, host: '127.0.0.1', port: kafka.port, errorCode: 0 };
     for (const version of [0, 1, 3])
-      expect(await client.ask(api.findCoordinator, version, { key: 'g' })).toMatchObject(here);
-    const { coordinators } = await client.ask(api.findCoordinator, 4, {
+      expect(await client.request(api.findCoordinator, version, { key: 'g' })).toMatchObject(here);
+    const { coordinators } = await client.request(api.findCoordinator, 4, {
       keyType: 0,
       coordinatorKeys: ['a', 'b'],
     });
@@ -363,7 +363,7 @@ describe('the cluster', () => {
       { length: 20 },
       () => [api.initProducerId, 2, { transactionalId: null, transactionTimeoutMs: 0 }] as const,
     );
-    const responses = await client.askAtOnce(requested);
+    const responses = await client.pipeline(requested);
     expect(new Set(responses.map(({ producerId }) => producerId)).size).toBe(20);
     expect(responses.every(({ producerEpoch, errorCode }) => producerEpoch === 0 && errorCode === 0)).toBe(
       true,
@@ -374,8 +374,11 @@ describe('the cluster', () => {
     const client = await kafka.connect();
     const requested = { includeClusterAuthorizedOperations: false };
     const brokers = [{ brokerId: 7, host: '127.0.0.1', port: kafka.port, rack: null }];
-    expect(await client.ask(api.describeCluster, 0, requested)).toMatchObject({ controllerId: 7, brokers });
-    const controllers = await client.ask(api.describeCluster, 1, { ...requested, endpointType: 2 });
+    expect(await client.request(api.describeCluster, 0, requested)).toMatchObject({
+      controllerId: 7,
+      brokers,
+    });
+    const controllers = await client.request(api.describeCluster, 1, { ...requested, endpointType: 2 });
     expect(controllers.errorCode).toBe(ERROR_CODES.MISMATCHED_ENDPOINT_TYPE);
   });
 });

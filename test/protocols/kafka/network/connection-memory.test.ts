@@ -6,7 +6,9 @@ const MEBIBYTE = 1 << 20;
 function memoryOf(bytesMax: number, names: string) {
   const memory = new ConnectionMemory(() => bytesMax);
   const closed: string[] = [];
-  const holders = new Map([...names].map((name) => [name, { relieve: () => closed.push(name) }]));
+  const holders = new Map(
+    [...names].map((name) => [name, { closeForMemoryPressure: () => closed.push(name) }]),
+  );
   const set = (name: string, bytes: number): void => memory.set(holders.get(name)!, bytes);
   return { memory, relieved: closed, set };
 }

@@ -8,7 +8,7 @@ import {
   KafkaSocket,
   openKafka,
   openTestKafka,
-  readAnswer,
+  readResponse,
   type TestKafka,
   whenCalled,
 } from '../kafka-fixture.ts';
@@ -35,27 +35,27 @@ describe('ApiVersions', () => {
     for (const version of [5, 60, 32767]) {
       const header = Buffer.from('001200000000000700046b63617400', 'hex');
       header.writeInt16BE(version, 2);
-      const response = client.answerRaw();
+      const response = client.nextRawResponse();
       client.socket.write(Buffer.concat([Buffer.of(0, 0, 0, header.length), header]));
       const body = await response;
       expect(body.readInt32BE(0)).toBe(7);
-      const { errorCode, apiKeys } = readAnswer(api.apiVersions.response, 0, body.subarray(4));
+      const { errorCode, apiKeys } = readResponse(api.apiVersions.response, 0, body.subarray(4));
       expect(errorCode).toBe(ERROR_CODES.UNSUPPORTED_VERSION);
       expect(apiKeys).toContainEqual({ apiKey: 18, minVersion: 0, maxVersion: 4 });
     }
-    const { apiKeys } = await client.ask(api.apiVersions, 3, named);
+    const { apiKeys } = await client.request(api.apiVersions, 3, named);
     expect(apiKeys.find(({ apiKey }) => apiKey === 0)).toMatchObject({ minVersion: 0, maxVersion: 13 });
   });
 
   test.each([0, 1, 2, 3, 4])('version %i uses response header v0', async (version) => {
     const client = await shared.connect();
-    const response = await client.ask(api.apiVersions, version, version < 3 ? {} : named);
+    const response = await client.request(api.apiVersions, version, version < 3 ? {} : named);
     expect(response).toMatchObject({ errorCode: 0, throttleTimeMs: 0 });
   });
 
   test('rejects an invalid client software name', async () => {
     const client = await shared.connect();
-    const response = await client.ask(api.apiVersions, 3, { ...named, clientSoftwareName: '-dash' });
+    const response = await client.request(api.apiVersions, 3, { ...named, clientSoftwareName: '-dash' });
     expect(response).toMatchObject({ errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] });
   });
 
@@ -66,16 +66,16 @@ describe('order', () => {
   test('handles pipelined requests and sends their responses in order', async () => {
     const client = await (await openWithTopic()).connect();
     const [before, produced, fetched, after] = await Promise.all([
-      client.ask(api.listOffsets, 5, offsetsOf('t', -1)),
-      client.ask(api.produce, 7, produceOf('t', batch('a', 'b'))),
-      client.ask(api.fetch, 11, fetchOf('t', 0)),
-      client.ask(api.listOffsets, 5, offsetsOf('t', -1)),
+      client.request(api.listOffsets, 5, offsetsOf('t', -1)),
+      client.request(api.produce, 7, produceOf('t', batch('a', 'b'))),
+      client.request(api.fetch, 11, fetchOf('t', 0)),
+      client.request(api.listOffsets, 5, offsetsOf('t', -1)),
     ]);
     expect(before.topics[0]?.partitions[0]?.offset).toBe(0);
     expect(produced.responses[0]?.partitionResponses[0]).toMatchObject({ errorCode: 0, baseOffset: 0 });
     expect(fetched.responses[0]?.partitions[0]).toMatchObject({ errorCode: 0, highWatermark: 2 });
     expect(after.topics[0]?.partitions[0]?.offset).toBe(2);
-    expect(client.answered).toEqual([1, 2, 3, 4]);
+    expect(client.responseIds).toEqual([1, 2, 3, 4]);
   });
 
   test('pipelined Produce requests keep their order and share flushes', async () => {
@@ -86,7 +86,7 @@ describe('order', () => {
       { length: 40 },
       (_, index) => [api.produce, 7, produceOf('t', batch(`${index}`))] as const,
     );
-    const results = await client.askAtOnce(requests);
+    const results = await client.pipeline(requests);
     const offsets = results.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset);
     expect(offsets).toEqual(Array.from({ length: 40 }, (_, index) => index));
     expect(store.counters.flushes - flushesBefore).toBeLessThan(40);
@@ -95,36 +95,36 @@ describe('order', () => {
   test('a long poll delays later responses but not their processing', async () => {
     const client = await (await openWithTopic()).connect();
     const [polled, produced] = await Promise.all([
-      client.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 30_000, minBytes: 1 })),
-      client.ask(api.produce, 7, produceOf('t', batch('woken'))),
+      client.request(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 30_000, minBytes: 1 })),
+      client.request(api.produce, 7, produceOf('t', batch('woken'))),
     ]);
     expect(polled.responses[0]?.partitions[0]?.highWatermark).toBe(1);
     expect(produced.responses[0]?.partitionResponses[0]?.baseOffset).toBe(0);
-    expect(client.answered).toEqual([1, 2]);
+    expect(client.responseIds).toEqual([1, 2]);
   });
 
   test('records acknowledged with acks=1 are visible to the next request', async () => {
     const client = await (await openWithTopic()).connect();
     const produced = Array.from({ length: 10 }, () =>
-      client.ask(api.produce, 7, produceOf('t', batch('a'), { acks: 1 })),
+      client.request(api.produce, 7, produceOf('t', batch('a'), { acks: 1 })),
     );
-    const { topics } = await client.ask(api.listOffsets, 5, offsetsOf('t', -1));
+    const { topics } = await client.request(api.listOffsets, 5, offsetsOf('t', -1));
     expect(topics[0]?.partitions[0]?.offset).toBe(10);
     await Promise.all(produced);
   });
 
   test('acks=0 gets no response, and the next request sees the records', async () => {
     const client = await (await openWithTopic()).connect();
-    client.tell(api.produce, 7, produceOf('t', batch('a', 'b'), { acks: 0 }));
-    const { topics } = await client.ask(api.listOffsets, 5, offsetsOf('t', -1));
+    client.sendOneWay(api.produce, 7, produceOf('t', batch('a', 'b'), { acks: 0 }));
+    const { topics } = await client.request(api.listOffsets, 5, offsetsOf('t', -1));
     expect(topics[0]?.partitions[0]?.offset).toBe(2);
-    expect(client.answered).toEqual([2]);
+    expect(client.responseIds).toEqual([2]);
   });
 
   test('a failed acks=0 request closes the connection after earlier responses are sent', async () => {
     const client = await (await openWithTopic()).connect();
-    const before = client.ask(api.listOffsets, 5, offsetsOf('t', -1));
-    client.tell(api.produce, 7, produceOf('nowhere', batch('a'), { acks: 0 }));
+    const before = client.request(api.listOffsets, 5, offsetsOf('t', -1));
+    client.sendOneWay(api.produce, 7, produceOf('nowhere', batch('a'), { acks: 0 }));
     expect((await before).topics).toHaveLength(1);
     await client.closed;
   });
@@ -134,8 +134,8 @@ describe('limits', () => {
   test('stops dispatching at the pending request limit', async () => {
     const client = await (await openWithTopic({ unansweredRequestsMax: 1 })).connect();
     const [polled, produced] = await Promise.all([
-      client.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 50, minBytes: 1 })),
-      client.ask(api.produce, 7, produceOf('t', batch('late'))),
+      client.request(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 50, minBytes: 1 })),
+      client.request(api.produce, 7, produceOf('t', batch('late'))),
     ]);
     expect(polled.responses[0]?.partitions[0]?.highWatermark).toBe(0);
     expect(produced.responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
@@ -144,7 +144,7 @@ describe('limits', () => {
   test('loses no input beyond the read-ahead limit', async () => {
     const client = await (await openWithTopic({ unansweredRequestsMax: 2 })).connect();
     const value = 'v'.repeat(100_000);
-    const results = await client.askAtOnce(
+    const results = await client.pipeline(
       Array.from({ length: 30 }, () => [api.produce, 7, produceOf('t', batch(value))] as const),
     );
     expect(results.map(({ responses }) => responses[0]?.partitionResponses[0]?.baseOffset).at(-1)).toBe(29);
@@ -152,18 +152,18 @@ describe('limits', () => {
 
   test('pauses for a client that does not read, and resumes when it does', async () => {
     const { connect, hub } = await openWithTopic({ writeBacklogBytesMax: 1 << 20 });
-    await (await connect()).ask(api.produce, 7, produceOf('t', batch('v'.repeat(1_000_000))));
+    await (await connect()).request(api.produce, 7, produceOf('t', batch('v'.repeat(1_000_000))));
     const slow = await connect();
     const other = await connect();
     const reads = vi.spyOn(hub.topics.partition('t', 0)!, 'read');
     slow.socket.pause();
-    const results = slow.askAtOnce(
+    const results = slow.pipeline(
       Array.from({ length: 60 }, () => [api.fetch, 11, fetchOf('t', 0)] as const),
     );
     // Wait until the kernel buffers are full and the reads stop.
     for (let settled = -1; settled !== reads.mock.calls.length; ) {
       settled = reads.mock.calls.length;
-      for (let index = 0; index < 20; index++) await other.ask(api.metadata, 1, metadataOf());
+      for (let index = 0; index < 20; index++) await other.request(api.metadata, 1, metadataOf());
     }
     expect(reads.mock.calls.length).toBeLessThan(60);
     slow.socket.resume();
@@ -184,7 +184,7 @@ describe('limits', () => {
       client.socket.write(Buffer.concat([Buffer.of(2, 0, 0, 0), Buffer.alloc(900_000)]));
       stuck.push(client);
       // Complete requests on other connections still succeed.
-      const produced = await other.ask(api.produce, 7, produceOf('t', batch(value)));
+      const produced = await other.request(api.produce, 7, produceOf('t', batch(value)));
       expect(produced.responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
     }
     await vi.waitFor(() => expect(closed.length).toBeGreaterThanOrEqual(6));
@@ -202,31 +202,31 @@ describe('limits', () => {
       connectionsMax: 1,
     });
     const first = await KafkaSocket.connect(port);
-    await first.ask(api.metadata, 1, metadataOf());
+    await first.request(api.metadata, 1, metadataOf());
     const second = await KafkaSocket.connect(port);
     await second.closed;
-    await first.ask(api.metadata, 1, metadataOf());
+    await first.request(api.metadata, 1, metadataOf());
     expect(kafka.log.events('warn')).toContain('kafka-connection-refused');
   });
 
   test('enforces the per-address limit and frees a slot on disconnect', async () => {
     const kafka = await openTestKafka({ connectionsPerAddressMax: 2 });
     const [first, second] = [await kafka.connect(), await kafka.connect()];
-    for (const client of [first, second]) await client.ask(api.metadata, 1, metadataOf());
+    for (const client of [first, second]) await client.request(api.metadata, 1, metadataOf());
     await (await kafka.connect()).closed;
     expect(kafka.frontEnd.counters).toMatchObject({ connectionsRefused: 1, addressLimitRefused: 1 });
     expect(kafka.log.events('warn')).toContain('kafka-connection-refused');
     first.socket.destroy();
     await vi.waitFor(() => expect(kafka.frontEnd.listeners()[0]?.connections).toBe(1));
-    await (await kafka.connect()).ask(api.metadata, 1, metadataOf());
-    await second.ask(api.metadata, 1, metadataOf());
+    await (await kafka.connect()).request(api.metadata, 1, metadataOf());
+    await second.request(api.metadata, 1, metadataOf());
   });
 
   test('closes an idle connection, but not one with a pending request', async () => {
     const { connect } = await openWithTopic({ idleTimeoutMs: 40 });
     const idle = await connect();
     const waiting = await connect();
-    const polled = waiting.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 200, minBytes: 1 }));
+    const polled = waiting.request(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 200, minBytes: 1 }));
     await idle.closed;
     expect((await polled).responses[0]?.partitions[0]?.errorCode).toBe(0);
     await waiting.closed;
@@ -258,7 +258,7 @@ describe('invalid input closes only its own connection and logs the reason', () 
     shared.log.entries.length = 0;
     bad.socket.write(Buffer.from(hex, 'hex'));
     await bad.closed;
-    expect((await other.ask(api.metadata, 1, metadataOf())).brokers).toHaveLength(1);
+    expect((await other.request(api.metadata, 1, metadataOf())).brokers).toHaveLength(1);
     const reasons = shared.log.entries.filter(({ level }) => level === 'warn').map(({ fields }) => fields);
     expect(reasons).toContainEqual(expect.objectContaining({ reason: expect.stringContaining(reason) }));
   });
@@ -266,7 +266,7 @@ describe('invalid input closes only its own connection and logs the reason', () 
   test('a request larger than the limit', async () => {
     const { connect } = await openWithTopic({ requestBytesMax: 1000 });
     const client = await connect();
-    client.tell(api.produce, 7, produceOf('t', batch('v'.repeat(1000))));
+    client.sendOneWay(api.produce, 7, produceOf('t', batch('v'.repeat(1000))));
     await client.closed;
   });
 
@@ -275,13 +275,13 @@ describe('invalid input closes only its own connection and logs the reason', () 
     const half = connect({ port, host: '127.0.0.1' });
     await new Promise((resolve) => half.end(Buffer.from('000000ff0003', 'hex'), () => resolve(undefined)));
     await new Promise((resolve) => half.once('close', resolve).resume());
-    await (await shared.connect()).ask(api.metadata, 1, metadataOf());
+    await (await shared.connect()).request(api.metadata, 1, metadataOf());
   });
 
   test('Produce before version 3 gets UNSUPPORTED_VERSION', async () => {
     const client = await (await openWithTopic()).connect();
     for (const version of [0, 1, 2]) {
-      const { responses } = await client.ask(api.legacyProduce, version, {
+      const { responses } = await client.request(api.legacyProduce, version, {
         acks: 1,
         timeoutMs: 1000,
         topicData: [{ name: 't', partitionData: [{ index: 0, records: Buffer.alloc(30) }] }],
@@ -299,7 +299,7 @@ describe('shutdown', () => {
     const { connect, frontEnd, hub } = await openWithTopic();
     const client = await connect();
     const parked = whenCalled(hub.topics.partition('t', 0)!, 'onAdvance');
-    const polled = client.ask(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 60_000, minBytes: 1 }));
+    const polled = client.request(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 60_000, minBytes: 1 }));
     await parked;
     await Promise.all([frontEnd.drain(), client.closed]);
     expect((await polled).responses[0]?.partitions[0]?.errorCode).toBe(0);
@@ -309,7 +309,7 @@ describe('shutdown', () => {
     const { connect, frontEnd, hub } = await openWithTopic();
     const client = await connect();
     const appended = whenCalled(hub.topics.partition('t', 0)!, 'append');
-    const produced = client.ask(api.produce, 7, produceOf('t', batch('a')));
+    const produced = client.request(api.produce, 7, produceOf('t', batch('a')));
     await appended;
     await Promise.all([frontEnd.drain(), client.closed]);
     expect((await produced).responses[0]?.partitionResponses[0]).toMatchObject({
@@ -329,10 +329,10 @@ describe('shutdown', () => {
 
 test('sends the responses of one tick in one write', async () => {
   const client = await (await openWithTopic()).connect();
-  await client.ask(api.metadata, 1, metadataOf());
+  await client.request(api.metadata, 1, metadataOf());
   let chunks = 0;
   client.socket.on('data', () => chunks++);
-  await client.askAtOnce(
+  await client.pipeline(
     Array.from(
       { length: 20 },
       () => [api.heartbeat, 3, { groupId: 'g', generationId: 1, memberId: 'm' }] as const,

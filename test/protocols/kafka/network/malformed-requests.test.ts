@@ -40,10 +40,10 @@ async function send(kafka: TestKafka, other: KafkaSocket, request: Buffer): Prom
   const client = await kafka.connect();
   const length = Buffer.alloc(4);
   length.writeInt32BE(request.length);
-  const response = client.answerRaw();
+  const response = client.nextRawResponse();
   client.socket.write(Buffer.concat([length, request]));
   const roundTrips = async (): Promise<void> => {
-    for (let round = 0; round < 5; round++) await other.ask(api.metadata, 1, metadataOf());
+    for (let round = 0; round < 5; round++) await other.request(api.metadata, 1, metadataOf());
   };
   await Promise.race([response, client.closed, roundTrips()]);
   client.socket.destroy();
@@ -54,7 +54,7 @@ test('handles intact requests of every version', async () => {
   expect(requests.length).toBeGreaterThan(200);
   const other = await kafka.connect();
   for (const request of requests) await send(kafka, other, request);
-  await other.ask(api.metadata, 1, metadataOf());
+  await other.request(api.metadata, 1, metadataOf());
   expect(kafka.log.events('error')).toEqual([]);
 });
 
@@ -79,5 +79,5 @@ test('handles corrupt requests', async () => {
     }),
     { numRuns: 300 },
   );
-  await other.ask(api.metadata, 1, metadataOf());
+  await other.request(api.metadata, 1, metadataOf());
 });

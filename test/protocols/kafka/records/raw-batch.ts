@@ -26,7 +26,7 @@ export function zigzag(value: bigint | number): Buffer {
   return Buffer.from(bytes);
 }
 
-export function lengthAnd(bytes: Buffer | null): Buffer {
+export function lengthPrefixed(bytes: Buffer | null): Buffer {
   return bytes === null ? zigzag(-1) : Buffer.concat([zigzag(bytes.length), bytes]);
 }
 
@@ -45,8 +45,8 @@ export function simpleRecord(
   return rawRecord([
     zigzag(timestampDelta),
     zigzag(offsetDelta),
-    lengthAnd(key),
-    lengthAnd(value),
+    lengthPrefixed(key),
+    lengthPrefixed(value),
     zigzag(0),
   ]);
 }

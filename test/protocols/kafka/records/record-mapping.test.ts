@@ -14,7 +14,7 @@ import {
   writeRecords,
 } from '../../../../protocols/kafka/records/record-mapping.ts';
 import { CollectingWriter, type MemoryBatch, type MemoryRecord, memoryRange } from './memory-records.ts';
-import { lengthAnd, rawBatch, rawRecord, simpleRecord, zigzag } from './raw-batch.ts';
+import { lengthPrefixed, rawBatch, rawRecord, simpleRecord, zigzag } from './raw-batch.ts';
 import { type DecodedBatch, readBatches } from './read-batches.ts';
 
 const K = Buffer.from('k');
@@ -24,10 +24,10 @@ describe('a produced batch', () => {
   it('is written record by record: null, empty, headers in order with duplicates', async () => {
     const headers = [
       zigzag(3),
-      lengthAnd(Buffer.from('a')),
-      lengthAnd(V),
-      lengthAnd(Buffer.from('a')),
-      lengthAnd(null),
+      lengthPrefixed(Buffer.from('a')),
+      lengthPrefixed(V),
+      lengthPrefixed(Buffer.from('a')),
+      lengthPrefixed(null),
     ];
     const records = [
       simpleRecord(0, null, Buffer.alloc(0), 5),
@@ -35,11 +35,11 @@ describe('a produced batch', () => {
       rawRecord([
         zigzag(0),
         zigzag(2),
-        lengthAnd(K),
-        lengthAnd(V),
+        lengthPrefixed(K),
+        lengthPrefixed(V),
         ...headers,
-        lengthAnd(Buffer.alloc(0)),
-        lengthAnd(K),
+        lengthPrefixed(Buffer.alloc(0)),
+        lengthPrefixed(K),
       ]),
     ];
     expect(await produce(rawBatch(records))).toEqual([
@@ -143,43 +143,43 @@ describe('a produced batch', () => {
     ['offsets out of order', [simpleRecord(1, K, V), simpleRecord(0, K, V)], {}],
     [
       'a record longer than its batch',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), lengthAnd(V), zigzag(0)], 99)],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), lengthPrefixed(V), zigzag(0)], 99)],
       {},
     ],
     [
       'a record shorter than its fields',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), lengthAnd(V), zigzag(0)], 8)],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), lengthPrefixed(V), zigzag(0)], 8)],
       {},
     ],
     [
       'a record longer than its fields',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), lengthAnd(V), zigzag(0), K])],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), lengthPrefixed(V), zigzag(0), K])],
       {},
     ],
     [
       'a negative record length',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), lengthAnd(V), zigzag(0)], -5)],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), lengthPrefixed(V), zigzag(0)], -5)],
       {},
     ],
     [
       'a key beyond its record',
-      [rawRecord([zigzag(0), zigzag(0), zigzag(50), K, lengthAnd(V), zigzag(0)])],
+      [rawRecord([zigzag(0), zigzag(0), zigzag(50), K, lengthPrefixed(V), zigzag(0)])],
       {},
     ],
-    ['a key length of −2', [rawRecord([zigzag(0), zigzag(0), zigzag(-2), lengthAnd(V), zigzag(0)])], {}],
+    ['a key length of −2', [rawRecord([zigzag(0), zigzag(0), zigzag(-2), lengthPrefixed(V), zigzag(0)])], {}],
     [
       'a value length of 2 GiB',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), zigzag(0x7fffffff), zigzag(0)])],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), zigzag(0x7fffffff), zigzag(0)])],
       {},
     ],
     [
       'a header count of 2 GiB',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), lengthAnd(V), zigzag(0x7fffffff)])],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), lengthPrefixed(V), zigzag(0x7fffffff)])],
       {},
     ],
     [
       'a negative header count',
-      [rawRecord([zigzag(0), zigzag(0), lengthAnd(K), lengthAnd(V), zigzag(-1)])],
+      [rawRecord([zigzag(0), zigzag(0), lengthPrefixed(K), lengthPrefixed(V), zigzag(-1)])],
       {},
     ],
     [
@@ -188,23 +188,39 @@ describe('a produced batch', () => {
         rawRecord([
           zigzag(0),
           zigzag(0),
-          lengthAnd(K),
-          lengthAnd(V),
+          lengthPrefixed(K),
+          lengthPrefixed(V),
           zigzag(1),
-          lengthAnd(null),
-          lengthAnd(V),
+          lengthPrefixed(null),
+          lengthPrefixed(V),
         ]),
       ],
       {},
     ],
     [
       'a varint of six bytes',
-      [rawRecord([zigzag(0), Buffer.from('808080808000', 'hex'), lengthAnd(K), lengthAnd(V), zigzag(0)])],
+      [
+        rawRecord([
+          zigzag(0),
+          Buffer.from('808080808000', 'hex'),
+          lengthPrefixed(K),
+          lengthPrefixed(V),
+          zigzag(0),
+        ]),
+      ],
       {},
     ],
     [
       'a varint of 33 bits',
-      [rawRecord([zigzag(0), Buffer.from('8080808010', 'hex'), lengthAnd(K), lengthAnd(V), zigzag(0)])],
+      [
+        rawRecord([
+          zigzag(0),
+          Buffer.from('8080808010', 'hex'),
+          lengthPrefixed(K),
+          lengthPrefixed(V),
+          zigzag(0),
+        ]),
+      ],
       {},
     ],
     [
@@ -213,8 +229,8 @@ describe('a produced batch', () => {
         rawRecord([
           Buffer.from('8080808080808080808000', 'hex'),
           zigzag(0),
-          lengthAnd(K),
-          lengthAnd(V),
+          lengthPrefixed(K),
+          lengthPrefixed(V),
           zigzag(0),
         ]),
       ],
@@ -226,8 +242,8 @@ describe('a produced batch', () => {
         rawRecord([
           Buffer.from('80808080808080808002', 'hex'),
           zigzag(0),
-          lengthAnd(K),
-          lengthAnd(V),
+          lengthPrefixed(K),
+          lengthPrefixed(V),
           zigzag(0),
         ]),
       ],
@@ -260,7 +276,15 @@ describe('a produced batch', () => {
   it('with a flipped bit and a valid checksum is written or rejected', async () => {
     const records = [
       simpleRecord(0, K, V, 300),
-      rawRecord([zigzag(0), zigzag(1), lengthAnd(K), lengthAnd(null), zigzag(1), lengthAnd(K), lengthAnd(V)]),
+      rawRecord([
+        zigzag(0),
+        zigzag(1),
+        lengthPrefixed(K),
+        lengthPrefixed(null),
+        zigzag(1),
+        lengthPrefixed(K),
+        lengthPrefixed(V),
+      ]),
     ];
     const section = Buffer.concat(records);
     for (let bit = 0; bit < section.length * 8; bit++) {

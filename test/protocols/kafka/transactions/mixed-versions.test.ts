@@ -50,7 +50,7 @@ async function committedCount(
   let count = 0;
   for (let offset = 0; ; ) {
     const request = fetchOf(topic, offset, { partition, isolationLevel: 1 });
-    const response = await client.socket.ask(api.fetch, 11, request);
+    const response = await client.socket.request(api.fetch, 11, request);
     const { lastStableOffset, highWatermark, records, abortedTransactions } =
       response.responses[0]!.partitions[0]!;
     expect(lastStableOffset).toBe(highWatermark);

@@ -55,7 +55,7 @@ export class TransactionalClient {
   ): Promise<string> {
     const { expected = false, timeoutMs = 60_000, version = 5 } = options;
     const { producerId, producerEpoch } = expected ? this : { producerId: -1, producerEpoch: -1 };
-    const response = await this.socket.ask(api.initProducerId, version, {
+    const response = await this.socket.request(api.initProducerId, version, {
       transactionalId: this.id,
       transactionTimeoutMs: timeoutMs,
       producerId,
@@ -73,7 +73,7 @@ export class TransactionalClient {
   }
 
   async add(topic: string, partitions: readonly number[] = [0], version = 3): Promise<string> {
-    const response = await this.socket.ask(api.addPartitionsToTxn, version, {
+    const response = await this.socket.request(api.addPartitionsToTxn, version, {
       v3AndBelowTransactionalId: this.id,
       v3AndBelowProducerId: this.producerId,
       v3AndBelowProducerEpoch: this.producerEpoch,
@@ -87,7 +87,7 @@ export class TransactionalClient {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const topics = [{ name: topic, partitions: [0] }];
     const transactions = [{ transactionalId, producerId, producerEpoch, verifyOnly, topics }];
-    const response = await this.socket.ask(api.addPartitionsToTxn, version, { transactions });
+    const response = await this.socket.request(api.addPartitionsToTxn, version, { transactions });
     const [result] = response.resultsByTransaction;
     return errorName(result!.topicResults[0]!.resultsByPartition[0]!.partitionErrorCode);
   }
@@ -102,7 +102,7 @@ export class TransactionalClient {
     sequence: number,
     version = 12,
   ): Promise<string[]> {
-    const response = await this.socket.ask(api.produce, version, {
+    const response = await this.socket.request(api.produce, version, {
       transactionalId: this.id,
       acks: -1,
       timeoutMs: 10_000,
@@ -119,7 +119,7 @@ export class TransactionalClient {
   async end(outcome: 'commit' | 'abort', version = 5): Promise<string> {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const committed = outcome === 'commit';
-    const response = await this.socket.ask(api.endTxn, version, {
+    const response = await this.socket.request(api.endTxn, version, {
       transactionalId,
       producerId,
       producerEpoch,
@@ -131,7 +131,7 @@ export class TransactionalClient {
   async addOffsets(groupId = 'g', version = 3): Promise<string> {
     const { id: transactionalId, producerId, producerEpoch } = this;
     const request = { transactionalId, producerId, producerEpoch, groupId };
-    return errorName((await this.socket.ask(api.addOffsetsToTxn, version, request)).errorCode);
+    return errorName((await this.socket.request(api.addOffsetsToTxn, version, request)).errorCode);
   }
 
   async commitOffset(offset: number, options: OffsetOptions = {}): Promise<string> {
@@ -145,7 +145,7 @@ export class TransactionalClient {
     } = options;
     const { id: transactionalId, producerId, producerEpoch } = this;
     const partitions = [{ partitionIndex: partition, committedOffset: offset, committedMetadata: 'm' }];
-    const response = await this.socket.ask(api.txnOffsetCommit, version, {
+    const response = await this.socket.request(api.txnOffsetCommit, version, {
       transactionalId,
       groupId,
       producerId,
@@ -169,7 +169,7 @@ export class TransactionalClient {
       committedOffset,
       committedMetadata: '',
     }));
-    const response = await this.socket.ask(api.txnOffsetCommit, 5, {
+    const response = await this.socket.request(api.txnOffsetCommit, 5, {
       transactionalId,
       groupId,
       producerId,
@@ -182,7 +182,7 @@ export class TransactionalClient {
   }
 
   async described(): Promise<{ state: string; epoch: number; partitions: string }> {
-    const response = await this.socket.ask(api.describeTransactions, 0, { transactionalIds: [this.id] });
+    const response = await this.socket.request(api.describeTransactions, 0, { transactionalIds: [this.id] });
     const { errorCode, transactionState, producerEpoch, topics } = response.transactionStates[0]!;
     const partitions = topics.map(({ topic, partitions: ofTopic }) => `${topic}:${ofTopic.join('+')}`).join();
     const state = errorCode === 0 ? transactionState : errorName(errorCode);
@@ -221,7 +221,7 @@ export async function fetchOffset(
   options: { readonly stable?: boolean; readonly groupId?: string; readonly topic?: string } = {},
 ): Promise<number | string> {
   const { stable = true, groupId = 'g', topic = 't' } = options;
-  const response = await client.ask(api.offsetFetch, 8, {
+  const response = await client.request(api.offsetFetch, 8, {
     groups: [{ groupId, topics: [{ name: topic, partitionIndexes: [0] }] }],
     requireStable: stable,
   });
@@ -231,7 +231,7 @@ export async function fetchOffset(
 
 /** The end offset and aborted transactions that a read_committed consumer sees. */
 export async function committedView(client: KafkaSocket, topic: string, partition = 0) {
-  const response = await client.ask(api.fetch, 11, {
+  const response = await client.request(api.fetch, 11, {
     ...fetchOf(topic, 0, { partition, isolationLevel: 1 }),
   });
   const { lastStableOffset, highWatermark, abortedTransactions } = response.responses[0]!.partitions[0]!;

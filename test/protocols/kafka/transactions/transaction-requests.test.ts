@@ -265,7 +265,7 @@ describe('administration', () => {
     readonly durationMs?: number;
     readonly pattern?: string | null;
   }) {
-    const response = await producer.socket.ask(api.listTransactions, 2, {
+    const response = await producer.socket.request(api.listTransactions, 2, {
       stateFilters: filters.states ?? [],
       producerIdFilters: filters.producers ?? [],
       durationFilter: filters.durationMs ?? -1,
@@ -333,7 +333,7 @@ describe('administration', () => {
       const topics = [{ name: topic, partitionIndexes: [0] }];
       const marker = { producerId, producerEpoch, transactionResult: false, topics, coordinatorEpoch: 1000 };
       const request = { markers: [{ ...marker, ...changes }] };
-      const response = await producer.socket.ask(api.writeTxnMarkers, 1, request);
+      const response = await producer.socket.request(api.writeTxnMarkers, 1, request);
       return errorName(response.markers[0]!.topics[0]!.partitions[0]!.errorCode);
     };
     expect(await mark({ producerEpoch: 0 })).toBe('INVALID_PRODUCER_EPOCH');

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
-import { completed, end, toldIdentity } from '../../../../protocols/kafka/transactions/end.ts';
+import { completed, end, nextIdentity } from '../../../../protocols/kafka/transactions/end.ts';
 import { fenced, initialize } from '../../../../protocols/kafka/transactions/initialize.ts';
 import {
   decodeKey,
@@ -10,14 +10,14 @@ import {
   encodeTransaction,
 } from '../../../../protocols/kafka/transactions/state-records.ts';
 import {
-  added,
-  assertLegal,
+  assertValidTransition,
   type ClientVersion,
-  claimFault,
+  checkProducer,
   type Outcome,
   PREDECESSORS,
   type Transaction,
   type TransactionState,
+  withPartitions,
 } from '../../../../protocols/kafka/transactions/transaction.ts';
 
 const FRESH = 77;
@@ -56,7 +56,8 @@ describe('states', () => {
   test.each(states)('%s follows its legal predecessors and nothing else', (state) => {
     const after = begun({ state });
     for (const before of [undefined, ...states]) {
-      const enter = () => assertLegal(before === undefined ? undefined : begun({ state: before }), after);
+      const enter = () =>
+        assertValidTransition(before === undefined ? undefined : begun({ state: before }), after);
       if (PREDECESSORS[state].includes(before)) expect(enter).not.toThrow();
       else expect(enter).toThrow(/→/);
     }
@@ -75,7 +76,7 @@ describe('states', () => {
       ),
     ];
     for (const decision of decisions) {
-      if ('next' in decision) expect(() => assertLegal(current, decision.next)).not.toThrow();
+      if ('next' in decision) expect(() => assertValidTransition(current, decision.next)).not.toThrow();
       else expect(['reject', 'done', 'empty-commit']).toContain(decision.kind);
     }
   });
@@ -111,7 +112,7 @@ describe('epochs', () => {
   });
 
   test('fencing at the last epoch gives the next producer a new id', () => {
-    const open = added(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
+    const open = withPartitions(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
     const after = completed(fenced(open, 2), 3);
     expect(after).toMatchObject({ producerId: 5, producerEpoch: 32_767, state: 'complete-abort' });
     expect(initialized(after)).toEqual({ kind: 'allocate' });
@@ -122,17 +123,17 @@ describe('epochs', () => {
   });
 
   test('the reserved epoch is never returned to or accepted from a client', () => {
-    const open = added(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
+    const open = withPartitions(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
     const after = completed(fenced(open, 2), 3);
     const rejected = { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
     expect(ended(after, 'abort', 2, 32_766)).toEqual(rejected);
     for (const version of [0, 2] as const) expect(ended(after, 'abort', version, 32_767)).toEqual(rejected);
-    expect(claimFault(after, { producerId: 5, producerEpoch: 32_767 })).toBe(ERROR_CODES.PRODUCER_FENCED);
-    expect(claimFault(open, { producerId: 5, producerEpoch: 32_766 })).toBe(ERROR_CODES.NONE);
+    expect(checkProducer(after, { producerId: 5, producerEpoch: 32_767 })).toBe(ERROR_CODES.PRODUCER_FENCED);
+    expect(checkProducer(open, { producerId: 5, producerEpoch: 32_766 })).toBe(ERROR_CODES.NONE);
   });
 
   test('each KIP-890 EndTxn bumps the epoch, and exhaustion yields a new id', () => {
-    const prepared = nextOf(ended(added(begun(), [position], ['g'], 2, 1), 'commit', 2));
+    const prepared = nextOf(ended(withPartitions(begun(), [position], ['g'], 2, 1), 'commit', 2));
     expect(prepared).toMatchObject({ state: 'prepare-commit', producerEpoch: 1, lastProducerEpoch: 0 });
     expect(completed(prepared, 5)).toMatchObject({
       state: 'complete-commit',
@@ -140,9 +141,11 @@ describe('epochs', () => {
       startedAtMs: 1,
     });
     expect(completed(prepared, 5).partitions.size + completed(prepared, 5).groups.size).toBe(0);
-    const last = nextOf(ended(added(begun({ producerEpoch: 32_766 }), [position], [], 2, 1), 'abort', 2));
+    const last = nextOf(
+      ended(withPartitions(begun({ producerEpoch: 32_766 }), [position], [], 2, 1), 'abort', 2),
+    );
     expect(last).toMatchObject({ producerId: 5, producerEpoch: 32_767, nextProducerId: FRESH });
-    expect(toldIdentity(last)).toEqual({ producerId: FRESH, producerEpoch: 0 });
+    expect(nextIdentity(last)).toEqual({ producerId: FRESH, producerEpoch: 0 });
     const after = completed(last, 6);
     expect(after).toMatchObject({
       producerId: FRESH,
@@ -155,14 +158,14 @@ describe('epochs', () => {
   });
 
   test('an older client keeps its epoch', () => {
-    const prepared = nextOf(ended(added(begun(), [position], [], 0, 1), 'commit', 0));
+    const prepared = nextOf(ended(withPartitions(begun(), [position], [], 0, 1), 'commit', 0));
     expect(prepared).toMatchObject({ producerEpoch: 0, state: 'prepare-commit' });
   });
 });
 
 test('state round-trips, and malformed bytes decode to undefined', () => {
   const transaction = {
-    ...added(
+    ...withPartitions(
       begun({ lastProducerEpoch: 4, previousProducerId: 8, nextProducerId: 9 }),
       [position],
       ['g', ''],

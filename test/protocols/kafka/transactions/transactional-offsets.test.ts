@@ -95,7 +95,7 @@ test('only a member of the current generation can commit (KIP-447)', async () =>
 
 test('a member of the consumer protocol commits by its epoch', async () => {
   const socket = await kafka.connect();
-  const joined = await socket.ask(api.consumerGroupHeartbeat, 1, {
+  const joined = await socket.request(api.consumerGroupHeartbeat, 1, {
     groupId: 'g',
     memberId: 'a',
     memberEpoch: 0,
@@ -121,7 +121,7 @@ test('a later non-transactional commit wins', async () => {
 
 test('groups commit together, and deleting one drops its pending offsets', async () => {
   for (const groupId of ['a', 'b', 'c']) await producer.commitOffset(7, { groupId });
-  const { results } = await producer.socket.ask(api.deleteGroups, 2, { groupsNames: ['b'] });
+  const { results } = await producer.socket.request(api.deleteGroups, 2, { groupsNames: ['b'] });
   expect(results).toMatchObject([{ errorCode: 0 }]);
   expect(await fetchOffset(producer.socket, { groupId: 'b' })).toBe(-1);
   await producer.end('commit');
@@ -146,7 +146,7 @@ describe('marker fencing on the offsets topic', () => {
     const { partition } = stateOf('g');
     const topics = [{ name: OFFSETS_TOPIC, partitionIndexes: [partition.partition] }];
     const marker = { producerId, producerEpoch, transactionResult: true, topics, coordinatorEpoch: 1000 };
-    const response = await producer.socket.ask(api.writeTxnMarkers, 1, {
+    const response = await producer.socket.request(api.writeTxnMarkers, 1, {
       markers: [{ ...marker, ...changes }],
     });
     return errorName(response.markers[0]!.topics[0]!.partitions[0]!.errorCode);

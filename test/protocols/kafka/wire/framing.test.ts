@@ -93,7 +93,7 @@ describe('framing', () => {
         [...Buffer.from(hex, 'hex')].map((byte) => Buffer.of(byte)),
       ),
     ).toEqual([]);
-    expect(reader.fault).toBe(error);
+    expect(reader.error).toBe(error);
     expect(takeAll(reader, [framed(Buffer.from('late'))])).toEqual([]);
   });
 

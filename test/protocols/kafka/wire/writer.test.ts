@@ -1,6 +1,6 @@
 // Buffer ownership and reuse in the writer.
 import { describe, expect, it } from 'vitest';
-import { type LastingBytes, LastingPool } from '../../../../protocols/kafka/wire/ref-counted-bytes.ts';
+import { type RefCountedBytes, RefCountedPool } from '../../../../protocols/kafka/wire/ref-counted-bytes.ts';
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
 
 const LARGE_BYTES = 200_000;
@@ -13,7 +13,7 @@ function written(writer: WireWriter, byte: number, byteLength: number): Buffer {
 it('reuses a recycled buffer for the next large frame', () => {
   const writer = new WireWriter();
   const first = written(writer, 1, LARGE_BYTES);
-  writer.afterWriting(first)?.();
+  writer.recycleCallback(first)?.();
   const second = written(writer, 2, LARGE_BYTES);
   expect(second.buffer).toBe(first.buffer);
   expect(second.equals(Buffer.alloc(LARGE_BYTES, 2))).toBe(true);
@@ -23,7 +23,7 @@ it('does not reuse a buffer that is in use or whose write failed', () => {
   const writer = new WireWriter();
   const first = written(writer, 1, LARGE_BYTES);
   const second = written(writer, 2, LARGE_BYTES);
-  writer.afterWriting(second)?.(new Error('the peer is gone'));
+  writer.recycleCallback(second)?.(new Error('the peer is gone'));
   const third = written(writer, 3, LARGE_BYTES);
   expect(new Set([first.buffer, second.buffer, third.buffer]).size).toBe(3);
   expect(first.equals(Buffer.alloc(LARGE_BYTES, 1))).toBe(true);
@@ -33,7 +33,7 @@ it('does not reuse a buffer that is in use or whose write failed', () => {
 it('keeps a spare buffer that is too small for the next frame', () => {
   const writer = new WireWriter();
   const small = written(writer, 1, LARGE_BYTES);
-  writer.afterWriting(small)?.();
+  writer.recycleCallback(small)?.();
   const large = written(writer, 2, 10 * LARGE_BYTES);
   expect(large.equals(Buffer.alloc(10 * LARGE_BYTES, 2))).toBe(true);
   expect(written(writer, 3, LARGE_BYTES).buffer).toBe(small.buffer);
@@ -42,15 +42,16 @@ it('keeps a spare buffer that is too small for the next frame', () => {
 it('small frames share a slab that is not recycled', () => {
   const writer = new WireWriter();
   const first = written(writer, 1, 10);
-  expect(writer.afterWriting(first)).toBeUndefined();
+  expect(writer.recycleCallback(first)).toBeUndefined();
   expect(written(writer, 2, 10).buffer).toBe(first.buffer);
   expect([...first]).toEqual(new Array(10).fill(1));
 });
 
 describe('shared chunks', () => {
   const SHARED_BYTES = 40_000;
-  const pool = new LastingPool(10 * SHARED_BYTES);
-  const ref = (byteLength: number, byte: number): LastingBytes => pool.copy(Buffer.alloc(byteLength, byte));
+  const pool = new RefCountedPool(10 * SHARED_BYTES);
+  const ref = (byteLength: number, byte: number): RefCountedBytes =>
+    pool.copy(Buffer.alloc(byteLength, byte));
 
   /** A stream that records its writes. */
   function streamOf() {
@@ -75,7 +76,7 @@ describe('shared chunks', () => {
     for (const value of [1, 2]) {
       const frame = writer.startFrame();
       writer.int8(value);
-      writer.lend(shared.hold());
+      writer.writeShared(shared.retain());
       if (value === 2) writer.int8(3);
       writer.endFrame(frame);
     }
@@ -94,8 +95,8 @@ describe('shared chunks', () => {
       const writer = new WireWriter();
       const shared = ref(SHARED_BYTES, 7);
       const { buffer } = shared.bytes;
-      writer.lend(shared.hold());
-      shared.letGo();
+      writer.writeShared(shared.retain());
+      shared.release();
       const { stream, ends } = streamOf();
       writer.writeTo(stream);
       expect(ref(SHARED_BYTES, 8).bytes.buffer).not.toBe(buffer);
@@ -108,8 +109,8 @@ describe('shared chunks', () => {
     const writer = new WireWriter();
     const few = ref(10, 1);
     const many = ref(SHARED_BYTES, 2);
-    writer.lend(few);
-    writer.lend(many);
+    writer.writeShared(few);
+    writer.writeShared(many);
     expect(writer.take().equals(Buffer.concat([few.bytes, many.bytes]))).toBe(true);
   });
 
@@ -117,9 +118,9 @@ describe('shared chunks', () => {
     const writer = new WireWriter();
     const kept = ref(SHARED_BYTES, 1);
     writer.int8(1);
-    writer.lend(kept);
+    writer.writeShared(kept);
     const frame = writer.startFrame();
-    writer.lend(ref(SHARED_BYTES, 2));
+    writer.writeShared(ref(SHARED_BYTES, 2));
     writer.rewind(frame);
     expect(writer.take().equals(Buffer.concat([Buffer.from([1]), kept.bytes]))).toBe(true);
   });

@@ -224,7 +224,7 @@ describe('catching up', () => {
     for (const payload of numbers(5)) on.publish('t', 't', payload);
     await settle();
     client.session.close();
-    on.dispatchers.forget(client.session);
+    on.dispatchers.removeSession(client.session);
     const reads = on.partition('t').reads;
     client.acknowledge();
     on.publish('t', 't', 'x');

@@ -102,7 +102,7 @@ export class FakeClient implements Sink {
       if (packet.qos === 1) this.session.puback(packetId);
       else this.session.pubrec(packetId, 0);
     }
-    this.session.pieceEnded(this.#clock);
+    this.session.afterInput(this.#clock);
   }
 
   get unacknowledgedCount(): number {

@@ -37,7 +37,7 @@ const source = { name: NO_MAPPINGS.nameOf('t'), partition: {} } as LogSource; //
 const EMPTY = Buffer.alloc(0);
 
 function rangeOf(shapes: readonly number[]): RecordRange {
-  const chunk = new Chunk(Buffer.alloc(64 * 1024), { forget: () => {} });
+  const chunk = new Chunk(Buffer.alloc(64 * 1024), { evict: () => {} });
   const writer = new BatchWriter(chunk, () => expect.fail('it is large enough'));
   writer.begin(chunk, 0, 1, NO_OPTIONS);
   for (const [offset, index] of shapes.entries()) {

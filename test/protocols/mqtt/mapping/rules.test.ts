@@ -27,7 +27,7 @@ function there(rules: readonly MappingRule[], mqttTopic: string, clientId = 'c1'
 
 function back(rules: readonly MappingRule[], kafkaTopic: string, key: string | null): string | undefined {
   const mappings = new Mappings(rules);
-  const way = mappings.nameOf(kafkaTopic).wayBack;
+  const way = mappings.nameOf(kafkaTopic).reverseMapping;
   if (way === undefined) return undefined;
   const bytes = Buffer.from(key ?? '');
   const [start, end] = key === null ? [-1, -1] : [0, bytes.length];
@@ -134,7 +134,7 @@ describe('from Kafka to MQTT', () => {
   });
 
   it('a topic that no rule has to do with costs nothing', () => {
-    expect(new Mappings([STATE, TELEMETRY]).nameOf('orders').wayBack).toBeUndefined();
+    expect(new Mappings([STATE, TELEMETRY]).nameOf('orders').reverseMapping).toBeUndefined();
   });
 
   const level = fc.string({

@@ -1,7 +1,7 @@
 // Frames in a stream of bytes, however it is cut.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { FRAME, findFrame, flagsAreLegal } from '../../../../protocols/mqtt/packets/framing.ts';
+import { FRAME, findFrame, hasValidFlags } from '../../../../protocols/mqtt/packets/framing.ts';
 import { InputBuffer } from '../../../../protocols/mqtt/packets/input-buffer.ts';
 
 const hex = (text: string) => Buffer.from(text.replaceAll(' ', ''), 'hex');
@@ -65,12 +65,12 @@ describe('flags of a fixed header', () => {
     [0xe8, false],
     [0xf0, true],
   ])('0x%s are legal: %s', (firstByte, legal) => {
-    expect(flagsAreLegal(firstByte, 5)).toBe(legal);
-    expect(flagsAreLegal(firstByte, 4)).toBe(legal);
+    expect(hasValidFlags(firstByte, 5)).toBe(legal);
+    expect(hasValidFlags(firstByte, 4)).toBe(legal);
   });
 
   it('of 3.1 may say DUP on more than PUBLISH, and what has no meaning is not looked at (3.1 section 2.1)', () => {
-    for (const firstByte of [0x62, 0x6a, 0x8a, 0xaa, 0xc1]) expect(flagsAreLegal(firstByte, 3)).toBe(true);
+    for (const firstByte of [0x62, 0x6a, 0x8a, 0xaa, 0xc1]) expect(hasValidFlags(firstByte, 3)).toBe(true);
   });
 });
 

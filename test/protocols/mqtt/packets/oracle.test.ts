@@ -8,7 +8,7 @@ import { readAcknowledgement } from '../../../../protocols/mqtt/packets/acknowle
 import { readAuth } from '../../../../protocols/mqtt/packets/auth.ts';
 import { readConnect } from '../../../../protocols/mqtt/packets/connect.ts';
 import { readDisconnect } from '../../../../protocols/mqtt/packets/disconnect.ts';
-import { FRAME, findFrame, flagsAreLegal } from '../../../../protocols/mqtt/packets/framing.ts';
+import { FRAME, findFrame, hasValidFlags } from '../../../../protocols/mqtt/packets/framing.ts';
 import type { Version } from '../../../../protocols/mqtt/packets/publish.ts';
 import { readSubscribe } from '../../../../protocols/mqtt/packets/subscribe.ts';
 import { readUnsubscribe } from '../../../../protocols/mqtt/packets/unsubscribe.ts';
@@ -24,7 +24,7 @@ function readFrom<Result>(
   const bounds = { bodyStart: 0, bodyEnd: 0 };
   expect(findFrame(bytes, 1, bytes.length, 1 << 20, bounds)).toBe(FRAME.COMPLETE);
   expect(bounds.bodyEnd).toBe(1 + written.length);
-  expect(flagsAreLegal(bytes[1]!, protocolVersion)).toBe(true);
+  expect(hasValidFlags(bytes[1]!, protocolVersion)).toBe(true);
   return read(bytes, bounds.bodyStart, bounds.bodyEnd, bytes[1]! >> 4);
 }
 

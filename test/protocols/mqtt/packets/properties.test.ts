@@ -1,10 +1,10 @@
 // Properties of MQTT 5: where each may stand, how often, and what it may hold.
 import { describe, expect, it } from 'vitest';
 import { MqttError } from '../../../../protocols/mqtt/errors.ts';
-import { PLACE, PropertyCursor } from '../../../../protocols/mqtt/packets/properties.ts';
+import { PROPERTY_SCOPE, PropertyCursor } from '../../../../protocols/mqtt/packets/properties.ts';
 import { REASON } from '../../../../protocols/mqtt/reason-codes.ts';
 
-type Place = keyof typeof PLACE;
+type Place = keyof typeof PROPERTY_SCOPE;
 
 /** What a server may say in this packet is no client's to say; elsewhere a packet cannot have it (section 2.2.2.2). */
 const SERVERS: Readonly<Record<string, Place>> = {
@@ -42,13 +42,13 @@ const TABLE: readonly (readonly [name: string, hex: string, places: readonly Pla
   ['Shared Subscription Available', '2a01', []],
 ];
 const USER_PROPERTY = '26000161000162';
-const PLACES = Object.keys(PLACE) as Place[]; // the keys are the names
+const PLACES = Object.keys(PROPERTY_SCOPE) as Place[]; // the keys are the names
 
 /** Reason code that reading the block ends with; 0 when all of it is right. */
 function reasonOf(text: string, place: Place): number {
   const bytes = Buffer.from(text, 'hex');
   const cursor = new PropertyCursor();
-  cursor.open(bytes, 0, bytes.length, PLACE[place]);
+  cursor.open(bytes, 0, bytes.length, PROPERTY_SCOPE[place]);
   try {
     while (cursor.next());
     return 0;

@@ -5,8 +5,8 @@ import { describe, expect, it } from 'vitest';
 import { MqttError } from '../../../../protocols/mqtt/errors.ts';
 import { FRAME, findFrame } from '../../../../protocols/mqtt/packets/framing.ts';
 import { MessageProperties } from '../../../../protocols/mqtt/packets/message-properties.ts';
-import { NOTHING_OWN } from '../../../../protocols/mqtt/packets/own-properties.ts';
-import { PLACE } from '../../../../protocols/mqtt/packets/properties.ts';
+import { NO_CLIENT_PROPERTIES } from '../../../../protocols/mqtt/packets/per-client-properties.ts';
+import { PROPERTY_SCOPE } from '../../../../protocols/mqtt/packets/properties.ts';
 import {
   publishBounds,
   readPublish,
@@ -27,7 +27,7 @@ function read(packet: Buffer, version: 4 | 5) {
   const bounds = publishBounds();
   readPublish(bounds, packet[0]!, packet, frame.bodyStart, frame.bodyEnd, version);
   const properties = new MessageProperties();
-  properties.read(packet, bounds.propertiesStart, bounds.propertiesEnd, PLACE.PUBLISH);
+  properties.read(packet, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
   const text = (start: number, end: number) => (start < 0 ? undefined : packet.toString('utf8', start, end));
   const pairs: string[] = [];
   for (let at = 0; at < properties.userProperties.length; at += 2) {
@@ -178,7 +178,7 @@ describe('writing PUBLISH', () => {
           payloadEnd: payload.length,
         };
         const ids = version === 5 ? identifiers : [];
-        const length = publishRemainingLength(parts, version, qos, ids, NOTHING_OWN);
+        const length = publishRemainingLength(parts, version, qos, ids, NO_CLIENT_PROPERTIES);
         const packet = Buffer.alloc(1 + variableByteIntegerLength(length) + length);
         const at = writePublishHead(
           packet,
@@ -189,7 +189,7 @@ describe('writing PUBLISH', () => {
           version,
           qos === 0 ? 0 : packetId,
           ids,
-          NOTHING_OWN,
+          NO_CLIENT_PROPERTIES,
         );
         packet.set(payload, at);
         expect(at + payload.length).toBe(packet.length);

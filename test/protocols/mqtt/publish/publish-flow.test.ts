@@ -3,16 +3,16 @@ import { describe, expect, it } from 'vitest';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { PublishFlow, UnstoredBytes } from '../../../../protocols/mqtt/publish/publish-flow.ts';
 import type { Session } from '../../../../protocols/mqtt/session/session.ts';
-import type { Published, Refused } from '../../../../protocols/port/index.ts';
+import type { AppendRejected, Published } from '../../../../protocols/port/index.ts';
 
 interface Deferred {
-  readonly promise: Promise<Published | Refused>;
-  settle(result: Published | Refused): void;
+  readonly promise: Promise<Published | AppendRejected>;
+  settle(result: Published | AppendRejected): void;
 }
 
 function deferred(): Deferred {
   let settle: Deferred['settle'] = () => undefined;
-  const promise = new Promise<Published | Refused>((resolve) => {
+  const promise = new Promise<Published | AppendRejected>((resolve) => {
     settle = resolve;
   });
   return { promise, settle: (result) => settle(result) };
@@ -27,10 +27,10 @@ function flowOf(
   const received = new Map<number, 'storing' | 'stored'>();
   const acknowledge = (firstByte: number, packetId: number, reasonCode: number) =>
     events.push(`${firstByte === 0x40 ? 'PUBACK' : 'PUBREC'} ${packetId} ${reasonCode}`);
-  const refusePublish = (qos: number, packetId: number, reasonCode: number) =>
+  const rejectPublish = (qos: number, packetId: number, reasonCode: number) =>
     acknowledge(qos === 1 ? 0x40 : 0x50, packetId, reasonCode);
   // The flow needs no more of a session than this.
-  const session = { version, received, acknowledge, refusePublish } as unknown as Session;
+  const session = { version, received, acknowledge, rejectPublish } as unknown as Session;
   const unstored = new UnstoredBytes(limits.totalMax ?? 1000);
   const counters = newCounters();
   const flow = new PublishFlow({
@@ -40,14 +40,14 @@ function flowOf(
     publishesMax: limits.publishesMax ?? 100,
     bytesMax: limits.bytesMax ?? 1000,
     onProgress: () => undefined,
-    onUnanswerable: (reasonCode) => events.push(`close ${reasonCode}`),
-    onRefused,
+    onFatalRejection: (reasonCode) => events.push(`close ${reasonCode}`),
+    onRejected: onRefused,
   });
   return { flow, events, received, unstored, counters };
 }
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
-const REFUSED: Refused = { refused: 'disk-full', message: 'full' };
+const REFUSED: AppendRejected = { refused: 'disk-full', message: 'full' };
 
 describe('answers to publishes', () => {
   it('come when the log has the record, not before', async () => {
@@ -96,7 +96,7 @@ describe('answers to publishes', () => {
     const { flow, events, counters } = flowOf(5);
     const stored = deferred();
     flow.add(stored.promise, 1, 1, 0);
-    flow.refuse(0x90, 'no', 1, 2);
+    flow.reject(0x90, 'no', 1, 2);
     flow.add(Promise.resolve(REFUSED), 2, 3, 0);
     await turn();
     expect(events).toEqual([]);
@@ -140,12 +140,12 @@ describe('a QoS 2 publish that comes again', () => {
     const { flow, events, received } = flowOf(4);
     const stored = deferred();
     flow.add(stored.promise, 2, 9, 0);
-    flow.repeat(9);
+    flow.acknowledgeDuplicate(9);
     expect(events).toEqual([]);
     stored.settle({});
     await turn();
     expect(received.get(9)).toBe('stored');
-    flow.repeat(9);
+    flow.acknowledgeDuplicate(9);
     expect(events).toEqual(['PUBREC 9 0', 'PUBREC 9 0']);
   });
 
@@ -184,7 +184,7 @@ describe('a client that floods', () => {
     const [first, second] = [deferred(), deferred()];
     flow.add(first.promise, 1, 1, 10);
     flow.add(second.promise, 1, 2, 0);
-    unstored.whenRoom(() => flow.refuse(0x90, 'no', 1, 3));
+    unstored.waitForCapacity(() => flow.reject(0x90, 'no', 1, 3));
     second.settle({});
     first.settle({});
     await turn();
@@ -195,7 +195,7 @@ describe('a client that floods', () => {
 
   it('that publishes as soon as it hears of a refusal has each publish answered once, in order', async () => {
     const publishAgain = () => {
-      if (events.length === 0) flow.refuse(0x87, 'never', 1, 3);
+      if (events.length === 0) flow.reject(0x87, 'never', 1, 3);
     };
     const { flow, events } = flowOf(5, {}, publishAgain);
     const stored = deferred();
@@ -211,7 +211,7 @@ describe('a client that floods', () => {
     const unstored = new UnstoredBytes(10);
     let calls = 0;
     unstored.add(15);
-    unstored.whenRoom(() => calls++);
+    unstored.waitForCapacity(() => calls++);
     unstored.remove(3);
     expect(calls).toBe(0);
     unstored.remove(5);

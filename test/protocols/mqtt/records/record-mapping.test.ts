@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { unpack } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 import { MessageProperties } from '../../../../protocols/mqtt/packets/message-properties.ts';
-import { PLACE } from '../../../../protocols/mqtt/packets/properties.ts';
+import { PROPERTY_SCOPE } from '../../../../protocols/mqtt/packets/properties.ts';
 import {
   encodeAttributes,
   isReservedName,
@@ -102,7 +102,7 @@ describe('source attributes', () => {
   it('hold all that a v5 publish says of itself', () => {
     const bytes = Buffer.from('0101020000003c03000474657874080001720900022aff', 'hex');
     const values = new MessageProperties();
-    values.read(bytes, 0, bytes.length, PLACE.PUBLISH);
+    values.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH);
     const attributes = encodeAttributes({ ...publish, qos: 2, retain: true }, { bytes, values });
     expect(decoded(attributes)).toEqual([
       ['mqtt.topic', 'plant/1/temp'],

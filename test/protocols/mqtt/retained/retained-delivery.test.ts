@@ -6,7 +6,7 @@ import {
 } from '../../../../protocols/mqtt/retained/retained-delivery.ts';
 import type { FoundMessage, StoredMessage } from '../../../../protocols/mqtt/retained/retained-table.ts';
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
-import { Slices } from '../../../../protocols/mqtt/retained/time-slicer.ts';
+import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
 import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
 import { eventually } from '../front-end-fixture.ts';
@@ -30,7 +30,7 @@ function retainedOf({ isCached }: { isCached: boolean }) {
   const reads: { readonly underWay: number; readonly inSlice: boolean }[] = [];
   let underWay = 0;
   let slice = 0;
-  const slices = new Slices(new FakeClock());
+  const slicer = new TimeSlicer(new FakeClock());
   const storedOf = (topic: string): StoredMessage => ({
     topic: Buffer.from(topic),
     message: {
@@ -52,22 +52,22 @@ function retainedOf({ isCached }: { isCached: boolean }) {
     version: index.version,
     logRatio: 1,
     isCached,
-    slices: {
+    slicer: {
       get isOver() {
-        return slices.isOver;
+        return slicer.isOver;
       },
-      begin: () => slices.begin().then(() => void slice++),
+      begin: () => slicer.begin().then(() => void slice++),
       end: () => {
         slice--;
-        slices.end();
+        slicer.end();
       },
     },
     settled: () => undefined,
-    behind: () => undefined,
+    laggingTailer: () => undefined,
     walk: (filter: string) => index.walk(filter),
     find: (topic: string) => index.find(topic),
     scan: () => new TableScan([TOPICS.length]),
-    readOn: async (scan: TableScan): Promise<FoundMessage[]> => {
+    scanNext: async (scan: TableScan): Promise<FoundMessage[]> => {
       scan.moveTo(TOPICS.length);
       return TOPICS.map((name) => {
         const topic = index.find(name)!; // of the table
@@ -93,8 +93,8 @@ function deliveryTo(retained: object, { takes }: { takes: number }) {
     clientIdBytes: Buffer.from('one'),
     subscriptions: new Map([['#', {}]]),
     durable: { retainedSent: () => undefined },
-    hasRoom: true,
-    whenRoom: async () => {
+    hasCapacity: true,
+    waitForCapacity: async () => {
       session.closed = true;
     },
     mayRead: () => true,
@@ -122,7 +122,7 @@ const REQUEST = { filter: '#', qos: 1, noLocal: false, identifier: 0 } as const;
 async function leftBehind(retained: object) {
   const { delivery, sent } = deliveryTo(retained, { takes: 10 });
   delivery.add([REQUEST]);
-  const left = await delivery.leave();
+  const left = await delivery.remainingWork();
   expect(sent).toEqual(TOPICS.slice(0, 10));
   return left;
 }
@@ -166,12 +166,15 @@ it('asks, in the turn in which it sends a message, whether subscribers have a ne
   const follower = {
     isNewer: (topic: string) => changing.has(topic) || (hasLooked ? false : undefined),
     // By then it is known that one of them is being written.
-    looked: async () => {
+    nextProgress: async () => {
       hasLooked = true;
       changing.add(TOPICS[3]!);
     },
   };
-  const { delivery, sent } = deliveryTo({ ...retained, behind: () => follower }, { takes: TOPICS.length });
+  const { delivery, sent } = deliveryTo(
+    { ...retained, laggingTailer: () => follower },
+    { takes: TOPICS.length },
+  );
   delivery.add([REQUEST]);
   await eventually(() => sent.length === TOPICS.length - 1);
   expect(sent).not.toContain(TOPICS[3]);

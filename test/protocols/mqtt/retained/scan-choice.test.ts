@@ -1,7 +1,7 @@
 // When a filter's messages are read in the order of the table's log, and what it costs to find that out.
 import { expect, it } from 'vitest';
-import { isScanCheaper, type ScanGrounds } from '../../../../protocols/mqtt/retained/scan-choice.ts';
-import { Slices } from '../../../../protocols/mqtt/retained/time-slicer.ts';
+import { isScanCheaper, type ScanInputs } from '../../../../protocols/mqtt/retained/scan-choice.ts';
+import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
 import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
 
@@ -15,7 +15,7 @@ const ENTRY = {
   byteLength: 10,
 };
 
-class CountedSlices extends Slices {
+class CountedSlices extends TimeSlicer {
   begun = 0;
   open = 0;
 
@@ -32,16 +32,16 @@ class CountedSlices extends Slices {
 }
 
 /** `devices` of two topics each, and one called `rare`. */
-function groundsOf(devices: number, changed: Partial<ScanGrounds> = {}) {
+function groundsOf(devices: number, changed: Partial<ScanInputs> = {}) {
   const index = new TopicIndex();
   for (let number = 0; number < devices; number++) {
     index.set(`site/${number}/temp`, ENTRY);
     index.set(`site/${number}/hum`, ENTRY);
   }
   index.set('site/0/rare', ENTRY);
-  const slices = new CountedSlices(new FakeClock());
+  const slicer = new CountedSlices(new FakeClock());
   const walk = (filter: string) => index.walk(filter);
-  return { count: index.size, logRatio: 1, isCached: false, walk, ...changed, slices };
+  return { count: index.size, logRatio: 1, isCached: false, walk, ...changed, slicer };
 }
 
 const wanted = () => true;
@@ -61,13 +61,13 @@ it.each([
 it('is not asked of a topic without a wildcard: nobody waits for a slice', async () => {
   const grounds = groundsOf(1);
   expect(await isScanCheaper('site/0/rare', grounds, wanted)).toBe(false);
-  expect(grounds.slices.begun).toBe(0);
+  expect(grounds.slicer.begun).toBe(0);
 });
 
 it('ends with the first slice for a filter that matches almost nothing', async () => {
   const grounds = groundsOf(5000);
   expect(await isScanCheaper('site/+/rare', grounds, wanted)).toBe(false);
-  expect(grounds.slices.begun).toBe(1);
+  expect(grounds.slicer.begun).toBe(1);
 });
 
 it('gives its slice back when the walk fails', async () => {
@@ -77,5 +77,5 @@ it('gives its slice back when the walk fails', async () => {
   };
   const grounds = groundsOf(100, { walk: () => walk });
   await expect(isScanCheaper('#', grounds, wanted)).rejects.toThrow('of ours');
-  expect(grounds.slices.open).toBe(0);
+  expect(grounds.slicer.open).toBe(0);
 });

@@ -39,7 +39,7 @@ async function openFilled() {
 async function readAll(table: RetainedTable, scan: TableScan): Promise<string[]> {
   const found: string[] = [];
   for (let left = TOPICS.length; left > 0 && !scan.ended; left--) {
-    for (const { topic } of await table.readOn(scan, () => true)) found.push(table.index.nameOf(topic));
+    for (const { topic } of await table.scanNext(scan, () => true)) found.push(table.index.nameOf(topic));
   }
   expect(scan.ended).toBe(true);
   return found.sort();
@@ -53,7 +53,7 @@ it('finds every topic once', async () => {
 it('passes over a partition whose log has lost its end', async () => {
   const { table, log } = await openFilled();
   const scan = table.scan();
-  await table.readOn(scan, () => true);
+  await table.scanNext(scan, () => true);
   log.partitions[0]!.length = 2; // one of the four
   expect(await readAll(table, scan)).not.toEqual([]);
 });

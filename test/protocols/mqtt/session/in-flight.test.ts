@@ -1,7 +1,7 @@
 // Packet identifiers on their way to a client, against a Map, which keeps the order of first sending by itself.
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { AWAIT, type Awaiting, Exchanges } from '../../../../protocols/mqtt/session/in-flight.ts';
+import { AWAIT, type Awaiting, InFlightMessages } from '../../../../protocols/mqtt/session/in-flight.ts';
 
 const NAMES = { 1: 'puback', 2: 'pubrec', 3: 'pubcomp' } as const;
 
@@ -21,13 +21,13 @@ const step = fc.oneof(
 it('are what a Map would say they are, in its order, whatever comes and goes', () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 65_535 }), fc.array(step, { maxLength: 300 }), (last, steps) => {
-      const exchanges = new Exchanges();
+      const exchanges = new InFlightMessages();
       const model = new Map<number, Awaiting>();
       exchanges.restore([], last);
       for (const { act, number } of steps) {
         const packetId = picked(model, number);
         if (act === 'take') {
-          model.set(exchanges.take(AWAIT.PUBREC), AWAIT.PUBREC);
+          model.set(exchanges.allocate(AWAIT.PUBREC), AWAIT.PUBREC);
         } else if (act === 'delete') {
           exchanges.delete(packetId);
           model.delete(packetId);
@@ -44,20 +44,20 @@ it('are what a Map would say they are, in its order, whatever comes and goes', (
 });
 
 it('never take an identifier that is on its way, when they have gone once round', () => {
-  const exchanges = new Exchanges();
-  const stuck = exchanges.take(AWAIT.PUBACK);
-  for (let count = 0; count < 65_534; count++) exchanges.delete(exchanges.take(AWAIT.PUBACK));
-  const next = exchanges.take(AWAIT.PUBACK);
+  const exchanges = new InFlightMessages();
+  const stuck = exchanges.allocate(AWAIT.PUBACK);
+  for (let count = 0; count < 65_534; count++) exchanges.delete(exchanges.allocate(AWAIT.PUBACK));
+  const next = exchanges.allocate(AWAIT.PUBACK);
   expect([stuck, next]).toEqual([1, 2]);
   expect(exchanges.awaited().map(([packetId]) => packetId)).toEqual([1, 2]);
 });
 
 it('may be as many as there are identifiers but one', () => {
-  const exchanges = new Exchanges();
+  const exchanges = new InFlightMessages();
   const taken = new Set<number>();
-  for (let count = 0; count < 65_534; count++) taken.add(exchanges.take(AWAIT.PUBACK));
+  for (let count = 0; count < 65_534; count++) taken.add(exchanges.allocate(AWAIT.PUBACK));
   expect(taken.size).toBe(65_534);
   for (const packetId of taken) exchanges.delete(packetId);
   expect(exchanges.size).toBe(0);
-  expect(exchanges.take(AWAIT.PUBACK)).toBe(65_535);
+  expect(exchanges.allocate(AWAIT.PUBACK)).toBe(65_535);
 });

@@ -10,9 +10,9 @@ import {
   encodeDelivery,
 } from '../../../../protocols/mqtt/state-records/delivery-record.ts';
 import {
-  encodePlaces,
-  mergePlaces,
-  writePlaces,
+  encodePositions,
+  mergePositions,
+  writePositions,
 } from '../../../../protocols/mqtt/state-records/log-positions.ts';
 import { RecordUnreadable, RecordWriter } from '../../../../protocols/mqtt/state-records/record-bytes.ts';
 import {
@@ -246,17 +246,17 @@ describe('records', () => {
 
   it('say cursors against others', () => {
     const base = [place('a', 0, 5), place('a', 1, 6), place('b', 0, 7)];
-    expect(mergePlaces(base, [place('a', 1, 0), place('c', 0, 9)])).toEqual([
+    expect(mergePositions(base, [place('a', 1, 0), place('c', 0, 9)])).toEqual([
       place('a', 0, 5),
       place('a', 1, 0),
       place('b', 0, 7),
       place('c', 0, 9),
     ]);
-    expect(decodeCursors(encodeCursors({ id: 'x', places: base }))).toEqual({ id: 'x', places: base });
+    expect(decodeCursors(encodeCursors({ id: 'x', positions: base }))).toEqual({ id: 'x', positions: base });
   });
 
   it('of version 1 are read: a delivery that names all cursors', () => {
-    const delivery = { cursors: [place('a', 0, 5)], lastPacketId: 3, exchanges: [] };
+    const delivery = { cursors: [place('a', 0, 5)], lastPacketId: 3, inFlight: [] };
     const value = encodeDelivery(delivery);
     expect(value[0]).toBe(2);
     value[0] = 1;
@@ -273,29 +273,29 @@ describe('records', () => {
 
   it('of a group: version 2, and both layouts that version 1 has had', () => {
     const group = {
-      named: [place('a', 0, 5)],
-      owed: [place('a', 0, 3)],
+      overrides: [place('a', 0, 5)],
+      unacknowledged: [place('a', 0, 3)],
       memberIds: new Set(['one', 'two']),
     };
     const value = encodeGroup(group);
     expect(value[0]).toBe(2);
-    const base = encodeCursors({ id: 'x', places: [place('a', 0, 1), place('b', 0, 2)] });
+    const base = encodeCursors({ id: 'x', positions: [place('a', 0, 1), place('b', 0, 2)] });
     expect(decodeGroup(value, base)).toMatchObject({
       ...group,
       cursors: [place('a', 0, 5), place('b', 0, 2)],
     });
     value[0] = 1;
-    expect(decodeGroup(value, undefined)).toMatchObject({ ...group, cursors: group.named });
+    expect(decodeGroup(value, undefined)).toMatchObject({ ...group, cursors: group.overrides });
     const first = new RecordWriter();
     first.byte(1);
-    first.bytes(encodePlaces(group.named));
+    first.bytes(encodePositions(group.overrides));
     first.integer(2);
     first.string('one');
     first.string('two');
     expect(decodeGroup(first.finish(), undefined)).toMatchObject({
       ...group,
-      owed: [],
-      cursors: group.named,
+      unacknowledged: [],
+      cursors: group.overrides,
     });
   });
 
@@ -341,7 +341,7 @@ function toVersionOne(serving: Serving, clientId: string): void {
     writer.string(filter);
     writer.byte(qos);
     writer.integer(identifier);
-    writePlaces(writer, starts);
+    writePositions(writer, starts);
   }
   const partition = log.partitions.find((records) => records.some((record) => record.key.equals(key)))!;
   partition.push(

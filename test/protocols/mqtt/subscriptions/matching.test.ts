@@ -191,7 +191,7 @@ describe('overlapping subscriptions', () => {
 
 describe('remembered matches', () => {
   const topic = Buffer.from('xa/by');
-  const find = (matches: Matches<string>) => matches.recall(topic, 1, 4) ?? matches.find(topic, 1, 4);
+  const find = (matches: Matches<string>) => matches.getCached(topic, 1, 4) ?? matches.find(topic, 1, 4);
 
   it('are found by bytes where they stand', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
@@ -220,7 +220,7 @@ describe('remembered matches', () => {
     for (let round = 0; round < 2; round++) {
       for (let index = 0; index < 40_000; index++) {
         const bytes = Buffer.from(`t/${index}`);
-        const match = matches.recall(bytes, 0, bytes.length) ?? matches.find(bytes, 0, bytes.length);
+        const match = matches.getCached(bytes, 0, bytes.length) ?? matches.find(bytes, 0, bytes.length);
         const expected = index < 1000 && index % 2 === 0 ? 1 : 0;
         if (match.deliveries.length !== expected)
           expect([index, match.deliveries.length]).toEqual([index, expected]);

@@ -61,7 +61,7 @@ async function readAll(
     }
     merge.close();
     expect(budget.heldBytes).toBe(0);
-    spans = merge.places;
+    spans = merge.remaining;
   }
   return { records, heldBytes, pages };
 }

@@ -1,6 +1,6 @@
 // The `from` and `to` parameters of a read.
 import { describe, expect, it } from 'vitest';
-import { offsetOfPlace, parseRecordPlace } from '../../../../src/admin/records/position.ts';
+import { parseReadPosition, resolveReadPosition } from '../../../../src/admin/records/position.ts';
 import { fakePartition, NOW_MS } from '../fake-target.ts';
 
 describe('parsing a position', () => {
@@ -19,13 +19,13 @@ describe('parsing a position', () => {
     ['@2026-01-01', { kind: 'time', timestampMs: Date.UTC(2026, 0, 1) }],
     ['2026-01-01T00:00:00+02:00', { kind: 'time', timestampMs: Date.UTC(2025, 11, 31, 22) }],
   ])('%s', (text, position) => {
-    expect(parseRecordPlace(text, NOW_MS)).toEqual(position);
+    expect(parseReadPosition(text, NOW_MS)).toEqual(position);
   });
 
   it.each(['', 'soon', '@', '@earliest', '@1764000000', '1.5', '9007199254740993', '@2026-13-01', '--1'])(
     'rejects "%s"',
     (text) => {
-      expect(parseRecordPlace(text, NOW_MS)).toMatchObject({
+      expect(parseReadPosition(text, NOW_MS)).toMatchObject({
         message: expect.any(String),
         hint: expect.any(String),
       });
@@ -47,8 +47,8 @@ describe('resolving a position', () => {
     ['1970-01-01T00:00:00.015Z', 101],
     ['1970-01-01T00:00:01Z', 103],
   ])('%s → %d', async (text, offset) => {
-    const position = parseRecordPlace(text, NOW_MS);
+    const position = parseReadPosition(text, NOW_MS);
     if ('message' in position) throw new Error(position.message);
-    expect(await offsetOfPlace(partition, position, 103, 'highWatermark')).toBe(offset);
+    expect(await resolveReadPosition(partition, position, 103, 'highWatermark')).toBe(offset);
   });
 });

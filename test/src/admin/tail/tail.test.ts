@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Hub, Partition, Visibility } from '../../../../protocols/port/index.ts';
 import type { AdminTarget } from '../../../../src/admin/http/target.ts';
-import { TailPace } from '../../../../src/admin/tail/rate-limit.ts';
-import { type AdminFixture, openAdmin, overlaid } from '../admin-fixture.ts';
+import { TailRateLimiter } from '../../../../src/admin/tail/rate-limit.ts';
+import { type AdminFixture, openAdmin, withOverrides } from '../admin-fixture.ts';
 
 let admin: AdminFixture;
 /** Freezes the clock so that the rate limit does not refill. */
@@ -13,9 +13,9 @@ beforeAll(async () => {
   const wrap = (target: AdminTarget): AdminTarget => {
     const { hub } = target;
     const monotonic = (): number => frozenAtMs ?? hub.clock.monotonic();
-    const clock = overlaid(hub.clock, { monotonic: () => monotonic });
-    return overlaid(target, {
-      hub: () => overlaid(hub, { clock: () => clock, topics: () => topicsOf(hub) }),
+    const clock = withOverrides(hub.clock, { monotonic: () => monotonic });
+    return withOverrides(target, {
+      hub: () => withOverrides(hub, { clock: () => clock, topics: () => topicsOf(hub) }),
     });
   };
   admin = await openAdmin({ wrap });
@@ -27,7 +27,7 @@ function topicsOf({ topics }: Hub): Hub['topics'] {
   if (lookupHooks === undefined) return topics;
   const { before, after } = lookupHooks;
   const slow = (partition: Partition): Partition =>
-    overlaid(partition, {
+    withOverrides(partition, {
       offsetForTime: () => async (timestampMs: number, upTo: Visibility) => {
         await before();
         const found = await partition.offsetForTime(timestampMs, upTo);
@@ -35,7 +35,7 @@ function topicsOf({ topics }: Hub): Hub['topics'] {
         return found;
       },
     });
-  return overlaid(topics, {
+  return withOverrides(topics, {
     get: () => (name: string) => {
       const view = topics.get(name);
       return view && { ...view, partitions: view.partitions.map(slow) };
@@ -233,13 +233,13 @@ it('ends on shutdown without delaying it', async () => {
 it('allows a one-second burst of records and bytes, then refills', () => {
   let nowMs = 0;
   const clock = { now: () => nowMs, monotonic: () => nowMs, setTimer: () => ({ cancel() {} }) };
-  const limit = new TailPace({ rowsPerSecond: 2, bytesPerSecond: 100 }, clock);
-  expect(limit.isOpen).toBe(true);
+  const limit = new TailRateLimiter({ rowsPerSecond: 2, bytesPerSecond: 100 }, clock);
+  expect(limit.canSend).toBe(true);
   limit.spend(150);
-  expect([limit.isOpen, limit.waitMs]).toEqual([false, 510]);
+  expect([limit.canSend, limit.waitMs]).toEqual([false, 510]);
   nowMs = 510;
-  expect(limit.isOpen).toBe(true);
+  expect(limit.canSend).toBe(true);
   limit.spend(0);
   limit.spend(0);
-  expect([limit.isOpen, limit.waitMs]).toEqual([false, 500]);
+  expect([limit.canSend, limit.waitMs]).toEqual([false, 500]);
 });

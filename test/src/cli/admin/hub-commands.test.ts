@@ -36,7 +36,7 @@ async function run(
     out: (text) => {
       output.out += text;
     },
-    outMuch: async (text) => {
+    write: async (text) => {
       output.out += text;
       return ++lines < readLines;
     },

@@ -15,7 +15,7 @@ async function reload(adminUrl: string, ...argv: string[]) {
     out: (text) => {
       output.out += text;
     },
-    outMuch: async () => true,
+    write: async () => true,
     err: (text) => {
       output.err += text;
     },

@@ -34,7 +34,7 @@ async function run(argv: readonly string[], environment: Record<string, string> 
     out: (text) => {
       output.out += text;
     },
-    outMuch: async (text) => {
+    write: async (text) => {
       output.out += text;
       return true;
     },

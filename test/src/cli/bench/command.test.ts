@@ -36,7 +36,7 @@ async function run(argv: readonly string[], overrides: { interrupted?: AbortSign
     out: (text) => {
       output.out += text;
     },
-    outMuch: async () => true,
+    write: async () => true,
     err: (text) => {
       output.err += text;
     },
@@ -127,7 +127,7 @@ describe('Load', () => {
         pending += payloads.length;
         peak = Math.max(peak, pending);
         await new Promise(setImmediate);
-        for (const payload of payloads) load.take(payload);
+        for (const payload of payloads) load.receive(payload);
         pending -= payloads.length;
       }),
     );
@@ -139,10 +139,10 @@ describe('Load', () => {
     const other = new Load({ ...options, records: 1 });
     const result = await load.run(
       sender(async ([payload]) => {
-        other.take(payload!);
-        load.take(Buffer.alloc(32));
-        load.take(Buffer.from('short'));
-        load.take(payload!);
+        other.receive(payload!);
+        load.receive(Buffer.alloc(32));
+        load.receive(Buffer.from('short'));
+        load.receive(payload!);
       }),
     );
     expect(result).toMatchObject({ sent: 1, arrived: 1 });

@@ -393,7 +393,7 @@ describe('StreamOutput', () => {
     const stream = new PassThrough({ highWaterMark: 10 });
     const output = new StreamOutput(stream, fail);
     output.put('some');
-    expect(await output.taken()).toBe(true);
+    expect(await output.flush()).toBe(true);
     expect(stream.read()?.toString()).toBe('some');
   });
 
@@ -411,7 +411,7 @@ describe('StreamOutput', () => {
     const output = new StreamOutput(stream, ({ message }) => errors.push(message));
     const writing = output.write('more than ten characters');
     stream.destroy(new Error('no space left'));
-    expect([await writing, await output.taken(), errors]).toEqual([false, false, ['no space left']]);
+    expect([await writing, await output.flush(), errors]).toEqual([false, false, ['no space left']]);
     output.put('nothing');
   });
 });
@@ -425,7 +425,7 @@ describe('polylog log on a terminal', () => {
     try {
       await runCommandLine(['log', ...args], {
         out: () => undefined,
-        outMuch: async () => true,
+        write: async () => true,
         err: () => undefined,
         progress: (text) => shown.push(text),
         ...(columns === undefined ? {} : { columns }),

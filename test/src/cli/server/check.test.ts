@@ -30,7 +30,7 @@ async function check(text: string, ...argv: string[]) {
     out: (more) => {
       output.out += more;
     },
-    outMuch: async () => true,
+    write: async () => true,
     err: (more) => {
       output.err += more;
     },

@@ -1,7 +1,7 @@
 // Signal handling, startup errors and the banner.
 import { EventEmitter } from 'node:events';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { type BannerFacts, banner } from '../../../../src/cli/server/banner.ts';
+import { type BannerInfo, banner } from '../../../../src/cli/server/banner.ts';
 import { listenForSignals } from '../../../../src/cli/server/signals.ts';
 import { startupProblem } from '../../../../src/cli/server/startup-error.ts';
 import { BrokerError } from '../../../../src/lifecycle/front-ends.ts';
@@ -95,7 +95,7 @@ describe('startup errors', () => {
 });
 
 describe('the banner', () => {
-  const info: BannerFacts = {
+  const info: BannerInfo = {
     version: '1.2.3',
     readyAfterMs: 321.4,
     configFile: 'my.toml',

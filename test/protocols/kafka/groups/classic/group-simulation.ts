@@ -10,9 +10,9 @@ import { joinGroup } from '../../../../../protocols/kafka/groups/classic/join.ts
 import {
   checkCommit,
   heartbeat,
-  type Leaver,
+  type LeavingMember,
   leaveGroup,
-  type MemberClaim,
+  type MemberIdentity,
 } from '../../../../../protocols/kafka/groups/classic/membership.ts';
 import {
   joinTimerFired,
@@ -21,19 +21,19 @@ import {
 } from '../../../../../protocols/kafka/groups/classic/rebalance.ts';
 import {
   applyGroupRecord,
-  groupNotRecorded,
-  groupRecorded,
+  onGroupWriteFailed,
+  onGroupWritten,
   syncGroup,
 } from '../../../../../protocols/kafka/groups/classic/sync.ts';
 import type {
   Effect,
   GroupRecord,
   GroupSettings,
-  JoinAnswer,
+  JoinResult,
   RecordPurpose,
-  SyncAnswer,
+  SyncResult,
   TimerKey,
-  Turn,
+  Transition,
 } from '../../../../../protocols/kafka/groups/effects.ts';
 
 const SETTINGS: GroupSettings = {
@@ -57,8 +57,8 @@ export class GroupSimulation {
   nowMs = 1_000_000;
   group: Group;
   readonly settings: GroupSettings;
-  readonly joins = new Map<number, JoinAnswer>();
-  readonly syncs = new Map<number, SyncAnswer>();
+  readonly joins = new Map<number, JoinResult>();
+  readonly syncs = new Map<number, SyncResult>();
   readonly records: PendingRecord[] = [];
   /** When set, records stay pending until the test settles them. */
   holdsRecords = false;
@@ -120,12 +120,12 @@ export class GroupSimulation {
     return this.#run((ctx) => heartbeat(this.group, { memberId, generation, groupInstanceId }, ctx));
   }
 
-  commit(identity: Partial<MemberClaim>): ErrorCode {
+  commit(identity: Partial<MemberIdentity>): ErrorCode {
     const whole = { memberId: '', groupInstanceId: null, generation: -1, ...identity };
     return this.#run((ctx) => checkCommit(this.group, whole, ctx));
   }
 
-  leave(...leavers: (string | Leaver)[]): ErrorCode[] {
+  leave(...leavers: (string | LeavingMember)[]): ErrorCode[] {
     const whole = leavers.map((leaver) =>
       typeof leaver === 'string' ? { memberId: leaver, groupInstanceId: null } : leaver,
     );
@@ -155,12 +155,12 @@ export class GroupSimulation {
     const { record, purpose } = this.records.shift()!;
     if (errorCode === undefined) applyGroupRecord(this.group, record, this.nowMs);
     this.#run((ctx) => {
-      if (errorCode === undefined) groupRecorded(this.group, record, purpose, ctx);
-      else groupNotRecorded(this.group, record, purpose, errorCode, ctx);
+      if (errorCode === undefined) onGroupWritten(this.group, record, purpose, ctx);
+      else onGroupWriteFailed(this.group, record, purpose, errorCode, ctx);
     });
   }
 
-  answerTo(joinTicket: number): JoinAnswer {
+  joinResult(joinTicket: number): JoinResult {
     const response = this.joins.get(joinTicket);
     if (response === undefined) throw new Error(`join ${joinTicket} has no result`);
     return response;
@@ -192,8 +192,8 @@ export class GroupSimulation {
     for (const id of ids) if (id !== leaderId) this.sync(id, generation);
   }
 
-  #run<Result>(decide: (ctx: Turn) => Result): Result {
-    const ctx: Turn = { nowMs: this.nowMs, settings: this.settings, effects: [] };
+  #run<Result>(decide: (ctx: Transition) => Result): Result {
+    const ctx: Transition = { nowMs: this.nowMs, settings: this.settings, effects: [] };
     const result = decide(ctx);
     for (const effect of ctx.effects) this.#runEffects(effect);
     while (!this.holdsRecords && this.records.length > 0) this.settleRecord();
@@ -204,11 +204,11 @@ export class GroupSimulation {
     switch (effect.kind) {
       case 'join-result':
         if (this.joins.has(effect.ticket)) throw new Error(`join ${effect.ticket} completed twice`);
-        this.joins.set(effect.ticket, effect.answer);
+        this.joins.set(effect.ticket, effect.result);
         break;
       case 'sync-result':
         if (this.syncs.has(effect.ticket)) throw new Error(`sync ${effect.ticket} completed twice`);
-        this.syncs.set(effect.ticket, effect.answer);
+        this.syncs.set(effect.ticket, effect.result);
         break;
       case 'set-timer':
         this.#timers.set(effect.key, this.nowMs + effect.delayMs);

@@ -16,13 +16,13 @@ describe('the initial rebalance', () => {
     const second = simulation.join('', { protocols: { range: 'other' } });
     expect(simulation.joins.size).toBe(0);
     simulation.pass(6_000);
-    const leader = simulation.answerTo(first);
+    const leader = simulation.joinResult(first);
     expect(leader).toMatchObject({ errorCode: NONE, generation: 1, leaderId: 'm1', protocolName: 'range' });
     expect(leader.members.map(({ memberId, metadata }) => [memberId, `${metadata}`])).toEqual([
       ['m1', 'topics'],
       ['m2', 'other'],
     ]);
-    expect(simulation.answerTo(second)).toMatchObject({ memberId: 'm2', leaderId: 'm1', members: [] });
+    expect(simulation.joinResult(second)).toMatchObject({ memberId: 'm2', leaderId: 'm1', members: [] });
     expect(simulation.group.state).toBe('completing-rebalance');
   });
 
@@ -35,7 +35,7 @@ describe('the initial rebalance', () => {
     expect(simulation.joins.has(first)).toBe(false);
     simulation.join('', { rebalanceTimeoutMs: 7_000 });
     simulation.pass(1_002);
-    expect(simulation.answerTo(first).members).toHaveLength(3);
+    expect(simulation.joinResult(first).members).toHaveLength(3);
   });
 
   test('returns assignments only once they are durable', () => {
@@ -79,11 +79,11 @@ describe('member ids (KIP-394)', () => {
 
   test('a new member is issued an id and joins with it', () => {
     const simulation = new GroupSimulation();
-    const response = simulation.answerTo(simulation.join('', requested));
+    const response = simulation.joinResult(simulation.join('', requested));
     expect(response).toMatchObject({ errorCode: ERROR_CODES.MEMBER_ID_REQUIRED, memberId: 'm1' });
     const joined = simulation.join('m1', requested);
     simulation.pass(3_000);
-    expect(simulation.answerTo(joined)).toMatchObject({ errorCode: NONE, memberId: 'm1', generation: 1 });
+    expect(simulation.joinResult(joined)).toMatchObject({ errorCode: NONE, memberId: 'm1', generation: 1 });
   });
 
   test('an unused id expires after the session timeout', () => {
@@ -93,7 +93,7 @@ describe('member ids (KIP-394)', () => {
     expect(simulation.group.pendingMembers.size).toBe(1);
     simulation.pass(1);
     expect(simulation.group).toMatchObject({ state: 'empty', pendingMembers: new Set() });
-    expect(simulation.answerTo(simulation.join('m1', requested)).errorCode).toBe(UNKNOWN_MEMBER_ID);
+    expect(simulation.joinResult(simulation.join('m1', requested)).errorCode).toBe(UNKNOWN_MEMBER_ID);
   });
 
   test('a rebalance waits for a pending member until it expires', () => {
@@ -102,12 +102,12 @@ describe('member ids (KIP-394)', () => {
     const again = simulation.join('m1');
     expect(simulation.joins.has(again)).toBe(false);
     simulation.pass(10_000);
-    expect(simulation.answerTo(again).generation).toBe(2);
+    expect(simulation.joinResult(again).generation).toBe(2);
   });
 
   test('a pending member leaves without a rebalance', () => {
     const simulation = GroupSimulation.stable(1);
-    const { memberId } = simulation.answerTo(simulation.join('', requested));
+    const { memberId } = simulation.joinResult(simulation.join('', requested));
     expect(simulation.leave(memberId)).toEqual([NONE]);
     expect(simulation.group).toMatchObject({ state: 'stable', generation: 1 });
   });
@@ -116,7 +116,7 @@ describe('member ids (KIP-394)', () => {
     const simulation = GroupSimulation.stable(3);
     simulation.join('', requested);
     simulation.join('', requested);
-    expect(simulation.answerTo(simulation.join('', requested)).errorCode).toBe(
+    expect(simulation.joinResult(simulation.join('', requested)).errorCode).toBe(
       ERROR_CODES.GROUP_MAX_SIZE_REACHED,
     );
     const known = simulation.join('m2', { protocols: { range: 'changed' } });
@@ -140,19 +140,19 @@ describe('checks', () => {
   test('require the same protocol type and a common protocol', () => {
     const simulation = GroupSimulation.stable(1);
     const rejected = [{ protocolType: 'connect' }, { protocols: { sticky: '' } }, { protocols: {} }];
-    const codes = rejected.map((options) => simulation.answerTo(simulation.join('', options)).errorCode);
+    const codes = rejected.map((options) => simulation.joinResult(simulation.join('', options)).errorCode);
     expect(codes).toEqual(Array(3).fill(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL));
     expect(simulation.group.state).toBe('stable');
   });
 
   test('an empty group accepts any non-empty protocol type', () => {
     const simulation = new GroupSimulation();
-    expect(simulation.answerTo(simulation.join('', { protocolType: '' })).errorCode).toBe(
+    expect(simulation.joinResult(simulation.join('', { protocolType: '' })).errorCode).toBe(
       ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL,
     );
     const joined = simulation.join('', { protocolType: 'connect', protocols: { compatible: '' } });
     simulation.pass(3_000);
-    expect(simulation.answerTo(joined)).toMatchObject({
+    expect(simulation.joinResult(joined)).toMatchObject({
       protocolType: 'connect',
       protocolName: 'compatible',
     });
@@ -164,7 +164,7 @@ describe('checks', () => {
     simulation.join('', { protocols: { range: '', sticky: '' } });
     simulation.join('', { protocols: { range: '', sticky: '' } });
     simulation.pass(9_000);
-    expect(simulation.answerTo(first).protocolName).toBe('range');
+    expect(simulation.joinResult(first).protocolName).toBe('range');
   });
 
   test('SyncGroup with the wrong protocol is rejected (KIP-559)', () => {
@@ -188,7 +188,7 @@ describe('later rebalances', () => {
     expect(simulation.commit({ memberId: 'm1', generation: 1 })).toBe(NONE);
     simulation.join('m1');
     simulation.join('m2');
-    expect(simulation.answerTo(third)).toMatchObject({ generation: 2, leaderId: 'm1' });
+    expect(simulation.joinResult(third)).toMatchObject({ generation: 2, leaderId: 'm1' });
     expect(simulation.commit({ memberId: 'm1', generation: 2 })).toBe(REBALANCE_IN_PROGRESS);
     expect(simulation.heartbeat('m1', 2)).toBe(NONE);
   });
@@ -201,7 +201,7 @@ describe('later rebalances', () => {
       simulation.heartbeat('m2', 1);
       simulation.pass(5_000);
     }
-    expect(simulation.answerTo(third).generation).toBe(2);
+    expect(simulation.joinResult(third).generation).toBe(2);
     expect([...simulation.group.members.keys()]).toEqual(['m1', 'm3']);
   });
 
@@ -212,7 +212,7 @@ describe('later rebalances', () => {
     simulation.pass(1);
     expect(simulation.heartbeat('m1', 1)).toBe(REBALANCE_IN_PROGRESS);
     expect(simulation.heartbeat('m2', 1)).toBe(UNKNOWN_MEMBER_ID);
-    expect(simulation.answerTo(simulation.join('m1'))).toMatchObject({ generation: 2, leaderId: 'm1' });
+    expect(simulation.joinResult(simulation.join('m1'))).toMatchObject({ generation: 2, leaderId: 'm1' });
   });
 
   test('an interrupted SyncGroup gets REBALANCE_IN_PROGRESS', () => {
@@ -254,7 +254,7 @@ describe('later rebalances', () => {
 
   test('an unchanged rejoin triggers a rebalance only for the leader', () => {
     const simulation = GroupSimulation.stable(2);
-    expect(simulation.answerTo(simulation.join('m2'))).toMatchObject({ generation: 1, members: [] });
+    expect(simulation.joinResult(simulation.join('m2'))).toMatchObject({ generation: 1, members: [] });
     expect(simulation.group.state).toBe('stable');
     simulation.join('m1');
     expect(simulation.group.state).toBe('preparing-rebalance');
@@ -264,7 +264,7 @@ describe('later rebalances', () => {
     const simulation = new GroupSimulation();
     simulation.join();
     simulation.pass(3_000);
-    const again = simulation.answerTo(simulation.join('m1'));
+    const again = simulation.joinResult(simulation.join('m1'));
     expect(again).toMatchObject({ generation: 1, leaderId: 'm1' });
     expect(again.members).toHaveLength(1);
   });
@@ -274,8 +274,8 @@ describe('later rebalances', () => {
     const first = simulation.join('m1');
     const second = simulation.join('m1');
     simulation.join('m2');
-    expect(simulation.answerTo(first).errorCode).toBe(REBALANCE_IN_PROGRESS);
-    expect(simulation.answerTo(second)).toMatchObject({ errorCode: NONE, generation: 2 });
+    expect(simulation.joinResult(first).errorCode).toBe(REBALANCE_IN_PROGRESS);
+    expect(simulation.joinResult(second)).toMatchObject({ errorCode: NONE, generation: 2 });
   });
 });
 
@@ -291,14 +291,14 @@ describe('leaving', () => {
   test('a batched leave causes one rebalance and returns a code per member', () => {
     const simulation = GroupSimulation.stable(3);
     expect(simulation.leave('m1', 'stranger', 'm2')).toEqual([NONE, UNKNOWN_MEMBER_ID, NONE]);
-    expect(simulation.answerTo(simulation.join('m3'))).toMatchObject({ generation: 2, leaderId: 'm3' });
+    expect(simulation.joinResult(simulation.join('m3'))).toMatchObject({ generation: 2, leaderId: 'm3' });
   });
 
   test('fails the pending join of the member', () => {
     const simulation = GroupSimulation.stable(2);
     const waiting = simulation.join('m1');
     simulation.leave('m1');
-    expect(simulation.answerTo(waiting).errorCode).toBe(UNKNOWN_MEMBER_ID);
+    expect(simulation.joinResult(waiting).errorCode).toBe(UNKNOWN_MEMBER_ID);
   });
 
   test('a commit without a generation requires an empty group', () => {
@@ -326,7 +326,7 @@ describe('static members (KIP-345)', () => {
 
   test('rejoin a stable group with a new id and no rebalance', () => {
     const simulation = stableStatic();
-    const back = simulation.answerTo(simulation.join('', two));
+    const back = simulation.joinResult(simulation.join('', two));
     expect(back).toMatchObject({ errorCode: NONE, memberId: 'm3', generation: 1, leaderId: 'm1' });
     expect(simulation.group.state).toBe('stable');
     expect(simulation.assignmentTo(simulation.sync('m3', 1))).toBe('for m2');
@@ -338,7 +338,7 @@ describe('static members (KIP-345)', () => {
     const back = simulation.join('', two);
     expect(simulation.joins.has(back)).toBe(false);
     simulation.settleRecord(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
-    expect(simulation.answerTo(back).errorCode).toBe(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
+    expect(simulation.joinResult(back).errorCode).toBe(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
     expect(simulation.heartbeat('m2', 1, 'two')).toBe(NONE);
   });
 
@@ -365,7 +365,7 @@ describe('static members (KIP-345)', () => {
     simulation.join();
     simulation.settleRecord();
     simulation.join('m1', one);
-    expect(simulation.answerTo(back)).toMatchObject({ errorCode: NONE, generation: 2, memberId: 'm3' });
+    expect(simulation.joinResult(back)).toMatchObject({ errorCode: NONE, generation: 2, memberId: 'm3' });
   });
 
   test('the old holder is fenced', () => {
@@ -404,9 +404,9 @@ describe('static members (KIP-345)', () => {
 
   test('a returning leader gets skipAssignment or the old leader id (KIP-814)', () => {
     const simulation = stableStatic();
-    const old = simulation.answerTo(simulation.join('', one));
+    const old = simulation.joinResult(simulation.join('', one));
     expect(old).toMatchObject({ memberId: 'm3', leaderId: 'm1', skipAssignment: false, members: [] });
-    const back = simulation.answerTo(simulation.join('', { ...one, supportsSkippingAssignment: true }));
+    const back = simulation.joinResult(simulation.join('', { ...one, supportsSkippingAssignment: true }));
     expect(back).toMatchObject({ memberId: 'm4', leaderId: 'm4', skipAssignment: true });
     expect(back.members.map(({ memberId }) => memberId)).toEqual(['m4', 'm2']);
   });

@@ -11,8 +11,8 @@ import {
   tombstonesOf,
 } from '../../../../../protocols/kafka/groups/consumer/consumer-group.ts';
 import {
-  commitFault,
-  fetchFault,
+  checkMemberCommit,
+  checkOffsetFetch,
   regexesResolved,
 } from '../../../../../protocols/kafka/groups/consumer/members.ts';
 import {
@@ -43,14 +43,14 @@ describe('joining and leaving', () => {
       memberEpoch: 2,
       assignment: new Map([[FIRST_TOPIC_ID, [0, 1]]]),
     });
-    expect(simulation.beat('b')).toMatchObject({ memberEpoch: 3, assignment: null });
+    expect(simulation.sendHeartbeat('b')).toMatchObject({ memberEpoch: 3, assignment: null });
     expect(simulation.send('a', { memberEpoch: 2 })).toMatchObject({ memberEpoch: 2, assignment: null });
     expect(
       simulation.send('a', { memberEpoch: 2, owned: new Map([[FIRST_TOPIC_ID, [0, 1]]]) }),
     ).toMatchObject({
       memberEpoch: 3,
     });
-    expect(simulation.beat('b')).toMatchObject({
+    expect(simulation.sendHeartbeat('b')).toMatchObject({
       memberEpoch: 3,
       assignment: new Map([[FIRST_TOPIC_ID, [2, 3]]]),
     });
@@ -63,7 +63,7 @@ describe('joining and leaving', () => {
     simulation.join('b');
     simulation.settle();
     expect(simulation.leave('a')).toMatchObject({ memberEpoch: -1 });
-    expect(simulation.beat('b')).toMatchObject({ memberEpoch: 4 });
+    expect(simulation.sendHeartbeat('b')).toMatchObject({ memberEpoch: 4 });
     expect(simulation.assigned()).toEqual({ b: 't:0,1,2,3' });
     simulation.leave('b');
     expect(stateOf(simulation.group)).toBe('empty');
@@ -75,10 +75,10 @@ describe('joining and leaving', () => {
     simulation.join('a');
     simulation.join('b');
     simulation.pass(44_000);
-    simulation.beat('b');
+    simulation.sendHeartbeat('b');
     simulation.pass(1_500);
     expect([...simulation.group.members.keys()]).toEqual(['b']);
-    expect(simulation.beat('a')).toMatchObject({ errorCode: UNKNOWN_MEMBER_ID });
+    expect(simulation.sendHeartbeat('a')).toMatchObject({ errorCode: UNKNOWN_MEMBER_ID });
   });
 
   test('a member that does not revoke is removed after the rebalance timeout', () => {
@@ -88,7 +88,7 @@ describe('joining and leaving', () => {
     simulation.send('a', { memberEpoch: 2 });
     simulation.pass(19_000);
     simulation.send('a', { memberEpoch: 2 });
-    simulation.beat('b');
+    simulation.sendHeartbeat('b');
     simulation.pass(1_001);
     expect([...simulation.group.members.keys()]).toEqual(['b']);
   });
@@ -97,7 +97,7 @@ describe('joining and leaving', () => {
     const simulation = new ConsumerSimulation({ t: 4 }, { membersMax: 1 });
     simulation.join('a');
     expect(simulation.join('b')).toMatchObject({ errorCode: ERROR_CODES.GROUP_MAX_SIZE_REACHED });
-    expect(simulation.beat('a')).toMatchObject({ memberEpoch: 2 });
+    expect(simulation.sendHeartbeat('a')).toMatchObject({ memberEpoch: 2 });
   });
 
   test('a member that rejoins with epoch 0 gets its full assignment', () => {
@@ -133,16 +133,18 @@ describe('epochs', () => {
   test('offset commits and fetches validate the epoch', () => {
     const simulation = new ConsumerSimulation();
     const { group } = simulation;
-    expect(commitFault(group, { memberId: '', epoch: -1 }, 9, [])).toBe(0);
+    expect(checkMemberCommit(group, { memberId: '', epoch: -1 }, 9, [])).toBe(0);
     simulation.join('a');
-    expect(commitFault(group, { memberId: '', epoch: -1 }, 9, [])).toBe(UNKNOWN_MEMBER_ID);
-    expect(commitFault(group, { memberId: 'a', epoch: 2 }, 9, [])).toBe(0);
+    expect(checkMemberCommit(group, { memberId: '', epoch: -1 }, 9, [])).toBe(UNKNOWN_MEMBER_ID);
+    expect(checkMemberCommit(group, { memberId: 'a', epoch: 2 }, 9, [])).toBe(0);
     expect(
-      commitFault(group, { memberId: 'a', epoch: 1 }, 9, [{ topicId: FIRST_TOPIC_ID, partition: 0 }]),
+      checkMemberCommit(group, { memberId: 'a', epoch: 1 }, 9, [{ topicId: FIRST_TOPIC_ID, partition: 0 }]),
     ).toBe(ERROR_CODES.STALE_MEMBER_EPOCH);
-    expect(commitFault(group, { memberId: 'a', epoch: 2 }, 8, [])).toBe(ERROR_CODES.UNSUPPORTED_VERSION);
-    expect(fetchFault(group, { memberId: 'a', epoch: 3 })).toBe(ERROR_CODES.STALE_MEMBER_EPOCH);
-    expect(fetchFault(group, { memberId: 'b', epoch: 2 })).toBe(UNKNOWN_MEMBER_ID);
+    expect(checkMemberCommit(group, { memberId: 'a', epoch: 2 }, 8, [])).toBe(
+      ERROR_CODES.UNSUPPORTED_VERSION,
+    );
+    expect(checkOffsetFetch(group, { memberId: 'a', epoch: 3 })).toBe(ERROR_CODES.STALE_MEMBER_EPOCH);
+    expect(checkOffsetFetch(group, { memberId: 'b', epoch: 2 })).toBe(UNKNOWN_MEMBER_ID);
   });
 
   test('an old epoch can commit partitions owned since then, also after replay (KIP-1251)', () => {
@@ -160,7 +162,7 @@ describe('epochs', () => {
     applyRecord(read, decodeConsumerRecord(key, value)!.record, 0);
     for (const group of [simulation.group, read]) {
       const commit = (epoch: number, ...partitions: number[]) =>
-        commitFault(
+        checkMemberCommit(
           group,
           { memberId: 'a', epoch },
           9,
@@ -184,7 +186,7 @@ describe('static members', () => {
     simulation.join('b');
     simulation.settle();
     expect(simulation.leave('a', -2, 'one')).toMatchObject({ memberEpoch: -2 });
-    simulation.beat('b');
+    simulation.sendHeartbeat('b');
     expect(simulation.assigned()).toEqual({ a: 't:0,1', b: 't:2,3' });
     expect(simulation.join('a2', one)).toMatchObject({
       memberEpoch: 3,
@@ -217,9 +219,9 @@ describe('subscriptions', () => {
   test('a change triggers reassignment', () => {
     const simulation = new ConsumerSimulation({ t: 2, u: 2 });
     simulation.join('a');
-    simulation.beat('a', { topicNames: ['t', 'u'] });
+    simulation.sendHeartbeat('a', { topicNames: ['t', 'u'] });
     expect(simulation.assigned()).toEqual({ a: 't:0,1 u:0,1' });
-    simulation.beat('a', { topicNames: ['u'] });
+    simulation.sendHeartbeat('a', { topicNames: ['u'] });
     simulation.settle();
     expect(simulation.assigned()).toEqual({ a: 'u:0,1' });
     expect(simulation.group.epoch?.epoch).toBe(4);
@@ -253,7 +255,7 @@ describe('subscriptions', () => {
     );
     simulation.settle();
     expect(simulation.assigned()).toEqual({ a: 'a-1:0 a-2:0 a-3:0' });
-    simulation.beat('a', { topicRegex: '', topicNames: ['a-1'] });
+    simulation.sendHeartbeat('a', { topicRegex: '', topicNames: ['a-1'] });
     expect(simulation.group.regexes.size).toBe(0);
     simulation.settle();
     expect(simulation.assigned()).toEqual({ a: 'a-1:0' });
@@ -285,17 +287,17 @@ describe('members of the classic protocol', () => {
       members: [],
     });
     expect(simulation.syncClassic('c', 2)).toMatchObject({ errorCode: 0, protocolName: 'range' });
-    expect(simulation.beatClassic('c', 2)).toBe(0);
+    expect(simulation.sendClassicHeartbeat('c', 2)).toBe(0);
     simulation.join('n');
-    expect(simulation.beatClassic('c', 2)).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
+    expect(simulation.sendClassicHeartbeat('c', 2)).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
     // The member still owns everything, so it keeps its epoch and is assigned two partitions.
     expect(simulation.joinClassic('c', range({ t: [0, 1, 2, 3] })).generation).toBe(2);
     expect(simulation.syncClassic('c', 2).errorCode).toBe(0);
-    expect(simulation.beatClassic('c', 2)).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
+    expect(simulation.sendClassicHeartbeat('c', 2)).toBe(ERROR_CODES.REBALANCE_IN_PROGRESS);
     expect(simulation.joinClassic('c', range({ t: [0, 1] })).generation).toBe(3);
-    expect(simulation.beatClassic('c', 3)).toBe(0);
-    expect(simulation.beatClassic('c', 2)).toBe(ERROR_CODES.ILLEGAL_GENERATION);
-    simulation.beat('n');
+    expect(simulation.sendClassicHeartbeat('c', 3)).toBe(0);
+    expect(simulation.sendClassicHeartbeat('c', 2)).toBe(ERROR_CODES.ILLEGAL_GENERATION);
+    simulation.sendHeartbeat('n');
     expect(simulation.assigned()).toEqual({ c: 't:0,1', n: 't:2,3' });
   });
 
@@ -304,7 +306,7 @@ describe('members of the classic protocol', () => {
     simulation.joinClassic('c', { ...range(), sessionTimeoutMs: 600_000, rebalanceTimeoutMs: 20_000 });
     simulation.syncClassic('c', 2);
     simulation.join('n');
-    simulation.beatClassic('c', 2);
+    simulation.sendClassicHeartbeat('c', 2);
     simulation.pass(20_000);
     expect([...simulation.group.members.keys()]).toEqual(['n']);
   });
@@ -349,15 +351,16 @@ property.prop([steps])('a partition never has two owners, and replay restores th
     const instanceId = number < 2 ? `i${number}` : null;
     if (step === 'join') simulation.join(memberId);
     else if (step === 'static') simulation.join(`${memberId}'`, { instanceId });
-    else if (step === 'beat') simulation.beat(memberId);
-    else if (step === 'lazy') simulation.beat(memberId, { owned: null });
+    else if (step === 'beat') simulation.sendHeartbeat(memberId);
+    else if (step === 'lazy') simulation.sendHeartbeat(memberId, { owned: null });
     else if (step === 'leave') simulation.leave(memberId);
     else if (step === 'away') simulation.leave(`${memberId}'`, -2, instanceId);
     else if (step === 'pass') simulation.pass(number * 9_000);
     else if (step === 'topic') simulation.topics.set('t', 3 + number);
     else if (step === 'delete') simulation.topics.delete('u');
-    else if (step === 'subscribe') simulation.beat(memberId, { topicNames: number > 2 ? ['t', 'u'] : ['u'] });
-    else simulation.beat(memberId, { serverAssignor: 'range' });
+    else if (step === 'subscribe')
+      simulation.sendHeartbeat(memberId, { topicNames: number > 2 ? ['t', 'u'] : ['u'] });
+    else simulation.sendHeartbeat(memberId, { serverAssignor: 'range' });
     const seen = new Set<string>();
     for (const { assigned, pendingRevocation } of group.currents.values()) {
       for (const [topicId, partitions] of [...assigned, ...pendingRevocation]) {
@@ -380,7 +383,7 @@ property.prop([steps, fc.nat(5)])('undo records restore the previous state exact
   for (const [step, member] of list) {
     if (step === 'join') simulation.join(`m${member}`);
     else if (step === 'leave') simulation.leave(`m${member}`);
-    else simulation.beat(`m${member}`);
+    else simulation.sendHeartbeat(`m${member}`);
   }
   const before = simulation.replayed();
   simulation.join(`m${number}`, { topicNames: ['t', 'u'], topicRegex: 'x', matchedTopics: [] });

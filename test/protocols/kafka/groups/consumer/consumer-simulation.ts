@@ -15,8 +15,8 @@ import {
   NO_PARTITIONS,
 } from '../../../../../protocols/kafka/groups/consumer/consumer-group.ts';
 import {
-  type HeartbeatAnswer,
   type HeartbeatRequest,
+  type HeartbeatResult,
   heartbeat,
 } from '../../../../../protocols/kafka/groups/consumer/heartbeat.ts';
 import {
@@ -27,8 +27,8 @@ import {
 import type {
   ConsumerSettings,
   ConsumerTimerKind,
-  ConsumerTurn,
-  Fault,
+  ConsumerTransition,
+  GroupFailure,
   TopicInfo,
 } from '../../../../../protocols/kafka/groups/consumer/transition.ts';
 
@@ -89,7 +89,7 @@ export class ConsumerSimulation {
   }
 
   /** Joins with a subscription to `t` by default. */
-  join(memberId: string, more: Partial<HeartbeatRequest> = {}): HeartbeatAnswer | Fault {
+  join(memberId: string, more: Partial<HeartbeatRequest> = {}): HeartbeatResult | GroupFailure {
     const client = new Client(memberId);
     const subscription = { topicNames: ['t'], rebalanceTimeoutMs: 60_000, owned: NO_PARTITIONS };
     const response = this.send(memberId, { memberEpoch: 0, ...subscription, ...more });
@@ -102,7 +102,7 @@ export class ConsumerSimulation {
   }
 
   /** Sends a heartbeat with the owned partitions, and applies the returned assignment immediately. */
-  beat(memberId: string, more: Partial<HeartbeatRequest> = {}): HeartbeatAnswer | Fault {
+  sendHeartbeat(memberId: string, more: Partial<HeartbeatRequest> = {}): HeartbeatResult | GroupFailure {
     const client = this.clients.get(memberId) ?? new Client(memberId);
     const response = this.send(memberId, { memberEpoch: client.epoch, owned: client.owned, ...more });
     if ('errorCode' in response) return response;
@@ -115,13 +115,13 @@ export class ConsumerSimulation {
   settle(): number {
     for (let round = 0; round < 20; round++) {
       const written = this.log.length;
-      for (const memberId of this.clients.keys()) this.beat(memberId);
+      for (const memberId of this.clients.keys()) this.sendHeartbeat(memberId);
       if (this.log.length === written) return round;
     }
     throw new Error('the group does not settle');
   }
 
-  send(memberId: string, request: Partial<HeartbeatRequest>): HeartbeatAnswer | Fault {
+  send(memberId: string, request: Partial<HeartbeatRequest>): HeartbeatResult | GroupFailure {
     const nothing = {
       instanceId: null,
       rackId: null,
@@ -143,7 +143,7 @@ export class ConsumerSimulation {
     return this.run((ctx) => heartbeat(this.group, whole, ctx));
   }
 
-  leave(memberId: string, memberEpoch = -1, instanceId: string | null = null): LeaveRequest | Fault {
+  leave(memberId: string, memberEpoch = -1, instanceId: string | null = null): LeaveRequest | GroupFailure {
     const response = this.run((ctx) => leave(this.group, { memberId, instanceId, memberEpoch }, ctx));
     if (!('errorCode' in response)) this.clients.delete(memberId);
     return response;
@@ -172,7 +172,7 @@ export class ConsumerSimulation {
     return this.run((ctx) => syncClassic(this.group, { memberId, generation, ...request }, ctx));
   }
 
-  beatClassic(memberId: string, generation: number): number {
+  sendClassicHeartbeat(memberId: string, generation: number): number {
     return this.run((ctx) =>
       heartbeatClassic(this.group, { memberId, groupInstanceId: null, generation }, ctx),
     );
@@ -193,9 +193,16 @@ export class ConsumerSimulation {
     this.nowMs = endMs;
   }
 
-  run<Result>(decide: (ctx: ConsumerTurn) => Result): Result {
+  run<Result>(decide: (ctx: ConsumerTransition) => Result): Result {
     const { nowMs, topics } = this;
-    const ctx: ConsumerTurn = { nowMs, settings: this.#settings, topics, records: [], undo: [], timers: [] };
+    const ctx: ConsumerTransition = {
+      nowMs,
+      settings: this.#settings,
+      topics,
+      records: [],
+      undo: [],
+      timers: [],
+    };
     const result = decide(ctx);
     this.log.push(...ctx.records);
     this.lastUndo = ctx.undo;

@@ -1,7 +1,12 @@
 // Migrates legacy subscription records before any other write. If both formats coexisted, a legacy list could resurrect
 // a removed subscription once compaction dropped its tombstone.
 import type { StateRecord } from '../../protocols/port/index.ts';
-import { type AedesSubscription, readClientKey, subscriptionKey, subscriptionText } from './state-records.ts';
+import {
+  type AedesSubscription,
+  readClientKey,
+  serializeSubscription,
+  subscriptionKey,
+} from './state-records.ts';
 
 export interface RewrittenRecord {
   readonly clientId: string;
@@ -9,7 +14,7 @@ export interface RewrittenRecord {
   readonly records: readonly StateRecord[];
 }
 
-export class EarlierSubscriptions {
+export class LegacySubscriptions {
   readonly #values = new Map<string, Buffer>();
 
   apply(key: Buffer, value: Buffer | null): void {
@@ -28,7 +33,7 @@ export class EarlierSubscriptions {
       const subscriptions = [stored].flat();
       const records = subscriptions.map((subscription) => ({
         key: subscriptionKey(clientId, subscription.topic),
-        value: Buffer.from(subscriptionText(subscription)),
+        value: Buffer.from(serializeSubscription(subscription)),
       }));
       return { clientId, records: [...records, { key, value: null }] };
     });

@@ -6,7 +6,7 @@ interface Listener {
   index: number;
 }
 
-export class WakeUps {
+export class AdvanceListeners {
   /** Removal leaves a gap. The array is compacted, outside notification, once half of it is gaps. */
   readonly #listeners: (Listener | undefined)[] = [];
   readonly #onFailure: (error: unknown) => void;
@@ -25,7 +25,7 @@ export class WakeUps {
     return () => this.#remove(entry);
   }
 
-  call(): void {
+  notify(): void {
     // Listeners added by a listener wait for the next advance.
     const count = this.#listeners.length;
     this.#isNotifying = true;

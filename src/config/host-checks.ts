@@ -3,11 +3,11 @@
 import { lookup } from 'node:dns/promises';
 import { readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
-import { listenProblem } from '../lifecycle/listen-probe.ts';
+import { probeListen } from '../lifecycle/listen-probe.ts';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import type { LoadedConfig } from './load.ts';
-import { lockHolder, portsOf } from './processes.ts';
+import { listeningPorts, lockHolder } from './processes.ts';
 import type { Path } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, type Source, sourceOf } from './sources.ts';
 import { formatSize } from './units.ts';
@@ -15,7 +15,7 @@ import { formatSize } from './units.ts';
 export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]> {
   const { dataDirectory, listeners } = config.broker;
   const hubPid = await lockHolder(path.join(dataDirectory, 'index', 'LOCK'));
-  const hubPorts = hubPid === undefined ? new Set<number>() : await portsOf(hubPid);
+  const hubPorts = hubPid === undefined ? new Set<number>() : await listeningPorts(hubPid);
   const issues = await Promise.all([
     checkDataDirectory(config, hubPid),
     checkDisk(config),
@@ -97,7 +97,7 @@ async function checkPort(
   hubPorts: ReadonlySet<number>,
 ): Promise<ConfigIssue[]> {
   if (port === 0) return [];
-  const problem = await listenProblem({ host, port });
+  const problem = await probeListen({ host, port });
   if (problem === undefined) return [];
   const code = problem.code ?? problem.message;
   const inUse = hubPorts.has(port)
@@ -127,8 +127,8 @@ async function checkAdvertised(
   return [issueAt(config, keyPath, message, 'make sure that clients can resolve it')];
 }
 
-function issueAt({ written }: LoadedConfig, keyPath: Path, message: string, hint?: string): ConfigIssue {
-  const isSet = written.values[String(keyPath[0])] !== undefined;
-  const source: Source = isSet ? sourceOf(written, keyPath) : { kind: 'default' };
-  return { source, key: dottedKey(written.values, keyPath), message, hint };
+function issueAt({ raw }: LoadedConfig, keyPath: Path, message: string, hint?: string): ConfigIssue {
+  const isSet = raw.values[String(keyPath[0])] !== undefined;
+  const source: Source = isSet ? sourceOf(raw, keyPath) : { kind: 'default' };
+  return { source, key: dottedKey(raw.values, keyPath), message, hint };
 }

@@ -4,13 +4,13 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { checkMachine } from '../../../src/config/machine.ts';
-import { lockHolder, portsOf } from '../../../src/config/processes.ts';
+import { checkMachine } from '../../../src/config/host-checks.ts';
+import { listeningPorts, lockHolder } from '../../../src/config/processes.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { openLogStore } from '../../../storage/index.ts';
 import { TestLog } from '../hub/test-log.ts';
-import { LISTENER, sound } from './fixtures.ts';
+import { LISTENER, validConfig } from './fixtures.ts';
 
 function temporaryDirectory(): string {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-machine-'));
@@ -29,7 +29,7 @@ async function occupyPort(): Promise<number> {
 }
 
 async function warnings(directory: string, text: string): Promise<string[]> {
-  const config = sound(`[server]\ndata_dir = "${directory}"\n${text}`);
+  const config = validConfig(`[server]\ndata_dir = "${directory}"\n${text}`);
   return (await checkMachine(config)).map(formatIssue);
 }
 
@@ -62,7 +62,7 @@ it.skipIf(process.platform !== 'linux')('detects a running hub and its ports (Li
   });
   const port = await occupyPort();
   expect(await lockHolder(path.join(directory, 'index', 'LOCK'))).toBe(process.pid);
-  expect(await portsOf(process.pid)).toContain(port);
+  expect(await listeningPorts(process.pid)).toContain(port);
   expect(await warnings(directory, listener(`127.0.0.1:${port}`))).toEqual([
     `polylog.toml:2: server.data_dir: ${directory} is in use by a running hub (process ${process.pid}) (stop it before starting another)`,
     `polylog.toml:6: listener.kafka.bind: 127.0.0.1:${port}: address already in use by the hub running on this data directory`,
@@ -97,6 +97,6 @@ it.each([
 });
 
 it('finds nothing for a missing process or file', async () => {
-  expect(await portsOf(2 ** 30)).toEqual(new Set());
+  expect(await listeningPorts(2 ** 30)).toEqual(new Set());
   expect(await lockHolder('/nowhere')).toBeUndefined();
 });

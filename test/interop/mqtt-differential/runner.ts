@@ -5,8 +5,8 @@
 // - The second broker is given time to send as many packets as the reference broker did.
 import { setTimeout as delay } from 'node:timers/promises';
 import type { IConnectPacket, Packet } from 'mqtt-packet';
-import { ScenarioClient, type Transcript } from './played-client.ts';
 import type { Connect, Scenario, Step, Version } from './scenario.ts';
+import { ScenarioClient, type Transcript } from './scenario-client.ts';
 
 /** Consecutive idle ping rounds that end a step. A broker may notice a dropped connection only between rounds. */
 const QUIET_ROUNDS = 3;

@@ -3,19 +3,19 @@ import type { Configuration } from '../../config/configuration.ts';
 import type { LogLevels } from '../../logging/levels.ts';
 import { AdminError } from './errors.ts';
 
-export interface Operations {
+export interface ProcessControls {
   readonly configuration?: Configuration | undefined;
   readonly levels?: LogLevels | undefined;
 }
 
 /** @throws AdminError `not_found` */
-export function configurationOf({ configuration }: Operations): Configuration {
+export function requireConfiguration({ configuration }: ProcessControls): Configuration {
   if (configuration !== undefined) return configuration;
   throw new AdminError('not_found', 'this hub has no configuration file');
 }
 
 /** @throws AdminError `not_found` */
-export function levelsOf({ levels }: Operations): LogLevels {
+export function requireLogLevels({ levels }: ProcessControls): LogLevels {
   if (levels !== undefined) return levels;
   throw new AdminError('not_found', 'log levels are managed by the embedding application');
 }

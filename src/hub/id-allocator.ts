@@ -2,7 +2,7 @@
 // blocks, so most allocations need no I/O. A restart skips the rest of the block.
 import type { MetaStore } from '../../storage/index.ts';
 
-export class NumberBlocks {
+export class BlockIdAllocator {
   readonly #metaStore: MetaStore;
   readonly #counter: string;
   readonly #blockSize: number;

@@ -2,20 +2,20 @@
 // properties.
 import { PROPERTY } from './properties.ts';
 
-export class OwnProperties {
+export class PerClientProperties {
   /** The encoded properties are `bytes[0, length)`, without the Property Length prefix. */
   bytes: Buffer = Buffer.alloc(64);
   length = 0;
   /** The client already has the alias, so the topic name is omitted. */
-  hidesTopic = false;
+  omitsTopic = false;
 
   clear(): void {
     this.length = 0;
-    this.hidesTopic = false;
+    this.omitsTopic = false;
   }
 
   topicAlias(alias: number, isKnown: boolean): void {
-    this.hidesTopic = isKnown;
+    this.omitsTopic = isKnown;
     this.#reserve(3);
     this.bytes[this.length++] = PROPERTY.TOPIC_ALIAS;
     this.length = this.bytes.writeUInt16BE(alias, this.length);
@@ -40,4 +40,4 @@ export class OwnProperties {
   }
 }
 
-export const NOTHING_OWN = new OwnProperties();
+export const NO_CLIENT_PROPERTIES = new PerClientProperties();

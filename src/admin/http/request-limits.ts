@@ -1,7 +1,7 @@
 // Concurrency limits that reject excess requests with 429 instead of queueing them.
 import { AdminError } from './errors.ts';
 
-export class Slots {
+export class ConcurrencyLimit {
   readonly #resource: string;
   readonly #max: number;
   #taken = 0;
@@ -17,7 +17,7 @@ export class Slots {
   }
 
   /** Returns an idempotent release function. @throws AdminError too_many_requests */
-  take(count = 1): () => void {
+  acquire(count = 1): () => void {
     if (this.#taken + count > this.#max) {
       throw new AdminError('too_many_requests', `too many concurrent ${this.#resource}`, {
         hint: `the limit is ${this.#max}; retry later`,
@@ -33,21 +33,21 @@ export class Slots {
 }
 
 /** Limits shared by all admin listeners. */
-export interface HubSlots {
+export interface RequestLimits {
   /** Range reads. Each holds up to 8 MiB plus one batch. */
-  readonly reads: Slots;
+  readonly reads: ConcurrencyLimit;
   /** Each holds one batch until its response is sent. */
-  readonly singleReads: Slots;
-  readonly tails: Slots;
+  readonly singleReads: ConcurrencyLimit;
+  readonly tails: ConcurrencyLimit;
   /** Bytes of all bodies that are being received or appended. */
-  readonly bodies: Slots;
+  readonly bodies: ConcurrencyLimit;
 }
 
-export function hubSlots(): HubSlots {
+export function createRequestLimits(): RequestLimits {
   return {
-    reads: new Slots('range reads', 16),
-    singleReads: new Slots('single-record reads', 16),
-    tails: new Slots('tails', 32),
-    bodies: new Slots('upload bytes', 64 * 1024 * 1024),
+    reads: new ConcurrencyLimit('range reads', 16),
+    singleReads: new ConcurrencyLimit('single-record reads', 16),
+    tails: new ConcurrencyLimit('tails', 32),
+    bodies: new ConcurrencyLimit('upload bytes', 64 * 1024 * 1024),
   };
 }
