@@ -16,6 +16,8 @@ type Limits = Pick<ListenerOptions, 'connectionsMax' | 'connectRateMax' | 'proxy
 export interface Peer {
   /** The client's address, taken from the PROXY header if there is one. */
   readonly remoteAddress: string;
+  /** The name in the client's certificate, set only if the certificate was verified. */
+  readonly certificateName?: string | undefined;
   /** If set, the protocol must reject the client with its own error response. */
   readonly exceededLimit: ExceededLimit | undefined;
 }

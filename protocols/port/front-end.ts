@@ -1,10 +1,27 @@
 // The interface that a protocol front end implements.
 
+import type { AuthMechanism } from './authentication.ts';
 import type { GroupAdmin, TransactionAdmin } from './kafka-admin.ts';
 import type { MetricSink } from './metrics.ts';
 import type { MessagingDirectory } from './mqtt-admin.ts';
 
-export interface ListenerOptions {
+export interface TlsOptions {
+  /** Absolute paths of PEM files. */
+  readonly cert: string;
+  readonly key: string;
+  readonly ca?: string;
+  readonly clientAuth: 'none' | 'request' | 'require';
+}
+
+export interface ListenerSecurity {
+  readonly tls?: TlsOptions;
+  /** Accepted login mechanisms. Without them, every client is anonymous. */
+  readonly auth?: readonly AuthMechanism[];
+  /** With `auth`: also admits clients that present no credentials. */
+  readonly anonymous?: boolean;
+}
+
+export interface ListenerOptions extends ListenerSecurity {
   /** One of {@link FrontEnd.transports}. Defaults to the front end's protocol over TCP. */
   readonly protocol?: string;
   /** Addresses or CIDR ranges of proxies. If set, only they may connect, and they must send a PROXY header. */

@@ -2,11 +2,12 @@
 
 import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
 import type { RecordRange } from '../../storage/base/log-types.ts';
+import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
 import type { Histogram } from './metrics.ts';
 import type { AppendRejected, Partition, Published, ReadRejection, TailerHandle } from './partition.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
-import type { Access } from './security.ts';
+import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
 import type { Topics } from './topics.ts';
 
@@ -28,11 +29,17 @@ export interface DiskSpace {
   readonly usableBytes: number;
 }
 
-export interface Hub {
+export interface Security {
+  readonly access: Access;
+  readonly authenticator: Authenticator;
+  readonly users: UserAdmin;
+  readonly rules: RuleAdmin;
+}
+
+export interface Hub extends Security {
   readonly topics: Topics;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
-  readonly access: Access;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

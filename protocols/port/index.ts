@@ -13,6 +13,7 @@ export type {
   StatePartitionState,
   TimestampedOffset,
 } from '../../storage/base/log-types.ts';
+export type * from './authentication.ts';
 export type * from './cluster.ts';
 export type * from './front-end.ts';
 export type * from './hub.ts';

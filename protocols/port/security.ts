@@ -1,16 +1,117 @@
-// Principals and authorization.
+// Principals and authorization: one rule model for every protocol.
 
+/** The authenticated identity of a connection or request. Keep one object per connection: decisions are cached on it. */
 export interface Principal {
+  /** The user name without Kafka's `User:` prefix. */
   readonly name: string;
   readonly listener: string;
   readonly remoteAddress: string;
+  /** The MQTT client id, for the `{client_id}` placeholder. */
+  readonly clientId?: string;
+  /** True only for calls from the embedding process, which no rule restricts. */
+  readonly inProcess?: boolean;
 }
 
-export type Operation = 'read' | 'write' | 'create' | 'delete' | 'alter' | 'describe';
+export type Role = 'admin' | 'operator' | 'viewer';
+
+export type Operation =
+  | 'read'
+  | 'write'
+  | 'create'
+  | 'delete'
+  | 'alter'
+  | 'describe'
+  | 'describe-configs'
+  | 'alter-configs'
+  | 'cluster-action'
+  | 'idempotent-write';
 
 export type ResourceKind = 'topic' | 'group' | 'cluster' | 'transactional-id';
 
-/** The authorization policy that all protocols share. The only implementation allows everything. */
+/** Access decisions. All are synchronous and have no side effects; callers report denials with `denied`. */
 export interface Access {
+  /** False if no listener has `auth`. Everything is then allowed, and hot paths may skip their checks. */
+  readonly enforced: boolean;
+  /** Increases when rules, roles or mappings change. A cached decision is valid for one version. */
+  readonly version: number;
+  /** Decides for a whole resource. Reading a topic is denied if an `mqtt` deny rule overlaps it. */
   allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean;
+  /** Whether the operation is allowed on at least one resource of this kind (KIP-679). */
+  allowsAny(principal: Principal, operation: Operation, kind: ResourceKind): boolean;
+  /** Decides for one MQTT topic. `kafkaTopic` is the topic that stores it, or undefined for `$SYS`. */
+  allowsMqtt(
+    principal: Principal,
+    operation: 'read' | 'write',
+    mqttTopic: string,
+    kafkaTopic: string | undefined,
+  ): boolean;
+  /** False if the principal can read nothing that the filter matches. Each delivery still needs `allowsMqtt`. */
+  allowsSubscription(principal: Principal, filter: string): boolean;
+  /** Returns the check for records that Kafka or HTTP writes to a topic, or undefined if none can be denied. */
+  recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined;
+  /** Counts a refused request and writes it to the audit log. */
+  denied(principal: Principal, operation: Operation, kind: ResourceKind | 'mqtt', name: string): void;
+  /** Calls the listener after `version` has increased. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void;
+}
+
+/** Stops a key or an `mqtt.topic` header from routing a record to an MQTT topic that its producer may not publish to. */
+export interface RecordGuard {
+  /** False if only records with an `mqtt.topic` header need the check. */
+  readonly checksKeys: boolean;
+  /** Returns the forbidden MQTT topic, or undefined if the record is allowed. */
+  forbiddenTopic(key: Buffer | null, topicHeaders: readonly Buffer[]): string | undefined;
+}
+
+export interface AccessRule {
+  /** A user name, or `*` for every user. */
+  readonly user: string;
+  /** The client's address or CIDR range; absent means any. */
+  readonly from?: string;
+  readonly effect: 'allow' | 'deny';
+  readonly operations: readonly (Operation | 'all')[];
+  readonly kind: ResourceKind | 'mqtt';
+  /** A resource name, `*` for all, or an MQTT filter. */
+  readonly name: string;
+  /** Whether `name` is a prefix. Always false for `mqtt` and `cluster`. */
+  readonly prefixed: boolean;
+}
+
+export interface AccessRuleView extends AccessRule {
+  /** Derived from the rule's content, so adding a rule twice stores it once. */
+  readonly id: string;
+  /** Entries from the configuration file cannot be changed at run time. */
+  readonly source: 'file' | 'runtime';
+}
+
+export interface AccessDecision {
+  readonly allowed: boolean;
+  readonly reason: string;
+  readonly rule?: AccessRuleView;
+}
+
+export interface SecurityError {
+  readonly error:
+    | 'disabled'
+    | 'invalid'
+    | 'not-found'
+    | 'exists'
+    | 'declared'
+    | 'conflict'
+    | 'limit'
+    | 'storage';
+  readonly message: string;
+}
+
+/** Changes are stored and in effect when their promise resolves. The caller authorizes `actor`, which is audited. */
+export interface RuleAdmin {
+  list(): readonly AccessRuleView[];
+  add(actor: Principal, rules: readonly AccessRule[]): Promise<readonly AccessRuleView[] | SecurityError>;
+  remove(actor: Principal, ids: readonly string[]): Promise<SecurityError | undefined>;
+  explain(
+    principal: Principal,
+    operation: Operation,
+    kind: ResourceKind | 'mqtt',
+    name: string,
+  ): AccessDecision;
 }

@@ -1,6 +1,7 @@
 // The resolved broker configuration: durations and sizes are numbers, and paths are absolute. Code below src/broker.ts
 // never reads the file, the environment or flags. The schema files describe each setting.
 
+import type { ListenerSecurity } from '../../protocols/port/index.ts';
 import type { MappingConfig } from './mappings.ts';
 
 export interface BrokerConfig {
@@ -19,7 +20,7 @@ export interface BrokerConfig {
   readonly detailedTopics: readonly string[];
 }
 
-export interface ListenerConfig {
+export interface ListenerConfig extends ListenerSecurity {
   readonly name: string;
   /** `kafka`, `mqtt`, `mqtt-ws`, `http`, or the protocol name of another front end. */
   readonly protocol: string;

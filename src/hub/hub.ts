@@ -1,6 +1,5 @@
 // Implements the port's `Hub` on the local stores. It owns the tailers and state tables; the broker owns the stores.
 import type {
-  Access,
   AppendRejected,
   Clock,
   DiskSpace,
@@ -20,7 +19,7 @@ import type {
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
-import { ALLOW_ALL } from './access.ts';
+import { SECURITY_DISABLED } from '../security/disabled.ts';
 import { SingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import { PRODUCER_ID_BLOCK } from './limits.ts';
@@ -125,7 +124,11 @@ export class LocalHub implements Hub {
   readonly topics: HubTopics;
   readonly cluster: SingleNodeCluster;
   readonly settings: HubSettings;
-  readonly access: Access = ALLOW_ALL;
+  readonly access = SECURITY_DISABLED.access;
+  readonly authenticator = SECURITY_DISABLED.authenticator;
+  readonly users = SECURITY_DISABLED.users;
+  readonly rules = SECURITY_DISABLED.rules;
+
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

@@ -1,0 +1,98 @@
+// Authentication and user administration.
+import type { Principal, Role, SecurityError } from './security.ts';
+
+export type ScramMechanism = 'scram-sha-256' | 'scram-sha-512';
+export type AuthMechanism = ScramMechanism | 'plain' | 'jwt' | 'mtls';
+export type Origin = Pick<Principal, 'listener' | 'remoteAddress'>;
+
+export interface Login {
+  readonly failed?: undefined;
+  readonly principal: Principal;
+  /** When the credential expires; the connection must re-authenticate or close by then. */
+  readonly expiresAtMs: number | undefined;
+  /** False once the credential has expired, or has been changed or deleted. */
+  isValid(): boolean;
+}
+
+/** An unknown user and a wrong password are indistinguishable. `busy` means that the client should retry later. */
+export interface LoginFailure {
+  readonly failed: 'credentials' | 'busy';
+}
+
+/** The server side of one SCRAM exchange (RFC 5802). */
+export interface ScramExchange {
+  /** Takes the client's next message. The last step returns `login`. */
+  step(
+    message: Buffer,
+  ): Promise<{ readonly failed?: undefined; readonly reply: Buffer; readonly login?: Login } | LoginFailure>;
+}
+
+/** Verifies credentials, with backoff, metrics and auditing. Never rejects. Front ends check the listener's `auth`. */
+export interface Authenticator {
+  /** @param signal aborts a queued verification when the client has disconnected */
+  password(
+    origin: Origin,
+    user: string,
+    password: Buffer,
+    signal?: AbortSignal,
+  ): Promise<Login | LoginFailure>;
+  scram(origin: Origin, mechanism: ScramMechanism): ScramExchange;
+  jwt(origin: Origin, token: string): Promise<Login | LoginFailure>;
+  apiToken(origin: Origin, token: string): Promise<Login | LoginFailure>;
+  /** @param name from a client certificate that the network layer has verified */
+  certificate(origin: Origin, name: string): Login | LoginFailure;
+  /** Calls the listener when a login may have been revoked. Returns a function that unsubscribes. */
+  onRevocation(listener: () => void): () => void;
+}
+
+export interface UserView {
+  readonly name: string;
+  readonly role: Role | undefined;
+  readonly source: 'file' | 'runtime';
+  readonly hasPassword: boolean;
+  readonly scram: readonly { readonly mechanism: ScramMechanism; readonly iterations: number }[];
+  readonly tokens: readonly TokenView[];
+}
+
+export interface TokenView {
+  readonly id: string;
+  readonly label: string;
+  readonly createdAtMs: number;
+  readonly expiresAtMs: number | undefined;
+}
+
+/** Absent fields keep their value, and null removes it. */
+export interface UserChange {
+  readonly role?: Role | null;
+  readonly password?: string;
+  /** In Polylog's or Mosquitto's format. */
+  readonly passwordHash?: string;
+  readonly scram?: Partial<Record<ScramMechanism, SaltedPassword | null>>;
+}
+
+/** A credential as AlterUserScramCredentials sends it. */
+export interface SaltedPassword {
+  readonly salt: Buffer;
+  readonly iterations: number;
+  readonly saltedPassword: Buffer;
+}
+
+/** Changes are stored and in effect when their promise resolves. The caller authorizes `actor`, which is audited. */
+export interface UserAdmin {
+  list(): readonly UserView[];
+  get(name: string): UserView | undefined;
+  put(
+    actor: Principal,
+    name: string,
+    change: UserChange,
+    mode: 'create' | 'update' | 'upsert',
+  ): Promise<UserView | SecurityError>;
+  remove(actor: Principal, name: string): Promise<SecurityError | undefined>;
+  /** The secret is returned once; only its hash is stored. */
+  createToken(
+    actor: Principal,
+    user: string,
+    options: Pick<TokenView, 'label' | 'expiresAtMs'>,
+  ): Promise<(TokenView & { readonly token: string }) | SecurityError>;
+  removeToken(actor: Principal, user: string, id: string): Promise<SecurityError | undefined>;
+}

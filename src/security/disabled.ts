@@ -1,0 +1,49 @@
+// Security services for a hub whose listeners have no `auth`. Everything is allowed, and users and rules cannot be
+// stored, because they would not be enforced.
+import type { LoginFailure, Security, SecurityError } from '../../protocols/port/index.ts';
+
+const DISABLED: SecurityError = {
+  error: 'disabled',
+  message: 'Security is disabled because no listener has "auth". See docs/security.md.',
+};
+const LOGIN_FAILED: LoginFailure = { failed: 'credentials' };
+
+const rejectChange = async (): Promise<SecurityError> => DISABLED;
+const rejectLogin = async (): Promise<LoginFailure> => LOGIN_FAILED;
+const ignore = (): void => {};
+
+export const SECURITY_DISABLED: Security = {
+  access: {
+    enforced: false,
+    version: 0,
+    allows: () => true,
+    allowsAny: () => true,
+    allowsMqtt: () => true,
+    allowsSubscription: () => true,
+    recordGuard: () => undefined,
+    denied: ignore,
+    onChange: () => ignore,
+  },
+  authenticator: {
+    password: rejectLogin,
+    scram: () => ({ step: rejectLogin }),
+    jwt: rejectLogin,
+    apiToken: rejectLogin,
+    certificate: () => LOGIN_FAILED,
+    onRevocation: () => ignore,
+  },
+  users: {
+    list: () => [],
+    get: () => undefined,
+    put: rejectChange,
+    remove: rejectChange,
+    createToken: rejectChange,
+    removeToken: rejectChange,
+  },
+  rules: {
+    list: () => [],
+    add: rejectChange,
+    remove: rejectChange,
+    explain: () => ({ allowed: true, reason: DISABLED.message }),
+  },
+};
