@@ -146,7 +146,7 @@ export class FakePartition implements Partition {
     });
     this.#batches.push(encoded);
     this.#pending ??= newPending();
-    if (this.#hub.flushMode === 'at-once') queueMicrotask(() => this.flush());
+    if (this.#hub.flushMode === 'immediate') queueMicrotask(() => this.flush());
     return this.#pending.promise;
   }
 
@@ -234,7 +234,7 @@ export class FakeHub implements Hub {
   readonly access: Access;
   readonly random;
   /** Whether publishes are flushed automatically in a microtask, or manually by the test. */
-  flushMode: 'at-once' | 'when-told' = 'at-once';
+  flushMode: 'immediate' | 'manual' = 'immediate';
   /** Denied operations, as `operation topic`. */
   readonly denied = new Set<string>();
   readonly #stateLogs = new Map<string, FakeStateLog>();

@@ -194,7 +194,7 @@ describe('keep alive [FAULTS 48]', () => {
 
   it('begins anew when a client that had to wait is read again', async () => {
     const { client, hub } = await serve({ receiveMaximum: 1 });
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
     const partition = hub.topics.partition('t', 0) as FakePartition; // the fake's own
     const waiting = await client(5, { keepalive: 10 });
@@ -336,7 +336,7 @@ describe('DISCONNECT', () => {
 describe('a stop', () => {
   it('says goodbye to v5 clients after answering what is under way', async () => {
     const { client, hub, frontEnd } = await serve();
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
     const [four, five] = [await client(4), await client(5)];
     for (const each of [four, five]) {

@@ -258,7 +258,7 @@ describe('catching up', () => {
       fc.asyncProperty(steps, fc.integer({ min: 1, max: 9 }), async (sequence, inflightMax) => {
         // Small ranges, so that a partition takes several and others get their turn in between.
         const on = new Delivering(600);
-        on.hub.flushMode = 'when-told';
+        on.hub.flushMode = 'manual';
         on.hub.topics.partitions = 3;
         const client = on.holdingClient('slow', '#', { inflightMax, qos: 2 });
         const expected: string[][] = [[], [], []];

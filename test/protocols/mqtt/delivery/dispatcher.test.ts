@@ -34,7 +34,7 @@ describe('a dispatcher', () => {
 
   it('sends what was published before an UNSUBSCRIBE, and nothing after it', async () => {
     const on = new Delivering();
-    on.hub.flushMode = 'when-told';
+    on.hub.flushMode = 'manual';
     const client = on.client('c');
     on.subscribe(client, 't/#');
     on.publish('t', 't/1', 'before');
@@ -47,7 +47,7 @@ describe('a dispatcher', () => {
 
   it('replaces a subscription without losing or repeating a message [MQTT-3.8.4-3]', async () => {
     const on = new Delivering();
-    on.hub.flushMode = 'when-told';
+    on.hub.flushMode = 'manual';
     const client = on.client('c');
     on.subscribe(client, 't/#');
     on.publish('t', 't/1', '1');
@@ -142,7 +142,7 @@ describe('a dispatcher', () => {
 
   it('goes on where retention has removed what it was to read, and counts it', async () => {
     const on = new Delivering();
-    on.hub.flushMode = 'when-told';
+    on.hub.flushMode = 'manual';
     const client = on.client('c');
     on.subscribe(client, '#');
     for (const payload of ['1', '2', '3']) on.publish('t', 't', payload);
@@ -156,7 +156,7 @@ describe('a dispatcher', () => {
 
   it('lets others have their turn within a range whose topics take long to match', async () => {
     const on = new Delivering(1 << 20);
-    on.hub.flushMode = 'when-told';
+    on.hub.flushMode = 'manual';
     const client = on.client('c');
     const levels = 12;
     for (let bits = 0; bits < 2 ** levels; bits++) {
@@ -179,7 +179,7 @@ describe('a dispatcher', () => {
 
   it('lets others have their turn within a range that goes to very many', async () => {
     const on = new Delivering(1 << 20);
-    on.hub.flushMode = 'when-told';
+    on.hub.flushMode = 'manual';
     const clients = Array.from({ length: 300 }, (_, index) => on.client(`c${index}`));
     for (const client of clients) on.subscribe(client, '#', { qos: 1 });
     for (let index = 0; index < 100; index++) on.publish('t', 't', String(index));
@@ -311,7 +311,7 @@ describe('what is delivered live', () => {
     await fc.assert(
       fc.asyncProperty(liveSteps, async (steps) => {
         const on = new Delivering();
-        on.hub.flushMode = 'when-told';
+        on.hub.flushMode = 'manual';
         const scan = new LinearScan();
         const fleet = [0, 1, 2].map((index) =>
           on.client(`client-${index}`, { version: index === 0 ? 4 : 5 }),

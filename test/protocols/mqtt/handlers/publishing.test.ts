@@ -162,7 +162,7 @@ describe('a publish becomes a record', () => {
 describe('an answer', () => {
   it('comes when the record is durable, in the order of the publishes', async () => {
     const { client, hub } = await serve();
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     for (const topic of ['a', 'b']) hub.topics.getOrCreate(topic);
     const device = await client(4);
     publish(device, 'a', 'x', 1, 5);
@@ -225,7 +225,7 @@ describe('an answer', () => {
 
   it('is refused when the flush that was to cover it fails', async () => {
     const { client, hub } = await serve();
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
     const device = await client(5);
     publish(device, 't', 'x', 1, 1);
@@ -393,7 +393,7 @@ describe('QoS 2 [FAULTS 37]', () => {
 describe('a client that floods', () => {
   it('is read no further than the log has stored, and everybody else is served', async () => {
     const { client, hub, expectAlive } = await serve({ receiveMaximum: 10 });
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
     const partition = partitionOf(hub, 't');
     const device = await client(4);
@@ -410,7 +410,7 @@ describe('a client that floods', () => {
 
   it('is bounded in bytes as well, alone and with all others', async () => {
     const { client, hub } = await serve({ unstoredBytesMax: 3000, unstoredBytesTotalMax: 5000 });
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
     const partition = partitionOf(hub, 't');
     const [a, b] = [await client(4), await client(4)];
@@ -436,7 +436,7 @@ describe('a disk that hangs', () => {
     const listener = await client(5);
     listener.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
     await listener.expect('suback');
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     const device = await client(5, { keepalive: 10 });
     publish(device, 't', 'x'.repeat(1000), 1, 1);
     publish(device, 't', 'y', 1, 2);

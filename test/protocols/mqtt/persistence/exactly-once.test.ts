@@ -73,13 +73,13 @@ describe('a publish at QoS 2', () => {
     const client = await serving.client(5, { clientId: 'p', ...KEPT });
     client.send(publishPacket('t', 'first', { qos: 2, messageId: 1 }));
     await client.expect('pubrec');
-    serving.hub.flushMode = 'when-told';
+    serving.hub.flushMode = 'manual';
     client.send(FIRST);
     await ping(client);
     client.socket.destroy();
     const next = serving.client(5, { clientId: 'p', ...KEPT });
     await eventually(() => serving.frontEnd.listeners()[0]?.connections === 1);
-    serving.hub.flushMode = 'at-once';
+    serving.hub.flushMode = 'immediate';
     (serving.hub.topics.partition('t', 0) as unknown as { flush(): void }).flush(); // the fake's own
     const again = await next;
     again.send(AGAIN);

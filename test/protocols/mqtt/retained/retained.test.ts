@@ -320,14 +320,14 @@ describe('limits', () => {
     const { hub, publisher } = await pair({ retainedCountMax: 1 });
     hub.topics.getOrCreate('a');
     hub.topics.getOrCreate('b');
-    hub.flushMode = 'when-told';
+    hub.flushMode = 'manual';
     for (const [index, topic] of ['a', 'b'].entries()) {
       const messageId = index + 1;
       publisher.send({ cmd: 'publish', topic, payload: 'x', qos: 1, messageId, dup: false, retain: true });
     }
     publisher.send({ cmd: 'pingreq' });
     await publisher.expect('pingresp');
-    hub.flushMode = 'at-once';
+    hub.flushMode = 'immediate';
     for (const topic of hub.topics.list())
       for (const each of topic.partitions) (each as FakePartition).flush();
     expect((await publisher.expect('puback')).reasonCode ?? 0).toBe(0);
