@@ -11,6 +11,8 @@ export interface TlsOptions {
   readonly key: string;
   readonly ca?: string;
   readonly clientAuth: 'none' | 'request' | 'require';
+  /** The certificate field that names the client. Defaults to the first of these that is present. */
+  readonly clientName?: 'cn' | 'san-dns' | 'san-uri' | 'san-email';
 }
 
 export interface ListenerSecurity {

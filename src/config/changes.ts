@@ -101,7 +101,8 @@ function mergeTable(
   const merged: { [key: string]: unknown } = {};
   for (const [name, node] of table.keys) {
     const childKey = `${key}.${/^[A-Za-z0-9_-]+$/.test(name) ? name : JSON.stringify(name)}`;
-    if (node.kind === 'table') {
+    // An optional table that is added or removed is compared as one value.
+    if (node.kind === 'table' && before[name] !== undefined && after[name] !== undefined) {
       merged[name] = mergeTable(childKey, node, before[name] as Section, after[name] as Section, lists);
       continue;
     }

@@ -1,6 +1,7 @@
 // Converts the validated configuration to a BrokerConfig.
 import path from 'node:path';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
+import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
@@ -24,7 +25,7 @@ export function resolveBroker(
     dataDirectory: path.resolve(workingDirectory, server.data_dir),
     nodeId: server.node_id,
     ...(server.rack === undefined ? {} : { rack: server.rack }),
-    listeners: config.listener.map(resolveListener),
+    listeners: config.listener.map((listener) => resolveListener(listener, workingDirectory)),
     storage: {
       flushTimeoutMs: storage.flush_timeout,
       diskReserveBytes: storage.disk_reserve_size,
@@ -110,7 +111,7 @@ export function resolveBroker(
 /** New connections per second. */
 const DEFAULT_CONNECT_RATE = 1000;
 
-function resolveListener(listener: ValidatedListener): ListenerConfig {
+function resolveListener(listener: ValidatedListener, workingDirectory: string): ListenerConfig {
   return {
     name: listener.name,
     protocol: listener.protocol,
@@ -123,6 +124,7 @@ function resolveListener(listener: ValidatedListener): ListenerConfig {
     ...(listener.proxy_trusted === undefined ? {} : { proxyTrusted: listener.proxy_trusted }),
     ...(listener.origins === undefined ? {} : { origins: listener.origins }),
     ...(listener.hosts === undefined ? {} : { hosts: listener.hosts }),
+    ...resolveListenerSecurity(listener, workingDirectory),
   };
 }
 

@@ -2,7 +2,8 @@
 // does not hide others.
 import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
-import { type Address, formatAddress, isLoopback, isNetwork, isWildcard } from './address.ts';
+import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
+import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 import {
@@ -74,25 +75,11 @@ function* missingListener(values: RawTable): Generator<RuleViolation> {
 function* listenerRules(listeners: readonly Indexed<ValidatedListener>[]): Generator<RuleViolation> {
   yield* duplicateNames('listener', listeners);
   yield* portConflicts(listeners);
+  yield* listenerSecurityRules(listeners);
   for (const { index, value } of listeners) {
-    yield* anonymousRules(['listener', index], value);
     yield* advertisedRules(['listener', index], value);
     yield* proxyRules(['listener', index], value);
     yield* hostRules(['listener', index], value);
-  }
-}
-
-function* anonymousRules(path: Path, listener: ValidatedListener): Generator<RuleViolation> {
-  if (listener.anonymous === false) {
-    const hint = 'authentication is not supported yet; remove this key and bind a loopback address';
-    yield { path: [...path, 'anonymous'], message: 'false would reject every client', hint };
-  }
-  if (listener.anonymous === undefined && !isLoopback(listener.bind.host)) {
-    yield {
-      path: [...path, 'bind'],
-      message: `${formatAddress(listener.bind)} is reachable from other machines without authentication`,
-      hint: 'bind 127.0.0.1, or allow all clients with anonymous = true',
-    };
   }
 }
 

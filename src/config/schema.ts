@@ -2,6 +2,7 @@
 // docs/configuration.md. Unknown keys are errors.
 import * as z from 'zod';
 import { kafkaSchema } from './kafka-schema.ts';
+import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
 import { mqttSchema } from './mqtt-schema.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from './units.ts';
@@ -138,10 +139,7 @@ export const listenerSchema = z.strictObject({
       description:
         'Kafka: address advertised to clients; must not be a wildcard such as 0.0.0.0. Unset: the address that the client connected to.',
     }),
-  anonymous: z.boolean().optional().meta({
-    description:
-      'Allows unauthenticated clients. Must be true if `bind` is not a loopback address, because authentication is not supported yet.',
-  }),
+  ...listenerSecuritySchema.shape,
   proxy_trusted: z.array(z.string()).max(1000).optional().meta({
     description:
       'MQTT: addresses or CIDR ranges of trusted proxies, which must send a PROXY protocol v1 or v2 header. Connections from other addresses are closed.',

@@ -239,21 +239,21 @@ describe('listeners', () => {
       'a public address without anonymous',
       listener('', '0.0.0.0:9092'),
       [
-        'polylog.toml:4: listener.a.bind: 0.0.0.0:9092 is reachable from other machines without authentication (bind 127.0.0.1, or allow all clients with anonymous = true)',
+        'polylog.toml:4: listener.a.bind: 0.0.0.0:9092 is reachable from other machines without authentication (set auth, bind 127.0.0.1, or allow all clients with anonymous = true)',
       ],
     ],
     [
       'a public IPv6 address without anonymous',
       listener('', '[::]:9092', 'mqtt'),
       [
-        'polylog.toml:4: listener.a.bind: [::]:9092 is reachable from other machines without authentication (bind 127.0.0.1, or allow all clients with anonymous = true)',
+        'polylog.toml:4: listener.a.bind: [::]:9092 is reachable from other machines without authentication (set auth, bind 127.0.0.1, or allow all clients with anonymous = true)',
       ],
     ],
     [
       'anonymous = false',
       listener('anonymous = false'),
       [
-        'polylog.toml:5: listener.a.anonymous: false would reject every client (authentication is not supported yet; remove this key and bind a loopback address)',
+        'polylog.toml:5: listener.a.anonymous: false would reject every client (set auth)',
       ],
     ],
     [
@@ -307,7 +307,7 @@ describe('listeners', () => {
       'one mistake does not hide another',
       `${listener('', '0.0.0.0:1')}[[listener]]\nname = "b"\nbind = "x"`,
       [
-        'polylog.toml:4: listener.a.bind: 0.0.0.0:1 is reachable from other machines without authentication (bind 127.0.0.1, or allow all clients with anonymous = true)',
+        'polylog.toml:4: listener.a.bind: 0.0.0.0:1 is reachable from other machines without authentication (set auth, bind 127.0.0.1, or allow all clients with anonymous = true)',
         'polylog.toml:5: listener.b.protocol: is missing (one of kafka, mqtt, mqtt-ws, http)',
         'polylog.toml:7: listener.b.bind: must be "host:port", not "x" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 selects a free port)',
       ],

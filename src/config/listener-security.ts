@@ -1,0 +1,136 @@
+// A listener's security settings: their schema, cross-field rules and resolved form.
+import path from 'node:path';
+import * as z from 'zod';
+import type { AuthMechanism, ListenerSecurity } from '../../protocols/port/index.ts';
+import { type Address, formatAddress, isLoopback } from './address.ts';
+import type { Indexed, RuleViolation } from './rule-violation.ts';
+
+const MECHANISMS = ['scram-sha-256', 'scram-sha-512', 'plain', 'jwt', 'mtls'] as const;
+const HTTP_MECHANISMS: readonly AuthMechanism[] = ['plain', 'jwt', 'mtls'];
+/** Mechanisms that send a reusable secret. */
+const CLEARTEXT_MECHANISMS: readonly AuthMechanism[] = ['plain', 'jwt'];
+
+const pemFile = (description: string) => z.string().min(1).optional().meta({ description, form: 'path' });
+
+export const listenerSecuritySchema = z.strictObject({
+  auth: z.array(z.enum(MECHANISMS)).max(MECHANISMS.length).optional().meta({
+    description:
+      'Accepted login mechanisms: `scram-sha-256`, `scram-sha-512` (neither on HTTP), `plain`, `jwt` and `mtls`. Once any listener has `auth`, access is denied unless a rule or role allows it.',
+    form: 'list of mechanisms',
+  }),
+  anonymous: z.boolean().optional().meta({
+    description:
+      'Admits clients without credentials, as the user ANONYMOUS. A listener without `auth` needs it if `bind` is not a loopback address or another listener has `auth`.',
+  }),
+  insecure_auth: z.boolean().optional().meta({
+    description:
+      'Allows `plain` and `jwt` without TLS on an address other than loopback, for example behind a proxy that terminates TLS.',
+  }),
+  tls: z
+    .strictObject({
+      cert: pemFile(
+        'Enables TLS. PEM file with the certificate, followed by any intermediate certificates. A relative path is resolved against the working directory.',
+      ),
+      key: pemFile('PEM file with the unencrypted private key of `cert`.'),
+      ca: pemFile('PEM file with the certificate authorities that sign client certificates.'),
+      client_auth: z.enum(['none', 'request', 'require']).optional().meta({
+        description:
+          'Whether clients may or must present a certificate signed by `ca`. Unset: `request` if `auth` has `mtls`, otherwise `none`.',
+      }),
+      client_name: z.enum(['cn', 'san-dns', 'san-uri', 'san-email']).optional().meta({
+        description:
+          'Certificate field that `mtls` takes the user name from. Unset: the first of these that the certificate has.',
+      }),
+    })
+    .optional(),
+});
+
+type Settings = z.output<typeof listenerSecuritySchema>;
+type Listener = Settings & { readonly protocol: string; readonly bind: Address };
+
+export function resolveListenerSecurity(settings: Settings, workingDirectory: string): ListenerSecurity {
+  const { auth, anonymous, tls } = settings;
+  const absolute = (file = '') => path.resolve(workingDirectory, file);
+  return {
+    ...(auth && { auth }),
+    ...(anonymous && { anonymous }),
+    ...(tls && {
+      tls: {
+        cert: absolute(tls.cert),
+        key: absolute(tls.key),
+        ...(tls.ca && { ca: absolute(tls.ca) }),
+        clientAuth: clientAuthOf(settings),
+        ...(tls.client_name && { clientName: tls.client_name }),
+      },
+    }),
+  };
+}
+
+function clientAuthOf({ auth, tls }: Settings) {
+  return tls?.client_auth ?? (auth?.includes('mtls') ? 'request' : 'none');
+}
+
+export function* listenerSecurityRules(listeners: readonly Indexed<Listener>[]): Generator<RuleViolation> {
+  const isSecured = listeners.some(({ value }) => value.auth !== undefined);
+  for (const { index, value } of listeners) {
+    for (const violation of [...anonymousRules(value, isSecured), ...authRules(value), ...tlsRules(value)])
+      yield { ...violation, path: ['listener', index, ...violation.path] };
+  }
+}
+
+function* anonymousRules({ auth, anonymous, bind }: Listener, isSecured: boolean): Generator<RuleViolation> {
+  if (auth !== undefined || anonymous === true) return;
+  if (anonymous === false) {
+    yield { path: ['anonymous'], message: 'false would reject every client', hint: 'set auth' };
+  } else if (isSecured) {
+    yield {
+      path: ['auth'],
+      message: 'is missing, although another listener has auth',
+      hint: 'set auth, or admit clients as the user ANONYMOUS with anonymous = true',
+    };
+  } else if (!isLoopback(bind.host)) {
+    yield {
+      path: ['bind'],
+      message: `${formatAddress(bind)} is reachable from other machines without authentication`,
+      hint: 'set auth, bind 127.0.0.1, or allow all clients with anonymous = true',
+    };
+  }
+}
+
+function* authRules({ auth, protocol, tls, bind, insecure_auth }: Listener): Generator<RuleViolation> {
+  if (auth === undefined) return;
+  const violation = (message: string, hint: string) => ({ path: ['auth'], message, hint });
+  if (auth.length === 0) yield violation('must not be empty', 'list a mechanism, or remove this key');
+  const isExposed = tls === undefined && !isLoopback(bind.host) && insecure_auth !== true;
+  for (const mechanism of new Set(auth)) {
+    if (protocol === 'http' && !HTTP_MECHANISMS.includes(mechanism))
+      yield violation(`"${mechanism}" does not apply to http`, `use ${HTTP_MECHANISMS.join(', ')}`);
+    if (isExposed && CLEARTEXT_MECHANISMS.includes(mechanism)) {
+      const message = `"${mechanism}" would send credentials unencrypted to ${formatAddress(bind)}`;
+      yield violation(message, 'set tls, or accept the risk with insecure_auth = true');
+    }
+    if (mechanism === 'mtls' && tls === undefined)
+      yield violation('"mtls" requires TLS', 'set tls.cert, tls.key and tls.ca');
+  }
+}
+
+function* tlsRules(listener: Listener): Generator<RuleViolation> {
+  const { tls, auth } = listener;
+  if (tls === undefined) return;
+  const violation = (key: string, message: string, hint: string) => ({ path: ['tls', key], message, hint });
+  for (const key of ['cert', 'key'] as const) {
+    if (tls[key] === undefined) yield violation(key, 'is missing', 'TLS needs both cert and key');
+  }
+  const hasMtls = auth?.includes('mtls') === true;
+  if (clientAuthOf(listener) !== 'none') {
+    if (tls.ca === undefined)
+      yield violation('ca', 'is missing', 'name the CA that signs client certificates');
+  } else if (hasMtls) {
+    yield violation('client_auth', '"none" would disable "mtls"', 'use "request" or "require"');
+  } else if (tls.ca !== undefined && tls.client_auth === undefined) {
+    const message = 'has no effect, because clients are not asked for a certificate';
+    yield violation('ca', message, 'add "mtls" to auth, or set tls.client_auth');
+  }
+  if (tls.client_name !== undefined && !hasMtls)
+    yield violation('client_name', 'has no effect without "mtls"', 'add "mtls" to auth, or remove this key');
+}
