@@ -12,6 +12,7 @@ import type {
   Random,
   RecordCursor,
   RecordWriter,
+  Security,
   StateTable,
   StateTableOptions,
   TailerHandle,
@@ -36,6 +37,8 @@ import { HubTopics } from './topics/topics.ts';
 export interface HubOptions {
   readonly store: LogStore;
   readonly metaStore: MetaStore;
+  /** Disabled by default. */
+  readonly security?: Security;
   readonly nodeId: number;
   readonly rack: string | undefined;
   readonly topics: TopicDefaults;
@@ -67,7 +70,7 @@ interface HubChanges {
 
 /** Loads the topics, opens their logs and applies the topic declarations. Throws HubError or StorageError. */
 export async function openHub(options: HubOptions): Promise<LocalHub> {
-  const { clock, random, log, metaStore, store, nodeId } = options;
+  const { clock, random, log, metaStore, store, nodeId, security = SECURITY_DISABLED } = options;
   const live: LiveSettings = { defaults: options.topics, advertised: options.advertised };
   const declared = new DeclaredTopics(options.declaredTopics);
   checkDefaults(live.defaults);
@@ -111,7 +114,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     producerIds: new BlockIdAllocator(metaStore, 'producer-id', PRODUCER_ID_BLOCK),
     advertised: (listener) => live.advertised.get(listener),
   });
-  return new LocalHub({ topics, declared, cluster, live, store, reopener, clock, random, log });
+  return new LocalHub({ topics, declared, cluster, live, store, reopener, security, clock, random, log });
 }
 
 /** Shared by reference and updated in place on reload. */
@@ -124,10 +127,10 @@ export class LocalHub implements Hub {
   readonly topics: HubTopics;
   readonly cluster: SingleNodeCluster;
   readonly settings: HubSettings;
-  readonly access = SECURITY_DISABLED.access;
-  readonly authenticator = SECURITY_DISABLED.authenticator;
-  readonly users = SECURITY_DISABLED.users;
-  readonly rules = SECURITY_DISABLED.rules;
+  readonly access: Security['access'];
+  readonly authenticator: Security['authenticator'];
+  readonly users: Security['users'];
+  readonly rules: Security['rules'];
 
   readonly clock: Clock;
   readonly random: Random;
@@ -146,6 +149,7 @@ export class LocalHub implements Hub {
     readonly live: LiveSettings;
     readonly store: LogStore;
     readonly reopener: PartitionReopener;
+    readonly security: Security;
     readonly clock: Clock;
     readonly random: Random;
     readonly log: Logger;
@@ -153,6 +157,10 @@ export class LocalHub implements Hub {
     this.topics = options.topics;
     this.cluster = options.cluster;
     this.settings = settingsOf(options.live, options.store);
+    this.access = options.security.access;
+    this.authenticator = options.security.authenticator;
+    this.users = options.security.users;
+    this.rules = options.security.rules;
     this.#declared = options.declared;
     this.#live = options.live;
     this.#store = options.store;

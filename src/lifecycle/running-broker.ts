@@ -30,6 +30,7 @@ import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
 import { type LocalHub, openHub } from '../hub/hub.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
+import { openSecurity, type RunningSecurity } from '../security/security.ts';
 import { type AdminServer, BrokerError, type FrontEndFactory, FrontEnds } from './front-ends.ts';
 import type { Recovery } from './recovery.ts';
 
@@ -128,6 +129,7 @@ class RunningBroker implements Broker {
   #store: LogStore | undefined;
   #metaStore: MetaStore | undefined;
   #hub: LocalHub | undefined;
+  #security: RunningSecurity | undefined;
   #recovery: Recovery | undefined;
   #stopping: Promise<void> | undefined;
   #releaseSmallWrites: () => void = () => undefined;
@@ -209,6 +211,7 @@ class RunningBroker implements Broker {
 
   collect(sink: MetricSink): void {
     for (const frontEnd of this.#frontEnds.all) frontEnd.collect?.(sink);
+    this.#security?.collect(sink);
     for (const { use, bytes, bytesMax } of this.#started.store.buffers) {
       sink.add('buffer_bytes', bytes, { use });
       sink.add('buffer_bytes_max', bytesMax, { use });
@@ -253,7 +256,11 @@ class RunningBroker implements Broker {
     this.#closeSteps.push({ name: 'meta store', work: () => metaStore.close() });
     this.#releaseSmallWrites = store.pauseMetadataWrites();
     const advertised = advertisedBy(this.#config.listeners);
+    const security = await openSecurity({ metaStore, ...environment }, this.#config);
+    this.#closeSteps.push({ name: 'security', work: async () => security.close() });
+    this.#security = security;
     const hub = await openHub({
+      security: security.port,
       store,
       metaStore,
       nodeId,
@@ -290,6 +297,7 @@ class RunningBroker implements Broker {
     this.#requireStarted();
     const { hub } = this.#started;
     const running = this.#config;
+    const applySecurity = await this.#security?.prepare(next);
     const opened = await this.#frontEnds.openNew(hub, running, next);
     try {
       const { topics, declaredTopics, listeners } = next;
@@ -299,6 +307,7 @@ class RunningBroker implements Broker {
       await this.#frontEnds.close(opened);
       throw error;
     }
+    applySecurity?.();
     this.#frontEnds.change(next);
     this.#config = next;
     const kept = new Set(next.listeners.map(({ name }) => name));

@@ -1,7 +1,7 @@
 // The catalogue of log events by logger, from which the table in docs/logging.md is generated. Event names are a public
 // interface and must not change.
 
-export const LOGGERS = ['kafka', 'mqtt', 'admin', 'hub', 'storage'] as const;
+export const LOGGERS = ['kafka', 'mqtt', 'admin', 'hub', 'storage', 'audit'] as const;
 
 /** A component whose log level can be set separately. */
 export type LoggerName = (typeof LOGGERS)[number];
@@ -162,6 +162,13 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'topic.id-made-anew': "A topic's ID file is corrupt and will be rewritten.",
     'topic.not-removed': 'The files of a deleted topic could not be removed.',
     'topic.set-aside': "Existing files in a new topic's directory were quarantined.",
+  },
+  audit: {
+    'audit-changed': 'A user, token, access rule or quota was changed.',
+    'audit-denied': 'An access rule or role denied a request.',
+    'audit-login': 'A client logged in.',
+    'audit-login-failed': 'A login was rejected.',
+    'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
   },
 };
 

@@ -1,0 +1,84 @@
+// Creates the security services and runs their reload and shutdown. Users and rules are loaded only if a listener has
+// `auth`.
+import type { Security } from '../../protocols/port/index.ts';
+import type { BrokerConfig } from '../config/broker-config.ts';
+import { Audit } from './audit.ts';
+import { SECURITY_DISABLED } from './disabled.ts';
+import {
+  RULES_PREFIX,
+  SecurityConfigError,
+  type SecurityContext,
+  type SecurityService,
+  USERS_PREFIX,
+} from './service.ts';
+
+export interface RunningSecurity extends Required<SecurityService> {
+  readonly port: Security;
+}
+
+export function isSecured({ listeners }: Pick<BrokerConfig, 'listeners'>): boolean {
+  return listeners.some(({ auth }) => auth !== undefined && auth.length > 0);
+}
+
+/** @throws SecurityConfigError or StorageError, after closing everything it opened */
+export async function openSecurity(
+  environment: Omit<SecurityContext, 'audit'>,
+  config: BrokerConfig,
+): Promise<RunningSecurity> {
+  const context = { ...environment, audit: new Audit(environment.log) };
+  const services: SecurityService[] = [];
+  const close = (): void => {
+    for (const service of services) service.close();
+  };
+  try {
+    const port = isSecured(config)
+      ? await openEnforced(context, config, services)
+      : await openDisabled(context);
+    return {
+      port,
+      close,
+      collect: (sink) => {
+        for (const service of services) service.collect?.(sink);
+      },
+      prepare: async (next) => {
+        requireSameMode(config, next);
+        const steps = await Promise.all(services.map(async (service) => service.prepare(next)));
+        return () => {
+          for (const apply of steps) apply();
+        };
+      },
+    };
+  } catch (error) {
+    close();
+    throw error;
+  }
+}
+
+/** Adds each service to `services` as soon as it is open. */
+async function openEnforced(
+  context: SecurityContext,
+  config: BrokerConfig,
+  services: SecurityService[],
+): Promise<Security> {
+  const { openUsers } = await import('./users/user-service.ts');
+  const userService = await openUsers(context, config);
+  services.push(userService);
+  const { authenticator, users } = userService;
+  return { ...SECURITY_DISABLED, authenticator, users };
+}
+
+async function openDisabled({ metaStore, log }: SecurityContext): Promise<Security> {
+  const users = (await metaStore.list(USERS_PREFIX)).length;
+  const rules = (await metaStore.list(RULES_PREFIX)).length;
+  if (users + rules > 0) log.warn('security-not-enforced', { users, rules });
+  return SECURITY_DISABLED;
+}
+
+/** Open connections were admitted under the running mode, so only a restart may change it. */
+export function requireSameMode(running: BrokerConfig, next: BrokerConfig): void {
+  if (isSecured(running) === isSecured(next)) return;
+  const change = isSecured(next) ? 'on (a listener now has "auth")' : 'off (no listener has "auth")';
+  throw new SecurityConfigError(
+    `A reload cannot turn security ${change}. Restart the hub to apply this configuration.`,
+  );
+}

@@ -1,0 +1,34 @@
+// The interface between security.ts and the services that it runs: users, rules and quotas.
+import type { Clock, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
+import type { MetaStore } from '../../storage/index.ts';
+import type { BrokerConfig } from '../config/broker-config.ts';
+import type { Audit } from './audit.ts';
+
+export const USERS_PREFIX = 'security/user/';
+export const RULES_PREFIX = 'security/rule/';
+
+export interface SecurityContext {
+  readonly metaStore: MetaStore;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly audit: Audit;
+}
+
+export interface SecurityService {
+  /** Does the part of a reload that can fail, without changing anything. The returned function applies the result. */
+  prepare(next: BrokerConfig): (() => void) | Promise<() => void>;
+  collect?(sink: MetricSink): void;
+  close(): void;
+}
+
+export interface Roles {
+  roleOf(user: string): Role | undefined;
+  /** Calls the listener after a user's role has changed. */
+  onRoleChange(listener: () => void): void;
+}
+
+/** A security configuration that cannot be applied. The message is user-facing and contains no secret. */
+export class SecurityConfigError extends Error {
+  override readonly name = 'SecurityConfigError';
+  readonly code = 'security-config';
+}
