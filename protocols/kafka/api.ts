@@ -8,6 +8,8 @@ import type { GroupCoordinator } from './groups/coordinator.ts';
 import type { GroupOffsets } from './groups/offsets.ts';
 import type { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import type { KafkaCounters, RequestTimings } from './metrics.ts';
+import { CLUSTER_NAME } from './security/acls.ts';
+import type { Authentication } from './security/authentication.ts';
 import type { KafkaSettings } from './settings.ts';
 import type { TransactionCoordinator } from './transactions/coordinator.ts';
 import { finishRequestHeader, writeResponseFrame } from './wire/headers.ts';
@@ -37,6 +39,7 @@ export interface Call {
   readonly version: number;
   readonly clientId: string | null;
   readonly principal: Principal;
+  readonly authentication: Pick<Authentication, 'mechanisms' | 'handshake' | 'step'>;
   /** Local address of the connection. Advertised when the listener has no advertised address. */
   readonly localEndpoint: { readonly host: string; readonly port: number };
   /**
@@ -118,6 +121,8 @@ export interface Api {
   readonly max: number;
   /** Advertised only for client compatibility. Requests fail with UNSUPPORTED_VERSION. */
   readonly isAdvertisedOnly: boolean;
+  /** Whether a client may call it before it has authenticated. */
+  readonly isPartOfLogin: boolean;
   /**
    * The requests that may start on a connection while a response of this API is deferred:
    * - 'itself': only requests of the same API. Pipelined Produce requests share a flush, and later requests see their
@@ -137,6 +142,7 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
   readonly min: number;
   readonly max: number;
   readonly isAdvertisedOnly?: boolean;
+  readonly isPartOfLogin?: boolean;
   readonly overlaps?: 'itself' | 'others';
   readonly request: Message<Req>;
   readonly response: Message<Res>;
@@ -170,6 +176,7 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
     min,
     max,
     isAdvertisedOnly: definition.isAdvertisedOnly ?? false,
+    isPartOfLogin: definition.isPartOfLogin ?? false,
     overlaps: definition.overlaps ?? 'others',
     handleUnsupportedVersion: definition.handleUnsupportedVersion,
     handle(reader, call) {
@@ -186,8 +193,24 @@ function isNoResponse(reply: unknown): reply is NoResponse {
   return reply === NO_RESPONSE || reply === CLOSE_CONNECTION;
 }
 
+/** Decides without auditing. Use it to filter a listing, and {@link authorize} for a resource that the client named. */
 export function allows(call: Call, operation: Operation, kind: ResourceKind, name: string): boolean {
   return call.kafka.hub.access.allows(call.principal, operation, kind, name);
+}
+
+/** Decides, and audits a denial. */
+export function authorize(call: Call, operation: Operation, kind: ResourceKind, name: string): boolean {
+  if (allows(call, operation, kind, name)) return true;
+  call.kafka.hub.access.denied(call.principal, operation, kind, name);
+  return false;
+}
+
+export function allowsCluster(call: Call, operation: Operation): boolean {
+  return allows(call, operation, 'cluster', CLUSTER_NAME);
+}
+
+export function authorizeCluster(call: Call, operation: Operation): boolean {
+  return authorize(call, operation, 'cluster', CLUSTER_NAME);
 }
 
 /** The client address in Java's `InetAddress` format, as Kafka reports and stores it. */

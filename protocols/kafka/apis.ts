@@ -5,14 +5,18 @@ import { addOffsetsToTxn } from './handlers/add-offsets-to-txn.ts';
 import { addPartitionsToTxn } from './handlers/add-partitions-to-txn.ts';
 import { alterConfigs } from './handlers/alter-configs.ts';
 import { alterPartitionReassignments } from './handlers/alter-partition-reassignments.ts';
+import { alterUserScramCredentials } from './handlers/alter-user-scram-credentials.ts';
 import { apiVersions } from './handlers/api-versions.ts';
 import { consumerGroupDescribe } from './handlers/consumer-group-describe.ts';
 import { consumerGroupHeartbeat } from './handlers/consumer-group-heartbeat.ts';
+import { createAcls } from './handlers/create-acls.ts';
 import { createPartitions } from './handlers/create-partitions.ts';
 import { createTopics } from './handlers/create-topics.ts';
+import { deleteAcls } from './handlers/delete-acls.ts';
 import { deleteGroups } from './handlers/delete-groups.ts';
 import { deleteRecords } from './handlers/delete-records.ts';
 import { deleteTopics } from './handlers/delete-topics.ts';
+import { describeAcls } from './handlers/describe-acls.ts';
 import { describeCluster } from './handlers/describe-cluster.ts';
 import { describeConfigs } from './handlers/describe-configs.ts';
 import { describeGroups } from './handlers/describe-groups.ts';
@@ -20,6 +24,7 @@ import { describeLogDirs } from './handlers/describe-log-dirs.ts';
 import { describeProducers } from './handlers/describe-producers.ts';
 import { describeTopicPartitions } from './handlers/describe-topic-partitions.ts';
 import { describeTransactions } from './handlers/describe-transactions.ts';
+import { describeUserScramCredentials } from './handlers/describe-user-scram-credentials.ts';
 import { electLeaders } from './handlers/elect-leaders.ts';
 import { endTxn } from './handlers/end-txn.ts';
 import { fetch } from './handlers/fetch.ts';
@@ -41,6 +46,8 @@ import { offsetFetch } from './handlers/offset-fetch.ts';
 import { offsetForLeaderEpoch } from './handlers/offset-for-leader-epoch.ts';
 import { produce } from './handlers/produce.ts';
 import { legacyProduce } from './handlers/produce-legacy.ts';
+import { saslAuthenticate } from './handlers/sasl-authenticate.ts';
+import { saslHandshake } from './handlers/sasl-handshake.ts';
 import { syncGroup } from './handlers/sync-group.ts';
 import { txnOffsetCommit } from './handlers/txn-offset-commit.ts';
 import { writeTxnMarkers } from './handlers/write-txn-markers.ts';
@@ -60,6 +67,7 @@ export const APIS: readonly Api[] = [
   syncGroup,
   describeGroups,
   listGroups,
+  saslHandshake,
   apiVersions,
   createTopics,
   deleteTopics,
@@ -71,9 +79,13 @@ export const APIS: readonly Api[] = [
   endTxn,
   writeTxnMarkers,
   txnOffsetCommit,
+  describeAcls,
+  createAcls,
+  deleteAcls,
   describeConfigs,
   alterConfigs,
   describeLogDirs,
+  saslAuthenticate,
   createPartitions,
   deleteGroups,
   electLeaders,
@@ -81,6 +93,8 @@ export const APIS: readonly Api[] = [
   alterPartitionReassignments,
   listPartitionReassignments,
   offsetDelete,
+  describeUserScramCredentials,
+  alterUserScramCredentials,
   describeCluster,
   describeProducers,
   describeTransactions,

@@ -1,6 +1,6 @@
 // Kafka 4.4's error codes, and the tables that map the hub's errors to them.
 
-import type { AppendRejection, ReadRejection, TopicErrorCode } from '../port/index.ts';
+import type { AppendRejection, ReadRejection, SecurityError, TopicErrorCode } from '../port/index.ts';
 import type { RecordsErrorCode } from './records/errors.ts';
 
 export const ERROR_CODES = {
@@ -200,6 +200,17 @@ export const TOPIC_ERROR_CODES = {
   'unknown-outcome': ERROR_CODES.REQUEST_TIMED_OUT,
   storage: ERROR_CODES.KAFKA_STORAGE_ERROR,
 } as const satisfies Record<TopicErrorCode, ErrorCode>;
+
+export const SECURITY_ERROR_CODES = {
+  disabled: ERROR_CODES.SECURITY_DISABLED,
+  invalid: ERROR_CODES.INVALID_REQUEST,
+  'not-found': ERROR_CODES.RESOURCE_NOT_FOUND,
+  exists: ERROR_CODES.DUPLICATE_RESOURCE,
+  declared: ERROR_CODES.POLICY_VIOLATION,
+  conflict: ERROR_CODES.NOT_CONTROLLER,
+  limit: ERROR_CODES.POLICY_VIOLATION,
+  storage: ERROR_CODES.KAFKA_STORAGE_ERROR,
+} as const satisfies Record<SecurityError['error'], ErrorCode>;
 
 /** Codes for invalid produced batches. Clients retry CORRUPT_MESSAGE, so it is reserved for corruption in transit. */
 export const RECORDS_ERROR_CODES = {

@@ -2,7 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { AddressCounts } from '../net/address-counts.ts';
-import { Listener } from '../net/listener.ts';
+import { Listener, type Peer } from '../net/listener.ts';
 import type {
   FrontEnd,
   GroupAdmin,
@@ -90,8 +90,10 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #memory: ConnectionMemory;
   readonly #addresses: AddressCounts;
   readonly #listeners = new Map<string, Listener>();
+  readonly #listenerOptions = new Map<string, ListenerOptions>();
   /** Includes removed listeners that are still draining. */
   readonly #connectionsByListener = new Map<Listener, Set<Connection>>();
+  readonly #stopWatchingLogins: () => void;
   #idleTimer: Timer | undefined;
 
   constructor(kafka: Omit<KafkaContext, 'listeners'>) {
@@ -107,6 +109,9 @@ export class KafkaFrontEnd implements FrontEnd {
       topics: kafka.hub.topics,
     });
     this.transactions = createTransactionAdmin(kafka.transactions);
+    this.#stopWatchingLogins = kafka.hub.authenticator.onRevocation(() => {
+      for (const connection of this.#connections()) connection.closeIfRevoked();
+    });
     this.#scheduleIdleCheck();
   }
 
@@ -118,15 +123,16 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#scheduleIdleCheck();
   }
 
-  async listen({ name, host, port, connectionsMax }: ListenerOptions): Promise<ListenerView> {
+  async listen(options: ListenerOptions): Promise<ListenerView> {
+    const { name } = options;
     const connections = new Set<Connection>();
     const { clock, log } = this.#kafka.hub;
-    const options = { name, host, port, connectionsMax };
     const listener = new Listener(options, {
       protocol: this.protocol,
       clock,
       addresses: this.#addresses,
-      onConnection: (socket) => this.#accept(name, connections, socket),
+      onConnection: (socket, peer) =>
+        this.#accept(this.#listenerOptions.get(name) ?? options, connections, socket, peer),
       onDropped: (limit, remote) => {
         this.counters.connectionsRefused++;
         if (limit === 'address-limit') this.counters.addressLimitRefused++;
@@ -137,6 +143,7 @@ export class KafkaFrontEnd implements FrontEnd {
     });
     await listener.bind();
     this.#listeners.set(name, listener);
+    this.#listenerOptions.set(name, options);
     this.#connectionsByListener.set(listener, connections);
     return listener.view;
   }
@@ -145,14 +152,16 @@ export class KafkaFrontEnd implements FrontEnd {
     return [...this.#listeners.values()].map(({ view }) => view);
   }
 
-  changeListener({ name, connectionsMax }: ListenerOptions): void {
-    this.#listeners.get(name)?.setLimits({ connectionsMax });
+  changeListener(options: ListenerOptions): void {
+    this.#listenerOptions.set(options.name, options);
+    this.#listeners.get(options.name)?.setLimits(options);
   }
 
   async closeListener(name: string): Promise<void> {
     const listener = this.#listeners.get(name);
     if (listener === undefined) return;
     this.#listeners.delete(name);
+    this.#listenerOptions.delete(name);
     const connections = this.#connectionsByListener.get(listener) ?? [];
     for (const connection of connections) connection.drain();
     await listener.drain(LISTENER_DRAIN_MS, () => {
@@ -182,6 +191,7 @@ export class KafkaFrontEnd implements FrontEnd {
   }
 
   async close(): Promise<void> {
+    this.#stopWatchingLogins();
     this.#idleTimer?.cancel();
     this.#kafka.offsets.close();
     this.#kafka.groups.close();
@@ -196,10 +206,12 @@ export class KafkaFrontEnd implements FrontEnd {
     return Promise.all([...this.#connectionsByListener.keys()].map((listener) => listener.stop()));
   }
 
-  #accept(listener: string, connections: Set<Connection>, socket: Socket): void {
+  #accept(listener: ListenerOptions, connections: Set<Connection>, socket: Socket, peer: Peer): void {
     const connection = new Connection({
       socket,
-      listener,
+      listener: listener.name,
+      security: listener,
+      peer,
       kafka: this.#kafka,
       apis: this.#apis,
       writer: this.#writer,

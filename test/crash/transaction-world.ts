@@ -154,6 +154,7 @@ export class TransactionWorld {
       kafka,
       version,
       clientId: 'test',
+      authentication: { mechanisms: [], handshake: () => 0, step: async () => undefined },
       localEndpoint: { host: 'localhost', port: 1 },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },
       onCancel: () => () => {},

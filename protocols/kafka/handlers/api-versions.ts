@@ -15,6 +15,7 @@ export const apiVersions = defineApi({
   name: 'ApiVersions',
   min: 0,
   max: 4,
+  isPartOfLogin: true,
   request: ApiVersionsRequest,
   response: ApiVersionsResponse,
   handle(request, call): ApiVersionsResponse {

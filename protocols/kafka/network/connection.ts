@@ -7,7 +7,8 @@
 
 import type { Socket } from 'node:net';
 import { plainAddress } from '../../net/address-list.ts';
-import type { Histogram, Hub, Principal } from '../../port/index.ts';
+import type { Peer } from '../../net/listener.ts';
+import type { Histogram, Hub, ListenerSecurity } from '../../port/index.ts';
 import {
   type Api,
   type Call,
@@ -17,6 +18,8 @@ import {
   type WritableOutcome,
   type WriteResponse,
 } from '../api.ts';
+import { rawSaslToken } from '../handlers/sasl-authenticate.ts';
+import { Authentication, LOGIN_BYTES_MAX } from '../security/authentication.ts';
 import { WireError } from '../wire/errors.ts';
 import { FrameReader } from '../wire/framing.ts';
 import { type RequestHeader, readRequestHeader } from '../wire/headers.ts';
@@ -27,15 +30,25 @@ import type { ConnectionMemory } from './connection-memory.ts';
 
 /** Bytes still read while dispatch is blocked, so that a disconnect is detected. */
 const READ_AHEAD_BYTES_MAX = 256 * 1024;
+/** Time to respond to a running request after revocation, since that request may be the user's own password change. */
+const REVOCATION_GRACE_MS = 500;
+const RAW_TOKEN_HEADER: RequestHeader = {
+  apiKey: rawSaslToken.key,
+  apiVersion: 0,
+  correlationId: 0,
+  clientId: null,
+};
 
 export interface ConnectionOptions {
   readonly socket: Socket;
   readonly listener: string;
+  readonly peer: Peer;
   readonly kafka: KafkaContext;
   readonly apis: ApiIndex;
   /** Shared by all connections, which is safe because responses are encoded and written synchronously. */
   readonly writer: WireWriter;
   readonly memory: ConnectionMemory;
+  readonly security: ListenerSecurity;
   onClosed(connection: Connection): void;
 }
 
@@ -73,7 +86,7 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #hub: Hub;
   readonly #frames: FrameReader;
-  readonly #principal: Principal;
+  readonly #authentication: Authentication;
   readonly #localEndpoint: { readonly host: string; readonly port: number };
   readonly #slots: ResponseSlot[] = [];
   /** Number of unsettled deferred responses per API. */
@@ -96,12 +109,18 @@ export class Connection {
   #lastActivityMs: number;
 
   constructor(options: ConnectionOptions) {
-    const { socket, kafka, listener } = options;
+    const { socket, kafka, listener, peer, security } = options;
     this.#socket = socket;
     this.#options = options;
     this.#hub = kafka.hub;
     this.#frames = new FrameReader(kafka.settings.requestBytesMax);
-    this.#principal = { name: 'ANONYMOUS', listener, remoteAddress: plainAddress(socket.remoteAddress) };
+    this.#authentication = new Authentication({
+      hub: kafka.hub,
+      origin: { listener, remoteAddress: peer.remoteAddress },
+      certificateName: peer.certificateName,
+      security,
+      onDeadline: (reason) => this.abort(reason),
+    });
     this.#localEndpoint = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
     this.#lastActivityMs = kafka.hub.clock.monotonic();
     socket.on('data', (chunk: Buffer) => {
@@ -141,6 +160,13 @@ export class Connection {
     this.#socket.destroy();
   }
 
+  closeIfRevoked(): void {
+    if (this.#authentication.revalidate()) return;
+    const close = (): void => this.abort('login revoked');
+    if (this.#isBusy) this.#hub.clock.setTimer(REVOCATION_GRACE_MS, close);
+    else close();
+  }
+
   closeForMemoryPressure(): void {
     this.#fail('connection memory limit exceeded by incomplete requests or unread responses');
   }
@@ -165,6 +191,7 @@ export class Connection {
     const { unansweredRequestsMax, writeBacklogBytesMax, heldBytesMax } = this.#options.kafka.settings;
     return (
       !this.#isClosed &&
+      this.#authentication.failure === undefined &&
       this.#slots.length < unansweredRequestsMax &&
       this.#heldBytes < heldBytesMax &&
       this.#socket.writableLength < writeBacklogBytesMax
@@ -179,7 +206,8 @@ export class Connection {
   }
 
   #applyBackpressure(): void {
-    const isAhead = this.#frames.heldBytes >= READ_AHEAD_BYTES_MAX && (this.#isBlocked() || this.#isBusy);
+    const bytesMax = this.#authentication.isComplete ? READ_AHEAD_BYTES_MAX : LOGIN_BYTES_MAX;
+    const isAhead = this.#frames.heldBytes >= bytesMax && (this.#isBlocked() || this.#isBusy);
     if (isAhead && !this.#socket.isPaused()) this.#socket.pause();
     else if (!isAhead && this.#socket.isPaused()) this.#socket.resume();
   }
@@ -190,13 +218,14 @@ export class Connection {
 
   /** Returns undefined if the next request is incomplete, or is invalid and closed the connection. */
   #decodeNext(): Request | undefined {
-    const frame = this.#frames.next();
+    const frame = this.#frames.next(this.#authentication.isComplete ? undefined : LOGIN_BYTES_MAX);
     if (frame === undefined) {
       const { error, pendingLength } = this.#frames;
       if (error !== undefined) this.#fail(`invalid request size ${pendingLength}: ${error}`);
       return undefined;
     }
     const body = new WireReader(frame);
+    if (this.#authentication.expectsRawToken) return { header: RAW_TOKEN_HEADER, api: rawSaslToken, body };
     try {
       const header = readRequestHeader(body);
       const { apiKey, apiVersion } = header;
@@ -218,13 +247,18 @@ export class Connection {
       kafka: this.#options.kafka,
       version: header.apiVersion,
       clientId: header.clientId,
-      principal: this.#principal,
+      principal: this.#authentication.principal,
+      authentication: this.#authentication,
       localEndpoint: this.#localEndpoint,
       onCancel: this.#onCancel,
     };
   }
 
   #dispatch({ header, api, body }: Request): void {
+    if (!this.#authentication.admit(api.isPartOfLogin)) {
+      this.#fail(`unexpected ${api.name} request before authentication`);
+      return;
+    }
     const slot: ResponseSlot = {
       correlationId: header.correlationId,
       timings: this.#options.kafka.timings.of(api),
@@ -337,7 +371,9 @@ export class Connection {
     if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
       setImmediate(() => this.#runSentCallbacks());
     this.#reportMemory();
-    if (isHangingUp) this.#hangUp();
+    const { failure } = this.#authentication;
+    if (isHangingUp || (failure !== undefined && this.#slots.length === 0))
+      this.#hangUp(failure ?? 'a produce request with acks=0 failed');
     this.#pump();
   }
 
@@ -359,9 +395,10 @@ export class Connection {
   }
 
   /** Closes after the buffered responses are sent. */
-  #hangUp(): void {
-    this.#log('kafka-connection-closed', { reason: 'a produce request with acks=0 failed' });
+  #hangUp(reason: string): void {
+    this.#log('kafka-connection-closed', { reason });
     this.#isClosed = true;
+    this.#socket.removeAllListeners('data');
     this.#socket.destroySoon();
   }
 
@@ -390,6 +427,7 @@ export class Connection {
   #onClose(): void {
     this.#isClosed = true;
     this.#options.memory.set(this, 0);
+    this.#authentication.close();
     this.#cancelWaits('gone');
     this.#slots.length = 0;
     this.#sentCallbacks = [];
@@ -418,6 +456,6 @@ export class Connection {
   }
 
   #logFields(): object {
-    return { listener: this.#options.listener, remote: this.#principal.remoteAddress };
+    return { listener: this.#options.listener, remote: this.#options.peer.remoteAddress };
   }
 }

@@ -61,10 +61,13 @@ export class FrameReader {
     this.#position = 0;
   }
 
-  /** The next frame without its length prefix, or undefined if it is incomplete or {@link error} is set. */
-  next(): Buffer | undefined {
+  /**
+   * The next frame without its length prefix, or undefined if it is incomplete or {@link error} is set.
+   * @param bytesMax a lower size limit for this frame
+   */
+  next(bytesMax = this.#frameBytesMax): Buffer | undefined {
     if (this.#error !== undefined) return undefined;
-    if (this.#frameLength < 0 && !this.#readLength()) return undefined;
+    if (this.#frameLength < 0 && !this.#readLength(Math.min(bytesMax, this.#frameBytesMax))) return undefined;
     const available = this.#chunk.length - this.#position;
     if (this.#gatheredBytes === 0 && available >= this.#frameLength) {
       const frame = this.#chunk.subarray(this.#position, this.#position + this.#frameLength);
@@ -76,7 +79,7 @@ export class FrameReader {
   }
 
   /** @returns true once the length of the next frame is known and accepted. */
-  #readLength(): boolean {
+  #readLength(bytesMax: number): boolean {
     let length: number;
     if (this.#lengthFilled === 0 && this.#chunk.length - this.#position >= LENGTH_BYTES) {
       length = this.#chunk.readInt32BE(this.#position);
@@ -91,7 +94,7 @@ export class FrameReader {
     }
     this.#frameLength = length;
     if (length < 0) this.#error = 'negative-length';
-    else if (length > this.#frameBytesMax) this.#error = 'too-large';
+    else if (length > bytesMax) this.#error = 'too-large';
     return this.#error === undefined;
   }
 

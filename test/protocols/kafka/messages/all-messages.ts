@@ -17,6 +17,10 @@ import {
   AlterPartitionReassignmentsResponse,
 } from '../../../../protocols/kafka/messages/alter-partition-reassignments.ts';
 import {
+  AlterUserScramCredentialsRequest,
+  AlterUserScramCredentialsResponse,
+} from '../../../../protocols/kafka/messages/alter-user-scram-credentials.ts';
+import {
   ApiVersionsRequest,
   ApiVersionsResponse,
 } from '../../../../protocols/kafka/messages/api-versions.ts';
@@ -28,6 +32,7 @@ import {
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse,
 } from '../../../../protocols/kafka/messages/consumer-group-heartbeat.ts';
+import { CreateAclsRequest, CreateAclsResponse } from '../../../../protocols/kafka/messages/create-acls.ts';
 import {
   CreatePartitionsRequest,
   CreatePartitionsResponse,
@@ -36,6 +41,7 @@ import {
   CreateTopicsRequest,
   CreateTopicsResponse,
 } from '../../../../protocols/kafka/messages/create-topics.ts';
+import { DeleteAclsRequest, DeleteAclsResponse } from '../../../../protocols/kafka/messages/delete-acls.ts';
 import {
   DeleteGroupsRequest,
   DeleteGroupsResponse,
@@ -48,6 +54,10 @@ import {
   DeleteTopicsRequest,
   DeleteTopicsResponse,
 } from '../../../../protocols/kafka/messages/delete-topics.ts';
+import {
+  DescribeAclsRequest,
+  DescribeAclsResponse,
+} from '../../../../protocols/kafka/messages/describe-acls.ts';
 import {
   DescribeClusterRequest,
   DescribeClusterResponse,
@@ -76,6 +86,10 @@ import {
   DescribeTransactionsRequest,
   DescribeTransactionsResponse,
 } from '../../../../protocols/kafka/messages/describe-transactions.ts';
+import {
+  DescribeUserScramCredentialsRequest,
+  DescribeUserScramCredentialsResponse,
+} from '../../../../protocols/kafka/messages/describe-user-scram-credentials.ts';
 import {
   ElectLeadersRequest,
   ElectLeadersResponse,
@@ -132,6 +146,14 @@ import {
   OffsetForLeaderEpochResponse,
 } from '../../../../protocols/kafka/messages/offset-for-leader-epoch.ts';
 import { ProduceRequest, ProduceResponse } from '../../../../protocols/kafka/messages/produce.ts';
+import {
+  SaslAuthenticateRequest,
+  SaslAuthenticateResponse,
+} from '../../../../protocols/kafka/messages/sasl-authenticate.ts';
+import {
+  SaslHandshakeRequest,
+  SaslHandshakeResponse,
+} from '../../../../protocols/kafka/messages/sasl-handshake.ts';
 import { SyncGroupRequest, SyncGroupResponse } from '../../../../protocols/kafka/messages/sync-group.ts';
 import {
   TxnOffsetCommitRequest,
@@ -151,22 +173,30 @@ export const ALL_MESSAGES = {
   AlterConfigsResponse,
   AlterPartitionReassignmentsRequest,
   AlterPartitionReassignmentsResponse,
+  AlterUserScramCredentialsRequest,
+  AlterUserScramCredentialsResponse,
   ApiVersionsRequest,
   ApiVersionsResponse,
   ConsumerGroupDescribeRequest,
   ConsumerGroupDescribeResponse,
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse,
+  CreateAclsRequest,
+  CreateAclsResponse,
   CreatePartitionsRequest,
   CreatePartitionsResponse,
   CreateTopicsRequest,
   CreateTopicsResponse,
+  DeleteAclsRequest,
+  DeleteAclsResponse,
   DeleteGroupsRequest,
   DeleteGroupsResponse,
   DeleteRecordsRequest,
   DeleteRecordsResponse,
   DeleteTopicsRequest,
   DeleteTopicsResponse,
+  DescribeAclsRequest,
+  DescribeAclsResponse,
   DescribeClusterRequest,
   DescribeClusterResponse,
   DescribeConfigsRequest,
@@ -181,6 +211,8 @@ export const ALL_MESSAGES = {
   DescribeTopicPartitionsResponse,
   DescribeTransactionsRequest,
   DescribeTransactionsResponse,
+  DescribeUserScramCredentialsRequest,
+  DescribeUserScramCredentialsResponse,
   ElectLeadersRequest,
   ElectLeadersResponse,
   EndTxnRequest,
@@ -221,6 +253,10 @@ export const ALL_MESSAGES = {
   OffsetForLeaderEpochResponse,
   ProduceRequest,
   ProduceResponse,
+  SaslAuthenticateRequest,
+  SaslAuthenticateResponse,
+  SaslHandshakeRequest,
+  SaslHandshakeResponse,
   SyncGroupRequest,
   SyncGroupResponse,
   TxnOffsetCommitRequest,

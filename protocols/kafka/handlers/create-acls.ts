@@ -1,0 +1,43 @@
+// CreateAcls. Each ACL becomes one access rule, which is in effect before the response is sent.
+
+import type { AccessRule } from '../../port/index.ts';
+import { type Call, defineApi } from '../api.ts';
+import { CreateAclsRequest, CreateAclsResponse } from '../messages/create-acls.ts';
+import { ruleOf } from '../security/acls.ts';
+import { checkRequest, invalidRequest, type Status, SUCCESS, statusOf } from '../security/administration.ts';
+
+export const createAcls = defineApi({
+  key: 30,
+  name: 'CreateAcls',
+  min: 1,
+  max: 3,
+  request: CreateAclsRequest,
+  response: CreateAclsResponse,
+  async handle({ creations }, call): Promise<CreateAclsResponse> {
+    const rejection = checkRequest(call, 'alter', creations.length);
+    if (rejection !== undefined) return { results: creations.map(() => rejection) };
+    const rules = creations.map((creation) =>
+      ruleOf({ ...creation, patternType: creation.resourcePatternType }),
+    );
+    const statuses = await addRules(
+      call,
+      rules.filter((rule) => typeof rule !== 'string'),
+    );
+    let next = 0;
+    return {
+      results: rules.map((rule) =>
+        typeof rule === 'string' ? invalidRequest(rule) : (statuses[next++] as Status),
+      ),
+    };
+  },
+});
+
+/** Returns one status per rule. A batch with an invalid rule is bisected, because ACLs fail independently. */
+async function addRules(call: Call, rules: readonly AccessRule[]): Promise<Status[]> {
+  if (rules.length === 0) return [];
+  const added = await call.kafka.hub.rules.add(call.principal, rules);
+  if (!('error' in added)) return rules.map(() => SUCCESS);
+  if (added.error !== 'invalid' || rules.length === 1) return rules.map(() => statusOf(added));
+  const half = rules.length >> 1;
+  return [...(await addRules(call, rules.slice(0, half))), ...(await addRules(call, rules.slice(half)))];
+}
