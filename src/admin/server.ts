@@ -1,14 +1,22 @@
 // Builds the admin API's fastify server, without binding it. This module holds the heavy imports and is loaded lazily.
 
+import type { Socket } from 'node:net';
 import fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 import type { ZodTypeProvider } from 'fastify-type-provider-zod';
+import type { Peer } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
+import { anonymousPrincipal } from '../../protocols/principals.ts';
+import type { ListenerConfig } from '../config/broker-config.ts';
+import { HttpAuthenticator } from './auth/authenticator.ts';
+import { checkAnonymousWrite, checkSameOrigin } from './auth/browser.ts';
+import { admitRequest, challenges } from './auth/guard.ts';
+import { authRoutes } from './auth/routes.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
-import { type Authorize, allowAll, anonymous } from './http/access.ts';
 import { decodeBody } from './http/body-text.ts';
 import { type HttpCounters, measureRequests } from './http/counters.ts';
 import { AdminError, errorBody, parserError, toAdminError } from './http/errors.ts';
+import { isHostAllowed } from './http/host-allowlist.ts';
 import { compileWithZod, type HttpServer } from './http/http-server.ts';
 import type { ProcessControls } from './http/process-controls.ts';
 import type { RequestLimits } from './http/request-limits.ts';
@@ -30,6 +38,8 @@ import { openApiRoute } from './openapi/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
+import { ruleRoutes } from './security/rules.ts';
+import { userRoutes } from './security/users.ts';
 import { tailRoute } from './tail/routes.ts';
 import { topicOffsetRoutes } from './topics/offset-routes.ts';
 import { topicPartitionRoutes } from './topics/partition-routes.ts';
@@ -39,14 +49,14 @@ import { transactionRoutes } from './transactions/routes.ts';
 export interface HttpServerOptions {
   readonly target: AdminTarget;
   readonly version: string;
-  readonly listener: string;
-  /** Checks a request's Host header. */
-  readonly isHostAllowed: (header: string | undefined) => boolean;
+  /** Returns the listener's current configuration. */
+  readonly listener: () => ListenerConfig;
+  /** The client of each connection, as the network layer identified it. */
+  readonly peers: WeakMap<Socket, Peer>;
   readonly log: Logger;
   readonly metrics: LazyMetrics;
   readonly counters: HttpCounters;
   readonly limits: RequestLimits;
-  readonly authorize?: Authorize;
   readonly operations?: ProcessControls;
 }
 
@@ -77,13 +87,18 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
     },
   }).withTypeProvider<ZodTypeProvider>();
 
-  server.setErrorHandler((error, request, reply) => sendError(options.log, error, request, reply));
+  const auth = new HttpAuthenticator(options.target.hub, options.listener);
+  server.setErrorHandler((error, request, reply) => {
+    if (error instanceof AdminError && error.code === 'unauthorized')
+      reply.header('www-authenticate', challenges(auth, request));
+    return sendError(options.log, error, request, reply);
+  });
   const routeMethods = new RouteMethods();
-  guardEveryRequest(server, options, routeMethods);
+  guardEveryRequest(server, options, auth, routeMethods);
   addBodyParsers(server);
   measureRequests(server, options.counters);
   trackRoutes(server, routeMethods);
-  addRoutes(server, options);
+  addRoutes(server, options, auth);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
     const hint = 'see /api/v1/openapi.json for the available routes';
     throw new AdminError('not_found', `no route matches ${pathOf(request)}`, { hint });
@@ -92,12 +107,15 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   return server;
 }
 
-function addRoutes(server: HttpServer, options: HttpServerOptions): void {
+function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAuthenticator): void {
   const { target, version, limits, operations = {} } = options;
   healthRoutes(server, target);
+  authRoutes(server, target, auth);
+  userRoutes(server, target);
+  ruleRoutes(server, target);
   infoRoutes(server, target, version);
   metricsRoutes(server, target, options.metrics);
-  configRoutes(server, operations);
+  configRoutes(server, target, operations);
   loggerRoutes(server, operations);
   topicRoutes(server, target);
   topicOffsetRoutes(server, target);
@@ -105,7 +123,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions): void {
   recordRoutes(server, target, limits);
   produceRoutes(server, target, limits);
   recordRoute(server, target, limits);
-  tailRoute(server, target, limits);
+  tailRoute(server, target, limits, auth);
   groupRoutes(server, target);
   groupOffsetRoutes(server, target);
   transactionRoutes(server, target);
@@ -115,21 +133,39 @@ function addRoutes(server: HttpServer, options: HttpServerOptions): void {
   mqttRetainedRoutes(server, target);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);
-  openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options));
+  openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options, auth));
 }
 
-function guardEveryRequest(server: HttpServer, options: HttpServerOptions, routeMethods: RouteMethods): void {
-  const { listener, isHostAllowed, authorize = allowAll } = options;
-  // Declaring the property gives all requests the same hidden class.
+function guardEveryRequest(
+  server: HttpServer,
+  options: HttpServerOptions,
+  auth: HttpAuthenticator,
+  routeMethods: RouteMethods,
+): void {
+  const { target } = options;
+  // Declaring the properties gives all requests the same hidden class.
   server.decorateRequest('principal');
+  server.decorateRequest('caller');
+  server.decorateRequest('certificateName');
   server.addHook('onRequest', async (request, reply) => {
-    request.principal = anonymous(listener, request.ip);
+    const listener = options.listener();
+    const peer = options.peers.get(request.socket)!;
+    request.principal = anonymousPrincipal(listener.name, peer.remoteAddress);
+    request.certificateName = peer.certificateName;
     reply.header('cache-control', 'no-store').header('x-content-type-options', 'nosniff');
     checkBodySize(request, reply);
     checkSingleHost(request, reply);
-    if (!isHostAllowed(request.headers.host)) throw hostNotAllowed(request, listener);
-    checkBrowserRequest(request);
-    authorize(request.principal, request.routeOptions.config.role ?? 'viewer');
+    if (!isHostAllowed(request.headers.host, listener)) throw hostNotAllowed(request, listener.name);
+    const { role = 'user' } = request.routeOptions.config;
+    try {
+      checkSameOrigin(request);
+      await admitRequest(target.hub, auth, request, role);
+      if (role !== 'anyone' && request.caller === undefined) checkAnonymousWrite(request, listener);
+    } catch (error) {
+      // Keeping the connection open would require draining the body.
+      reply.header('connection', 'close');
+      throw error;
+    }
     if (request.is404) checkMethod(request, reply, routeMethods);
   });
 }
@@ -150,22 +186,6 @@ function hostNotAllowed({ headers }: FastifyRequest, listener: string): AdminErr
       hint: `use 127.0.0.1 or localhost, or add the name to \`hosts\` of [[listener]] "${listener}"`,
     },
   );
-}
-
-/** Prevents CSRF using Origin and Fetch Metadata. Browsers may not write, and other sites may not trigger reads. */
-function checkBrowserRequest({ method, headers }: FastifyRequest): void {
-  const { origin, 'sec-fetch-site': site, 'sec-fetch-mode': mode } = headers;
-  const isRead = method === 'GET' || method === 'HEAD';
-  if (!isRead && (origin !== undefined || site !== undefined)) {
-    throw new AdminError('forbidden', 'write requests from browsers are not allowed', {
-      hint: 'omit the Origin and Sec-Fetch-Site headers',
-    });
-  }
-  const isCrossSite = site === 'cross-site' || site === 'same-site';
-  // Navigation is safe: the linking page cannot read the response.
-  if (isCrossSite && mode !== 'navigate') {
-    throw new AdminError('forbidden', 'cross-site requests are not allowed');
-  }
 }
 
 /** fastify does not read the body of a GET, so its own limit does not apply. */

@@ -6,9 +6,7 @@ import type { Logger } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type AdminServer, listenError } from '../lifecycle/front-ends.ts';
-import type { Authorize } from './http/access.ts';
 import { HttpCounters } from './http/counters.ts';
-import { isHostAllowed } from './http/host-allowlist.ts';
 import type { ProcessControls } from './http/process-controls.ts';
 import { createRequestLimits } from './http/request-limits.ts';
 import type { AdminTarget } from './http/target.ts';
@@ -20,8 +18,6 @@ export interface AdminOptions {
   readonly listeners: readonly ListenerConfig[];
   readonly version: string;
   readonly log: Logger;
-  /** Allows every request by default. */
-  readonly authorize?: Authorize;
   /** Configuration reload and log levels, if the process supports them. */
   readonly operations?: ProcessControls;
 }
@@ -65,24 +61,22 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
 }
 
 async function openListener(
-  options: Omit<HttpServerOptions, 'listener' | 'isHostAllowed'>,
+  options: Omit<HttpServerOptions, 'listener' | 'peers'>,
   listener: ListenerConfig,
 ): Promise<OpenListener> {
   const { name, host, port, connectionsMax } = listener;
   let configured = listener;
   const { buildHttpServer } = await import('./server.ts');
-  const server = await buildHttpServer({
-    ...options,
-    listener: name,
-    isHostAllowed: (header) => isHostAllowed(header, configured),
-  });
+  const peers: HttpServerOptions['peers'] = new WeakMap();
+  const server = await buildHttpServer({ ...options, peers, listener: () => configured });
   const { counters, log } = options;
   const tcpOptions = { name, host, port, connectionsMax };
   const tcp = new Listener(tcpOptions, {
     protocol: 'http',
     clock: SYSTEM_CLOCK,
     socketOptions: { allowHalfOpen: true },
-    onConnection: (socket) => {
+    onConnection: (socket, peer) => {
+      peers.set(socket, peer);
       counters.connectionsAccepted++;
       server.server.emit('connection', socket);
     },

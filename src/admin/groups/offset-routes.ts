@@ -83,7 +83,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
   const { hub } = target;
 
   server.get('/api/v1/groups/:group/offsets', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'user', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getGroupOffsets',
       summary: "Get a group's committed offsets, lag and partition owners.",
@@ -98,14 +98,16 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       return {
         groupId,
         state,
-        partitions: partitionItems(target.groups.offsets(groupId) ?? [], members, hub.topics),
+        partitions: partitionItems(target.groups.offsets(groupId) ?? [], members, hub.topics).filter(
+          ({ topic }) => hub.access.allows(request.principal, 'describe', 'topic', topic),
+        ),
       };
     },
   });
 
   server.post('/api/v1/groups/:group/offsets::reset', {
     config: {
-      role: 'operator',
+      role: 'user',
       errorCodes: ['not_found', 'group_not_empty', 'limit_reached', 'storage', 'not_ready'],
     },
     schema: {
@@ -119,7 +121,8 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
     handler: async (request) => {
       const groupId = request.params.group;
       const { to, dryRun = false } = request.body;
-      requireAccess(hub.access, request.principal, 'alter', 'group', groupId);
+      // As in Kafka, committing offsets requires read access to the group and the topics.
+      requireAccess(hub.access, request.principal, 'read', 'group', groupId);
       const reset = readResetTarget(to, hub.clock.now());
       if (Buffer.byteLength(groupId) > GROUP_ID_BYTES_MAX)
         throw new AdminError('invalid_request', `the group ID exceeds ${GROUP_ID_BYTES_MAX} bytes`, {
@@ -161,6 +164,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
     handler: async (request, reply) => {
       const { group: groupId, topic } = request.params;
       requireAccess(hub.access, request.principal, 'delete', 'group', groupId);
+      requireAccess(hub.access, request.principal, 'read', 'topic', topic);
       requireGroup(target.groups, groupId);
       const topicPartitions = (target.groups.offsets(groupId) ?? []).filter((entry) => entry.topic === topic);
       if (topicPartitions.length === 0) {

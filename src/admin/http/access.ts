@@ -1,14 +1,15 @@
-// Route authorization. Every route declares a role and every request is checked, although the only policy so far allows
-// all.
-import type { Access, Operation, Principal, ResourceKind } from '../../../protocols/port/index.ts';
+// Route authorization: every route declares a role, and its handler applies the access rules.
+import type { Access, Operation, Principal, ResourceKind, Role } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from './errors.ts';
 
-/** `anyone` is for health checks, `viewer` for reads and `operator` for changes. */
-export type Role = 'anyone' | 'viewer' | 'operator';
+/** In ascending order. `anyone` needs no login; `user` needs no role, so the handler must apply the access rules. */
+const ROUTE_ROLES = ['anyone', 'user', 'viewer', 'operator', 'admin'] as const;
+
+export type RouteRole = (typeof ROUTE_ROLES)[number];
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    role?: Role;
+    role?: RouteRole;
     /** Route-specific error codes, for the OpenAPI document. */
     errorCodes?: readonly ErrorCode[];
     /** Passes the body to the handler as a Buffer. */
@@ -19,15 +20,9 @@ declare module 'fastify' {
   }
 }
 
-/** @throws AdminError `forbidden` when the principal does not have the role. */
-export type Authorize = (principal: Principal, role: Role) => void;
-
-/** Loopback callers get no extra trust: other local users and web pages also connect from loopback. */
-export function anonymous(listener: string, remoteAddress: string): Principal {
-  return { name: 'ANONYMOUS', listener, remoteAddress };
+export function hasRole(role: Role | undefined, required: RouteRole): boolean {
+  return ROUTE_ROLES.indexOf(role ?? 'user') >= ROUTE_ROLES.indexOf(required);
 }
-
-export const allowAll: Authorize = () => {};
 
 /** Applies the access rules shared by all protocols. @throws AdminError `forbidden` */
 export function requireAccess(
@@ -37,7 +32,18 @@ export function requireAccess(
   kind: ResourceKind,
   name: string,
 ): void {
-  if (!access.allows(principal, operation, kind, name)) {
-    throw new AdminError('forbidden', `${principal.name} is not authorized to ${operation} ${kind} ${name}`);
-  }
+  if (!access.allows(principal, operation, kind, name))
+    throw denial(access, principal, operation, kind, name);
+}
+
+/** Audits a refused request and returns its error. */
+export function denial(
+  access: Access,
+  principal: Principal,
+  operation: Operation,
+  kind: ResourceKind | 'mqtt',
+  name: string,
+): AdminError {
+  access.denied(principal, operation, kind, name);
+  return new AdminError('forbidden', `${principal.name} is not authorized to ${operation} ${kind} ${name}`);
 }

@@ -4,6 +4,7 @@ import { hasZodFastifySchemaValidationErrors } from 'fastify-type-provider-zod';
 
 export const ERROR_STATUS = {
   invalid_request: 400,
+  unauthorized: 401,
   forbidden: 403,
   internal_topic: 403,
   not_found: 404,

@@ -18,7 +18,7 @@ export function isHostAllowed(
 }
 
 /** Strips the port, IPv6 brackets and a trailing dot (RFC 1034 §3.1). */
-function hostName(header: string): string {
+export function hostName(header: string): string {
   const name = /^\[([^\]]*)\]/.exec(header)?.[1] ?? header.replace(/:\d*$/, '').replace(/\.$/, '');
   return name.toLowerCase();
 }

@@ -7,6 +7,12 @@ export const count = z.int().min(0);
 
 export const milliseconds = z.int().meta({ description: 'Milliseconds since the epoch.' });
 
+export const roleSchema = z.enum(['admin', 'operator', 'viewer']);
+
+export const sourceSchema = z
+  .enum(['file', 'runtime'])
+  .meta({ description: 'Entries from the configuration file cannot be changed through the API.' });
+
 export const batchSchema = z
   .strictObject({
     baseOffset: count,

@@ -84,7 +84,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       response: { 204: z.null().meta({ description: 'The client was disconnected.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { clients } = requireMqttAdmin(target, request.principal, 'alter');
+      const { clients } = requireMqttAdmin(target, request.principal, 'alter-configs');
       const { client: clientId } = request.params;
       if (!(await clients.disconnect(clientId))) throw notConnected(clientId);
       reply.code(204);

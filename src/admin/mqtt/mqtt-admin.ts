@@ -15,11 +15,16 @@ import type { AdminTarget } from '../http/target.ts';
 
 /** @throws AdminError if the caller is not authorized or the MQTT front end is not running */
 export function requireMqttAdmin(
-  { hub, messaging }: AdminTarget,
+  target: AdminTarget,
   principal: Principal,
-  operation: 'describe' | 'alter',
+  operation: 'describe' | 'alter-configs',
 ): MessagingDirectory {
-  requireAccess(hub.access, principal, operation, 'cluster', hub.cluster.clusterId);
+  requireAccess(target.hub.access, principal, operation, 'cluster', target.hub.cluster.clusterId);
+  return requireMessaging(target);
+}
+
+/** @throws AdminError if the MQTT front end is not running */
+export function requireMessaging({ messaging }: AdminTarget): MessagingDirectory {
   if (messaging !== undefined) return messaging;
   throw new AdminError('not_found', 'this hub has no MQTT listener', {
     hint: 'add a [[listener]] with protocol = "mqtt"',

@@ -6,7 +6,7 @@ import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { requireMqttAdmin } from './mqtt-admin.ts';
+import { requireMessaging } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
@@ -67,7 +67,7 @@ const CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode>> = {
 
 export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/publish', {
-    config: { role: 'operator', errorCodes: ['not_found', 'limit_reached', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'limit_reached', 'storage'] },
     bodyLimit: BODY_BYTES_MAX,
     schema: {
       operationId: 'publishMqttMessage',
@@ -77,7 +77,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       response: { 200: publishedSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const { publisher } = requireMqttAdmin(target, request.principal, 'describe');
+      const { publisher } = requireMessaging(target);
       const {
         topic,
         payload,

@@ -75,7 +75,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       response: { 200: clearedSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const { retained } = requireMqttAdmin(target, request.principal, 'alter');
+      const { retained } = requireMqttAdmin(target, request.principal, 'alter-configs');
       const { filter } = request.query;
       checkFilter(retained, filter);
       const cleared = await retained.clear(filter);

@@ -74,7 +74,11 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
         throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
       });
       if (detail === undefined) throw noSession(clientId);
-      const partitions = partitionItems(detail, target.hub.topics, subscribedPartitions(detail, mappings));
+      const partitions = partitionItems(
+        detail,
+        target.hub.topics,
+        subscribedPartitions(detail, mappings),
+      ).filter(({ topic }) => target.hub.access.allows(request.principal, 'describe', 'topic', topic));
       return { ...itemOf(detail), filters: detail.filters.map(subscriptionItem), partitions };
     },
   });
@@ -89,7 +93,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       response: { 204: z.null().meta({ description: 'The session was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { sessions } = requireMqttAdmin(target, request.principal, 'alter');
+      const { sessions } = requireMqttAdmin(target, request.principal, 'alter-configs');
       const { client: clientId } = request.params;
       const ended = await sessions.end(clientId);
       if (ended === false) throw noSession(clientId);

@@ -1,13 +1,18 @@
 // Routes that show, check and reload the configuration.
+
 import * as z from 'zod';
 import type { ReloadResult, ValueInEffect } from '../../config/configuration.ts';
 import { type ConfigIssue, formatSource } from '../../config/sources.ts';
+import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { type ProcessControls, requireConfiguration } from '../http/process-controls.ts';
 import { count, errorResponses } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
 
 const TEXT_BYTES_MAX = 4 * 1024 * 1024;
+/** Sections that would reveal what the admin-only routes protect. */
+const ADMIN_ONLY_KEY = /^(?:user|access|quota|security)\b/;
 const TOML = 'application/toml';
 
 const valueSchema = z
@@ -71,7 +76,7 @@ declare module 'fastify' {
   }
 }
 
-export function configRoutes(server: HttpServer, operations: ProcessControls): void {
+export function configRoutes(server: HttpServer, { hub }: AdminTarget, operations: ProcessControls): void {
   server.addContentTypeParser(TOML, { parseAs: 'string' }, (request, body, done) => {
     if (request.routeOptions.config.acceptsToml === true) done(null, body);
     else done(new AdminError('unsupported_media_type', 'the body must be JSON'));
@@ -85,14 +90,17 @@ export function configRoutes(server: HttpServer, operations: ProcessControls): v
       tags: ['config'],
       response: { 200: configSchema, ...errorResponses },
     },
-    handler: () => {
+    handler: ({ principal }) => {
+      requireAccess(hub.access, principal, 'describe-configs', 'cluster', hub.cluster.clusterId);
       const configuration = requireConfiguration(operations);
-      return { file: configuration.file, values: configuration.values().map(valueItem) };
+      const showsAll = !hub.access.enforced || hub.users.get(principal.name)?.role === 'admin';
+      const values = configuration.values().filter(({ key }) => showsAll || !ADMIN_ONLY_KEY.test(key));
+      return { file: configuration.file, values: values.map(valueItem) };
     },
   });
 
   server.post('/api/v1/config::check', {
-    config: { role: 'operator', acceptsToml: true, errorCodes: ['not_found'] },
+    config: { role: 'admin', acceptsToml: true, errorCodes: ['not_found'] },
     bodyLimit: TEXT_BYTES_MAX,
     schema: {
       operationId: 'checkConfig',
@@ -108,7 +116,7 @@ export function configRoutes(server: HttpServer, operations: ProcessControls): v
   });
 
   server.post('/api/v1/config::reload', {
-    config: { role: 'operator', errorCodes: ['not_found', 'conflict'] },
+    config: { role: 'admin', errorCodes: ['not_found', 'conflict'] },
     schema: {
       operationId: 'reloadConfig',
       summary: 'Reload the configuration file. On failure, `applied` lists any changes already made.',

@@ -22,6 +22,8 @@ const DESCRIPTION = `Administers and monitors a running hub.
 Responses are JSON unless stated otherwise. Offsets and byte counts are exact up to 2^53 − 1. Timestamps are milliseconds
 since the epoch. To paginate, pass a page's \`next\` value as \`cursor\` until it is null.
 
+With security enabled, an operation requires at least the role in its \`x-role\`, and the access rules apply.
+
 Errors use the \`Error\` schema. Unknown parameters are rejected. Any operation may also return 405 (\`method_not_allowed\`),
 408 (\`request_timeout\`), 413 (\`payload_too_large\`), 414 (\`uri_too_long\`) or 431 (\`headers_too_large\`).`;
 
@@ -36,6 +38,9 @@ const TAGS = [
   { name: 'transactions', description: 'Transactional IDs and open transactions.' },
   { name: 'mqtt', description: 'MQTT clients, sessions, subscriptions, retained messages; publishing.' },
   { name: 'mappings', description: 'Mapping between MQTT and Kafka topics.' },
+  { name: 'auth', description: 'Cookie logins.' },
+  { name: 'users', description: 'Users and API tokens.' },
+  { name: 'access', description: 'Access rules.' },
 ];
 
 export async function openApiDocument(
@@ -53,14 +58,24 @@ export async function openApiDocument(
         license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
       },
       tags: TAGS,
+      components: {
+        securitySchemes: {
+          basic: { type: 'http', scheme: 'basic' },
+          bearer: { type: 'http', scheme: 'bearer', description: 'An API token or JWT.' },
+        },
+      },
+      security: [{ basic: [] }, { bearer: [] }],
     },
     transform: (input) => {
       const { schema, url } = jsonSchemaTransform(input);
       const { response } = schema as { readonly response?: Readonly<Record<string, JsonSchema>> };
       if (response === undefined) return { schema, url };
       // fastify's route type is less specific than DocumentedRoute.
+      const route = input.route as DocumentedRoute;
+      const role = route.config?.role;
+      const access = { 'x-role': role, ...(role === 'anyone' ? { security: [] } : {}) };
       return {
-        schema: { ...schema, response: describeResponses(response, input.route as DocumentedRoute) },
+        schema: { ...schema, ...access, response: describeResponses(response, route) },
         url,
       };
     },
@@ -94,9 +109,9 @@ function withUsedSchemas(document: OpenApiDocument): OpenApiDocument {
     return used.has(baseName) ? name : baseName;
   };
   const kept = [...used].sort().map((name) => [nameOf(name), schemas[name]]);
-  const renamed = JSON.stringify({ ...document, components: { schemas: Object.fromEntries(kept) } }).replace(
-    REFERENCE,
-    (_all, name: string) => `"#/components/schemas/${nameOf(name)}"`,
-  );
+  const renamed = JSON.stringify({
+    ...document,
+    components: { ...document.components, schemas: Object.fromEntries(kept) },
+  }).replace(REFERENCE, (_all, name: string) => `"#/components/schemas/${nameOf(name)}"`);
   return JSON.parse(renamed) as OpenApiDocument;
 }

@@ -15,7 +15,8 @@ export interface DocumentedRoute {
 
 const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, string>> = {
   invalid_request: 'the request is invalid; `field` names the parameter',
-  forbidden: 'the caller is not authorized, or a browser sent a write or cross-site request',
+  unauthorized: 'credentials are missing, invalid or expired',
+  forbidden: 'the caller is not authorized, or the request failed a cross-origin or CSRF check',
   internal_topic: 'the topic is internal',
   not_found: 'the resource named by `field` does not exist',
   method_not_allowed: 'the Allow header lists the supported methods',
@@ -31,7 +32,7 @@ const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, string>> = {
   uri_too_long: 'a path segment is too long',
   unsupported_media_type: 'the content type is not supported',
   misdirected_request: 'the Host header is not allowed on this listener',
-  too_many_requests: 'a concurrency limit was reached; retry after Retry-After seconds',
+  too_many_requests: 'a concurrency or login limit was reached; retry after Retry-After seconds',
   headers_too_large: 'request line and headers are too large',
   internal: "an internal error occurred; see the hub's log",
   storage: "a storage operation failed; see the hub's log",
@@ -90,7 +91,7 @@ function commonErrorCodes({ method, schema = {}, config }: DocumentedRoute): Err
   const bodyErrors: readonly ErrorCode[] = ['payload_too_large', 'unsupported_media_type'];
   return [
     ...(hasInput ? (['invalid_request'] as const) : []),
-    ...(config?.role === 'anyone' ? [] : (['forbidden'] as const)),
+    ...(config?.role === 'anyone' ? [] : (['unauthorized', 'forbidden', 'too_many_requests'] as const)),
     ...(mayHaveBody ? bodyErrors : []),
     'internal',
   ];

@@ -16,7 +16,7 @@ export function openApiRoute(
   let document: Promise<OpenApiDocument> | undefined;
 
   server.get('/api/v1/openapi.json', {
-    config: { role: 'viewer' },
+    config: { role: 'user' },
     schema: {
       operationId: 'getOpenApi',
       summary: 'Get this OpenAPI document.',

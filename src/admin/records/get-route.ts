@@ -19,7 +19,7 @@ const recordWithBatchSchema = z
 
 export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: RequestLimits): void {
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getRecord',
       summary: 'Get one record as JSON (base64 by default), or its raw key or value.',

@@ -73,7 +73,7 @@ type RecordsQuery = z.output<typeof recordsQuery>;
 
 export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
   server.get('/api/v1/topics/:topic/records', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
     // HEAD would scan the log and discard the result.
     exposeHeadRoute: false,
     schema: {

@@ -1,7 +1,7 @@
 // The route that produces records. It takes the raw body so that JSON values keep their original text.
 import * as z from 'zod';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
-import { requireAccess } from '../http/access.ts';
+import { denial, requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
@@ -9,9 +9,10 @@ import { count, partialErrors, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { topicError } from '../topics/errors.ts';
 import { appendRecords, type RecordOutcome } from './append.ts';
-import { parseRecordBody, recordInputSchema } from './input.ts';
+import { parseRecordBody, type RecordInput, recordInputSchema } from './input.ts';
 
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
+const TOPIC_HEADER = Buffer.from('mqtt.topic');
 const NDJSON = 'application/x-ndjson';
 
 const outcomeSchema = z.strictObject({
@@ -38,7 +39,7 @@ const appendErrors = partialErrors(
 export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies }: RequestLimits): void {
   server.post('/api/v1/topics/:topic/records', {
     config: {
-      role: 'operator',
+      role: 'user',
       rawBody: true,
       errorCodes: [
         'internal_topic',
@@ -53,6 +54,8 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
     },
     bodyLimit: BODY_BYTES_MAX,
     onRequest: async (request, reply) => {
+      // Checked before the upload too, so that a user without access cannot exhaust the shared body limit.
+      requireAccess(hub.access, request.principal, 'write', 'topic', request.params.topic);
       const contentLength = Number(request.headers['content-length'] ?? BODY_BYTES_MAX);
       // The body limit rejects larger requests.
       const release = bodies.acquire(Math.min(contentLength, BODY_BYTES_MAX));
@@ -75,12 +78,27 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       const body = request.body as unknown as Buffer | undefined;
       const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
       const bytes = body ?? Buffer.alloc(0);
-      const outcomes = await appendRecords(hub, topic, await parseRecordBody(bytes, isNdjson));
+      const records = await parseRecordBody(bytes, isNdjson);
+      checkMqttTopics(principal, topic, records);
+      const outcomes = await appendRecords(hub, topic, records);
       server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
       server.counters.bytesAppended += bytes.length;
       return toResponse(outcomes);
     },
   });
+
+  /** @throws AdminError if a key or header routes a record to an MQTT topic that the caller may not publish to */
+  function checkMqttTopics(principal: Principal, topic: TopicView, records: readonly RecordInput[]): void {
+    const guard = hub.access.recordGuard(principal, topic.name);
+    if (guard === undefined) return;
+    for (const { key, headers } of records) {
+      const topicHeaders = headers
+        .filter(({ bytes, nameEnd, isNull }) => !isNull && TOPIC_HEADER.equals(bytes.subarray(0, nameEnd)))
+        .map(({ bytes, nameEnd }) => bytes.subarray(nameEnd));
+      const forbidden = guard.forbiddenTopic(key, topicHeaders);
+      if (forbidden !== undefined) throw denial(hub.access, principal, 'write', 'mqtt', forbidden);
+    }
+  }
 
   /** Auto-creates the topic if the configuration allows it. */
   async function writableTopic(name: string, principal: Principal): Promise<TopicView> {

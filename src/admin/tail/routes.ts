@@ -1,8 +1,11 @@
 // The route that tails a topic as server-sent events.
+
 import { PassThrough } from 'node:stream';
 import * as z from 'zod';
 import type { TopicView } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import type { HttpAuthenticator } from '../auth/authenticator.ts';
+import { isStillAdmitted } from '../auth/guard.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
@@ -56,14 +59,19 @@ const lastEventId = z.looseObject({
     .meta({ description: 'Resumes after this event ID: comma-separated partition:offset pairs.' }),
 });
 
-export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
+export function tailRoute(
+  server: HttpServer,
+  { hub }: AdminTarget,
+  limits: RequestLimits,
+  auth: HttpAuthenticator,
+): void {
   const tails = new Set<Tail>();
   server.addHook('preClose', async () => {
     for (const tail of tails) tail.end('the hub is shutting down');
   });
 
   server.get('/api/v1/topics/:topic/tail', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
     // A HEAD request would never end.
     exposeHeadRoute: false,
     schema: {
@@ -100,6 +108,8 @@ export function tailRoute(server: HttpServer, { hub }: AdminTarget, limits: Requ
           position,
           filter,
           output,
+          isAuthorized: () =>
+            isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
           encodings: query,
           counters: server.counters,
           includesNewPartitions: query.partition === undefined,

@@ -30,6 +30,8 @@ export interface TailOptions {
   readonly overflow: 'drop' | 'wait';
   readonly rateLimit: TailRateLimiter;
   readonly output: PassThrough;
+  /** Checked before each range and on every tick. The tail ends once it returns false. */
+  isAuthorized(): boolean;
 }
 
 /** Proxies and browsers close idle connections. */
@@ -53,6 +55,7 @@ export class Tail {
   #timer: Timer | undefined;
   #lastWriteAtMs: number;
   #isEnded = false;
+  #isAuthorized = true;
 
   /** @param onEnded called once when the tail ends for any reason */
   constructor(options: TailOptions, onEnded: () => void) {
@@ -118,6 +121,8 @@ export class Tail {
 
   /** Returns a promise to apply backpressure in `wait` mode. */
   #sendRange(partition: number, cursor: RecordCursor, range: RecordRange): void | Promise<void> {
+    // The next tick ends the tail. The position stays, so that a client can resume from it.
+    if (!this.#checkAccess()) return range.release?.();
     cursor.reset(range);
     if (this.#options.overflow === 'wait') return this.#sendWithBackpressure(partition, cursor, range);
     let text = '';
@@ -206,9 +211,16 @@ export class Tail {
     });
   }
 
+  /** A denial is final, because records have been withheld. */
+  #checkAccess(): boolean {
+    this.#isAuthorized &&= this.#options.isAuthorized();
+    return this.#isAuthorized;
+  }
+
   #tick(): void {
     const { hub, output } = this.#options;
     this.#timer = hub.clock.setTimer(TICK_MS, () => {
+      if (!this.#checkAccess()) return this.end('access was revoked');
       if (output.writableLength < BUFFERED_BYTES_MAX) {
         this.#write(this.#droppedEvent());
         const isIdle = hub.clock.monotonic() - this.#lastWriteAtMs >= KEEPALIVE_INTERVAL_MS;

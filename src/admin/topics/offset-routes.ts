@@ -67,7 +67,7 @@ const offsetsSchema = z
 
 export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): void {
   server.get('/api/v1/topics/:topic/offsets', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'getTopicOffsets',
       summary: "Get each partition's start and end offsets, and look up offsets by time.",

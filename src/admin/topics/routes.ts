@@ -1,6 +1,6 @@
 // Routes that list, create, describe, alter and delete topics.
 import * as z from 'zod';
-import type { TopicConfigChange, TopicView } from '../../../protocols/port/index.ts';
+import type { Principal, TopicConfigChange, TopicView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -56,7 +56,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
   const { topics, access } = hub;
 
   server.get('/api/v1/topics', {
-    config: { role: 'viewer' },
+    config: { role: 'user' },
     schema: {
       operationId: 'listTopics',
       summary: 'List topics by name.',
@@ -99,7 +99,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 
   server.get('/api/v1/topics/:topic', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'user', errorCodes: ['not_found'] },
     schema: {
       operationId: 'getTopic',
       summary: 'Get a topic, its configs and an ETag for conditional updates.',
@@ -129,7 +129,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     handler: async (request, reply) => {
       const name = request.params.topic;
-      requireAccess(access, request.principal, 'alter', 'topic', name);
+      requireAccess(access, request.principal, 'alter-configs', 'topic', name);
       const expected = requireTopic(topics, name);
       const tag = request.headers['if-match'];
       if (!matchesEntityTag(tag, entityTag(expected, topics))) throw staleTagError(name);
@@ -163,9 +163,14 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
   });
 
-  function topicResponse(topic: TopicView, reply: { header(name: string, value: string): unknown }) {
+  function topicResponse(
+    topic: TopicView,
+    reply: { request: { principal: Principal }; header(name: string, value: string): unknown },
+  ) {
     reply.header('etag', entityTag(topic, topics));
-    return topicDetail(topic, topics);
+    const detail = topicDetail(topic, topics);
+    const showsConfig = access.allows(reply.request.principal, 'describe-configs', 'topic', topic.name);
+    return showsConfig ? detail : { ...detail, config: [] };
   }
 }
 

@@ -215,10 +215,9 @@ async function joinGroup(groups: GroupCoordinator, groupId: string, topic: strin
 }
 
 function denyAccess(hub: Hub, hidden: readonly string[]): Hub {
-  const access: Hub['access'] = {
-    allows: (principal, operation, kind, name) =>
-      !hidden.includes(name) && hub.access.allows(principal, operation, kind, name),
-  };
+  const allows: Hub['access']['allows'] = (principal, operation, kind, name) =>
+    !hidden.includes(name) && hub.access.allows(principal, operation, kind, name);
+  const access = withOverrides(hub.access, { allows: () => allows });
   return withOverrides(hub, { access: () => access });
 }
 

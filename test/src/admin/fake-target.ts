@@ -11,10 +11,10 @@ import type {
   TopicView,
   TransactionView,
 } from '../../../protocols/port/index.ts';
-import type { Authorize } from '../../../src/admin/http/access.ts';
 import type { AdminTarget } from '../../../src/admin/http/target.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
+import { SECURITY_DISABLED } from '../../../src/security/disabled.ts';
 import { Histogram } from '../../../storage/base/histogram.ts';
 import { newCounters } from '../../../storage/store-counters.ts';
 
@@ -89,7 +89,7 @@ export interface FakeAdmin {
   close(): Promise<void>;
 }
 
-export async function openFakeAdmin(fake: FakeHub, authorize?: Authorize): Promise<FakeAdmin> {
+export async function openFakeAdmin(fake: FakeHub): Promise<FakeAdmin> {
   const logged: { event: string; fields: object | undefined }[] = [];
   const capture = (event: string, fields?: object) => void logged.push({ event, fields });
   const log: Logger = { debug: capture, info: capture, warn: capture, error: capture };
@@ -130,7 +130,6 @@ export async function openFakeAdmin(fake: FakeHub, authorize?: Authorize): Promi
     listeners: [listener],
     version: '1.2.3',
     log,
-    ...(authorize === undefined ? {} : { authorize }),
   });
   listeners.push(...admin.listeners());
   const { port } = listeners[0]!;
@@ -170,7 +169,9 @@ function fakeHub(fake: FakeHub, log: Logger): Hub {
         topics().find((topic) => topic.name === name)?.partitions[number],
     },
     cluster: { clusterId: 'cluster', nodeId: 7 },
+    ...SECURITY_DISABLED,
     access: {
+      ...SECURITY_DISABLED.access,
       allows: (...[, , , name]: Parameters<Hub['access']['allows']>) => !fake.hidden?.includes(name),
     },
     clock: { now: () => NOW_MS, monotonic: () => 0, setTimer: () => ({ cancel() {} }) },

@@ -1,9 +1,8 @@
-// Behaviour common to all routes: request guards, pagination, limits, authorization and shutdown.
+// Behaviour common to all routes: request guards, pagination, limits and shutdown.
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterEach, describe, expect, it } from 'vitest';
-import { AdminError } from '../../../src/admin/http/errors.ts';
 import { isHostAllowed } from '../../../src/admin/http/host-allowlist.ts';
 import {
   type FakeAdmin,
@@ -92,14 +91,31 @@ describe('browser protection', () => {
     expect(isHostAllowed('10.0.0.7', { host: '10.0.0.8', hosts: [] })).toBe(false);
   });
 
-  it('rejects browser writes and cross-site reads', async () => {
+  it('accepts an anonymous browser write to a public name only if `hosts` lists it', async () => {
+    const server = await open();
+    const outcome = async (host: string) => {
+      const head = `POST /api/v1/topics HTTP/1.1\r\nHost: ${host}\r\nOrigin: http://${host}\r\n`;
+      return (await exchange(server, `${head}Connection: close\r\n\r\n`)).slice(9, 12);
+    };
+    server.change({ host: '0.0.0.0' });
+    expect([await outcome('gateway.local'), await outcome('hub.example')]).toEqual(['400', '403']);
+    server.change({ host: '0.0.0.0', hosts: ['hub.example'] });
+    expect(await outcome('hub.example')).toBe('400');
+  });
+
+  it('rejects cross-origin writes and reads', async () => {
     const server = await open();
     const outcome = async (method: string, headers: string) => {
       const head = `${method} /api/v1/topics HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n`;
       return (await exchange(server, `${head}${headers}Connection: close\r\n\r\n`)).slice(9, 12);
     };
-    expect(await outcome('POST', 'Origin: http://localhost\r\n')).toBe('403');
-    expect(await outcome('POST', 'Sec-Fetch-Site: same-origin\r\n')).toBe('403');
+    // 400 means that the request reached validation.
+    expect(await outcome('POST', 'Origin: http://localhost\r\n')).toBe('400');
+    expect(await outcome('POST', 'Origin: https://proxy\r\nSec-Fetch-Site: same-origin\r\n')).toBe('400');
+    expect(await outcome('POST', 'Origin: http://proxy\r\nX-Forwarded-Host: proxy\r\n')).toBe('400');
+    expect(await outcome('POST', 'Origin: http://localhost:81\r\n')).toBe('403');
+    expect(await outcome('POST', 'Origin: null\r\n')).toBe('403');
+    expect(await outcome('POST', 'Sec-Fetch-Site: same-site\r\nSec-Fetch-Mode: navigate\r\n')).toBe('403');
     expect(await outcome('GET', 'Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: no-cors\r\n')).toBe('403');
     expect(await outcome('GET', 'Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: navigate\r\n')).toBe('200');
     expect(await outcome('GET', 'Sec-Fetch-Site: same-origin\r\nSec-Fetch-Mode: cors\r\n')).toBe('200');
@@ -260,21 +276,6 @@ describe('internal errors', () => {
     });
     expect((await get('/api/v1/topics')).status).toBe(500);
     expect(logged).toHaveLength(1);
-  });
-});
-
-describe('access', () => {
-  it('authorizes every request, including from loopback', async () => {
-    const checked: string[] = [];
-    admin = await openFakeAdmin({}, ({ name, listener, remoteAddress }, role) => {
-      checked.push([name, listener, remoteAddress, role].join(' '));
-      if (role === 'viewer') throw new AdminError('forbidden', 'no');
-    });
-    expect((await admin.get('/api/v1/info')).status).toBe(403);
-    expect((await admin.get('/api/v1/topics/t/offsets')).status).toBe(403);
-    expect((await admin.get('/health/live')).status).toBe(200);
-    expect(checked[0]).toBe('ANONYMOUS admin 127.0.0.1 viewer');
-    expect(checked[2]).toBe('ANONYMOUS admin 127.0.0.1 anyone');
   });
 });
 

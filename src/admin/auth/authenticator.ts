@@ -1,0 +1,139 @@
+// Identifies the caller of a request by its Authorization header, session cookie or client certificate, in that order.
+import type { Socket } from 'node:net';
+import { fastifyCookie } from '@fastify/cookie';
+import type { FastifyRequest } from 'fastify';
+import type { AuthMechanism, Hub, Login, LoginFailure, Origin } from '../../../protocols/port/index.ts';
+import type { ListenerConfig } from '../../config/broker-config.ts';
+import { AdminError } from '../http/errors.ts';
+import { type Credentials, mechanismOf, parseAuthorization } from './credentials.ts';
+import { digest, type Session, Sessions } from './sessions.ts';
+
+export interface Caller {
+  readonly login: Login;
+  /** Set if the caller was identified by a cookie. */
+  readonly session?: Session;
+}
+
+export class HttpAuthenticator {
+  readonly #hub: Hub;
+  readonly #listener: () => ListenerConfig;
+  readonly #sessions: Sessions;
+  /** The last login of each connection, so that a keep-alive client is not hashed and audited per request. */
+  readonly #lastLogins = new WeakMap<Socket, { readonly key: string; readonly login: Login }>();
+
+  /** @param listener returns the current configuration, which a reload can change */
+  constructor(hub: Hub, listener: () => ListenerConfig) {
+    this.#hub = hub;
+    this.#listener = listener;
+    this.#sessions = new Sessions(() => hub.clock.now());
+  }
+
+  get mechanisms(): readonly AuthMechanism[] {
+    return this.#listener().auth ?? [];
+  }
+
+  get isEnforced(): boolean {
+    return this.#hub.access.enforced || this.mechanisms.length > 0;
+  }
+
+  get admitsAnonymous(): boolean {
+    return !this.isEnforced || this.#listener().anonymous === true;
+  }
+
+  /** Returns undefined for an anonymous request. @throws AdminError if the credentials are invalid */
+  async identify(request: FastifyRequest): Promise<Caller | undefined> {
+    if (this.mechanisms.length === 0) return undefined;
+    const { authorization } = request.headers;
+    if (authorization !== undefined) {
+      const credentials = this.#requireAccepted(parseAuthorization(authorization));
+      return this.#reuseLogin(request, digest(authorization), () => this.#verify(request, credentials));
+    }
+    const session = this.#findSession(request);
+    if (session !== undefined) return { login: session, session };
+    const name = this.mechanisms.includes('mtls') ? request.certificateName : undefined;
+    if (name === undefined) return undefined;
+    return this.#reuseLogin(request, 'certificate', async () =>
+      this.#hub.authenticator.certificate(this.#origin(request), name),
+    );
+  }
+
+  /** Replaces the request's session. `cookie` is the Set-Cookie value. @throws AdminError */
+  async logIn(
+    request: FastifyRequest,
+    credentials: Credentials,
+  ): Promise<{ session: Session; cookie: string }> {
+    const login = requireLogin(await this.#verify(request, this.#requireAccepted(credentials)));
+    this.#findSession(request)?.end();
+    const { secret, session } = this.#sessions.open(login, mechanismOf(credentials));
+    return { session, cookie: this.#cookie(request, secret, session.expiresAtMs - this.#hub.clock.now()) };
+  }
+
+  /** Ends the request's session and returns the Set-Cookie value that deletes its cookie. */
+  logOut(request: FastifyRequest): string {
+    this.#findSession(request)?.end();
+    return this.#cookie(request, '', 0);
+  }
+
+  #requireAccepted(credentials: Credentials | undefined): Credentials {
+    if (credentials === undefined)
+      throw new AdminError('unauthorized', 'the Authorization header must hold Basic or Bearer credentials');
+    const mechanism = mechanismOf(credentials);
+    if (this.mechanisms.includes(mechanism)) return credentials;
+    throw new AdminError('unauthorized', `this listener's \`auth\` does not include "${mechanism}"`);
+  }
+
+  async #reuseLogin(
+    { socket }: FastifyRequest,
+    key: string,
+    verify: () => Promise<Login | LoginFailure>,
+  ): Promise<Caller> {
+    const last = this.#lastLogins.get(socket);
+    if (last?.key === key && last.login.isValid()) return { login: last.login };
+    const login = requireLogin(await verify());
+    this.#lastLogins.set(socket, { key, login });
+    return { login };
+  }
+
+  #verify(request: FastifyRequest, credentials: Credentials): Promise<Login | LoginFailure> {
+    const { authenticator } = this.#hub;
+    const origin = this.#origin(request);
+    if (credentials.kind === 'password')
+      return authenticator.password(origin, credentials.user, credentials.password);
+    return credentials.kind === 'jwt'
+      ? authenticator.jwt(origin, credentials.token)
+      : authenticator.apiToken(origin, credentials.token);
+  }
+
+  #origin({ principal: { listener, remoteAddress } }: FastifyRequest): Origin {
+    return { listener, remoteAddress };
+  }
+
+  #findSession({ headers }: FastifyRequest): Session | undefined {
+    const secret = fastifyCookie.parse(headers.cookie ?? '')[this.#cookieName];
+    const session = secret === undefined ? undefined : this.#sessions.find(secret);
+    return session !== undefined && this.mechanisms.includes(session.mechanism) ? session : undefined;
+  }
+
+  /** Browsers share cookies between the ports of a host, so each hub and listener needs its own name. */
+  get #cookieName(): string {
+    return `polylog_${digest(`${this.#hub.cluster.clusterId}/${this.#listener().name}`).slice(0, 8)}`;
+  }
+
+  #cookie({ protocol, headers }: FastifyRequest, value: string, lifetimeMs: number): string {
+    return fastifyCookie.serialize(this.#cookieName, value, {
+      // A reverse proxy may serve the API under any path, and may terminate TLS.
+      path: '/',
+      secure: protocol === 'https' || headers.origin?.startsWith('https:') === true,
+      httpOnly: true,
+      sameSite: 'strict',
+      maxAge: Math.ceil(lifetimeMs / 1000),
+    });
+  }
+}
+
+function requireLogin(result: Login | LoginFailure): Login {
+  if (result.failed === undefined) return result;
+  if (result.failed === 'busy')
+    throw new AdminError('too_many_requests', 'too many login attempts; retry later');
+  throw new AdminError('unauthorized', 'invalid credentials');
+}

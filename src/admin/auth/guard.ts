@@ -1,0 +1,62 @@
+// Authenticates a request and checks the role that its route requires, before the body is read.
+import type { FastifyRequest } from 'fastify';
+import type { Hub } from '../../../protocols/port/index.ts';
+import { hasRole, type RouteRole } from '../http/access.ts';
+import { AdminError } from '../http/errors.ts';
+import type { Caller, HttpAuthenticator } from './authenticator.ts';
+import { checkCsrfToken, isBrowser } from './browser.ts';
+
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** Undefined for an anonymous request, and on routes that are open to anyone. */
+    caller: Caller | undefined;
+    /** The name in the connection's verified client certificate. */
+    certificateName: string | undefined;
+  }
+}
+
+/** @throws AdminError */
+export async function admitRequest(
+  hub: Hub,
+  auth: HttpAuthenticator,
+  request: FastifyRequest,
+  role: RouteRole,
+): Promise<void> {
+  if (role === 'anyone' || !auth.isEnforced) return;
+  const caller = await auth.identify(request);
+  if (caller !== undefined) {
+    if (caller.session !== undefined) checkCsrfToken(request, caller.session);
+    request.caller = caller;
+    // Rules apply to the address of this request, which may differ from that of the login.
+    request.principal = { ...request.principal, name: caller.login.principal.name };
+  } else if (!auth.admitsAnonymous) throw authenticationRequired();
+
+  const { principal, method, routeOptions } = request;
+  if (hasRole(hub.users.get(principal.name)?.role, role)) return;
+  if (caller === undefined && auth.mechanisms.length > 0) throw authenticationRequired();
+  hub.access.denied(
+    principal,
+    method === 'GET' ? 'describe' : 'alter',
+    'cluster',
+    `${method} ${routeOptions.url}`,
+  );
+  throw new AdminError(
+    'forbidden',
+    `${principal.name} is not authorized: this operation requires the ${role} role`,
+  );
+}
+
+/** Whether the credentials of a long-running request are still valid. */
+export function isStillAdmitted(auth: HttpAuthenticator, { caller }: FastifyRequest): boolean {
+  return caller?.login.isValid() ?? auth.admitsAnonymous;
+}
+
+/** The WWW-Authenticate values of a 401. Browsers are not offered Basic, which would open their password dialog. */
+export function challenges(auth: HttpAuthenticator, request: FastifyRequest): string[] {
+  const offersBasic = auth.mechanisms.includes('plain') && !isBrowser(request);
+  return [...(offersBasic ? ['Basic realm="polylog", charset="UTF-8"'] : []), 'Bearer realm="polylog"'];
+}
+
+function authenticationRequired(): AdminError {
+  return new AdminError('unauthorized', 'authentication is required');
+}

@@ -1,0 +1,59 @@
+// Cookie sessions of one listener. They are kept in memory, so a restart ends them.
+import { createHash, randomBytes } from 'node:crypto';
+import type { Login } from '../../../protocols/port/index.ts';
+
+export const SESSION_LIFETIME_MS = 12 * 60 * 60 * 1000;
+export const SESSIONS_PER_USER_MAX = 32;
+const SESSIONS_MAX = 10_000;
+
+export interface Session extends Login {
+  /** The mechanism of the login that opened the session. */
+  readonly mechanism: 'plain' | 'jwt';
+  readonly csrfToken: string;
+  readonly expiresAtMs: number;
+  end(): void;
+}
+
+/** Secrets are compared by digest, so that the comparison time reveals nothing about them. */
+export function digest(secret: string): string {
+  return createHash('sha256').update(secret).digest('base64url');
+}
+
+export class Sessions {
+  /** By the digest of the cookie value, oldest first. */
+  readonly #sessions = new Map<string, Session>();
+  readonly #now: () => number;
+
+  constructor(now: () => number) {
+    this.#now = now;
+  }
+
+  /** At a limit, ends the user's oldest session, or else the oldest of all. */
+  open(login: Login, mechanism: Session['mechanism']): { secret: string; session: Session } {
+    const all = [...this.#sessions.values()];
+    const own = all.filter(({ principal }) => principal.name === login.principal.name);
+    if (own.length >= SESSIONS_PER_USER_MAX) own[0]?.end();
+    else if (all.length >= SESSIONS_MAX) all[0]?.end();
+
+    const secret = randomBytes(32).toString('base64url');
+    const key = digest(secret);
+    const expiresAtMs = Math.min(this.#now() + SESSION_LIFETIME_MS, login.expiresAtMs ?? Infinity);
+    const session: Session = {
+      principal: login.principal,
+      mechanism,
+      csrfToken: randomBytes(32).toString('base64url'),
+      expiresAtMs,
+      isValid: () => this.#sessions.has(key) && this.#now() < expiresAtMs && login.isValid(),
+      end: () => void this.#sessions.delete(key),
+    };
+    this.#sessions.set(key, session);
+    return { secret, session };
+  }
+
+  find(secret: string): Session | undefined {
+    const session = this.#sessions.get(digest(secret));
+    if (session?.isValid()) return session;
+    session?.end();
+    return undefined;
+  }
+}

@@ -1,0 +1,151 @@
+// Routes that manage and test access rules.
+import { isIP } from 'node:net';
+import * as z from 'zod';
+import type { AccessRuleView } from '../../../protocols/port/index.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
+import { errorResponses, sourceSchema } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
+
+const RULES_PER_REQUEST_MAX = 1000;
+const BODY_BYTES_MAX = 4 * 1024 * 1024;
+
+const operation = z.enum([
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+  'describe',
+  'describe-configs',
+  'alter-configs',
+  'cluster-action',
+  'idempotent-write',
+]);
+const kind = z.enum(['topic', 'group', 'cluster', 'transactional-id', 'mqtt']);
+
+const newRuleSchema = z
+  .strictObject({
+    user: z.string().meta({ description: 'A user name, or `*` for every user.' }),
+    from: z.string().exactOptional().meta({ description: 'Client address or CIDR range. Default: any.' }),
+    effect: z.enum(['allow', 'deny']),
+    operations: z.array(z.enum([...operation.options, 'all'])).min(1),
+    kind,
+    name: z.string().meta({ description: 'A resource name, `*` for all, or an MQTT filter.' }),
+    prefixed: z.boolean().default(false).meta({ description: 'Whether `name` is a prefix.' }),
+  })
+  .meta({
+    id: 'NewAccessRule',
+    description: 'A rule to add.',
+    examples: [{ user: '*', effect: 'allow', operations: ['write'], kind: 'mqtt', name: 'plant/{user}/#' }],
+  });
+
+const ruleSchema = z
+  .strictObject({ id: z.string(), source: sourceSchema, ...newRuleSchema.shape })
+  .meta({ id: 'AccessRule', description: 'An access rule.' });
+
+const newRulesSchema = z
+  .strictObject({ rules: z.array(newRuleSchema).min(1).max(RULES_PER_REQUEST_MAX) })
+  .meta({ id: 'NewAccessRules', description: 'Rules to add.' });
+
+const testSchema = z
+  .strictObject({
+    user: z.string().min(1),
+    operation,
+    kind,
+    name: z.string().meta({ description: 'A resource name or MQTT topic.' }),
+    from: z
+      .string()
+      .refine((address) => isIP(address) !== 0, 'must be an IP address')
+      .optional()
+      .meta({ description: "The client's address. Default: the caller's." }),
+    clientId: z.string().exactOptional().meta({ description: 'The value of `{client_id}`.' }),
+  })
+  .meta({ id: 'AccessTest', description: 'A request to decide.' });
+
+const decisionSchema = z
+  .strictObject({ allowed: z.boolean(), reason: z.string(), rule: ruleSchema.nullable() })
+  .meta({ id: 'AccessDecision', description: 'The decision and the rule that made it, if any.' });
+
+const rulePage = pageSchema(ruleSchema, 'AccessRulePage', 'Access rules.');
+
+export type RuleItem = z.output<typeof ruleSchema>;
+export type DecisionItem = z.output<typeof decisionSchema>;
+
+export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
+  server.get('/api/v1/access/rules', {
+    config: { role: 'admin' },
+    schema: {
+      operationId: 'listAccessRules',
+      summary: 'List access rules by user and resource.',
+      tags: ['access'],
+      querystring: pageQuery,
+      response: { 200: rulePage, ...errorResponses },
+    },
+    handler: ({ query }) => {
+      const sorted = hub.rules
+        .list()
+        .map((rule) => ({ rule, key: `${rule.user} ${rule.kind} ${rule.name} ${rule.id}` }))
+        .sort((a, b) => (a.key < b.key ? -1 : 1));
+      const { items, next } = paginate(sorted, ({ key }) => key, query);
+      return { items: items.map(({ rule }) => ruleItem(rule)), next };
+    },
+  });
+
+  server.post('/api/v1/access/rules', {
+    config: { role: 'admin', errorCodes: CHANGE_ERRORS },
+    bodyLimit: BODY_BYTES_MAX,
+    schema: {
+      operationId: 'addAccessRules',
+      summary: 'Add access rules. Adding an existing rule has no effect.',
+      tags: ['access'],
+      body: newRulesSchema,
+      response: { 201: rulePage, ...errorResponses },
+    },
+    handler: async ({ principal, body }, reply) => {
+      const added = requireSuccess(await hub.rules.add(principal, body.rules));
+      return reply.code(201).send({ items: added.map(ruleItem), next: null });
+    },
+  });
+
+  server.delete('/api/v1/access/rules/:id', {
+    config: { role: 'admin', errorCodes: ['not_found', ...CHANGE_ERRORS] },
+    schema: {
+      operationId: 'deleteAccessRule',
+      summary: 'Delete an access rule.',
+      tags: ['access'],
+      params: z.strictObject({ id: z.string().max(256) }),
+      response: { 204: z.null().meta({ description: 'The rule was deleted.' }), ...errorResponses },
+    },
+    handler: async ({ principal, params }, reply) => {
+      requireSuccess(await hub.rules.remove(principal, [params.id]));
+      return reply.code(204).send(null);
+    },
+  });
+
+  server.post('/api/v1/access/test', {
+    config: { role: 'admin' },
+    schema: {
+      operationId: 'testAccess',
+      summary: 'Explain whether a user may perform an operation.',
+      tags: ['access'],
+      body: testSchema,
+      response: { 200: decisionSchema, ...errorResponses },
+    },
+    handler: ({ principal, body }) => {
+      const subject = {
+        name: body.user,
+        listener: principal.listener,
+        remoteAddress: body.from ?? principal.remoteAddress,
+        ...(body.clientId === undefined ? {} : { clientId: body.clientId }),
+      };
+      const { allowed, reason, rule } = hub.rules.explain(subject, body.operation, body.kind, body.name);
+      return { allowed, reason, rule: rule === undefined ? null : ruleItem(rule) };
+    },
+  });
+}
+
+function ruleItem(rule: AccessRuleView): RuleItem {
+  return { ...rule, operations: [...rule.operations] };
+}

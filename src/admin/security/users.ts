@@ -1,0 +1,192 @@
+// Routes that manage users and their API tokens.
+import * as z from 'zod';
+import type { TokenView, UserView } from '../../../protocols/port/index.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
+import { count, errorResponses, milliseconds, roleSchema, sourceSchema } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
+
+const name = z.string().min(1).max(1024);
+const userParams = z.strictObject({ name });
+
+const tokenSchema = z
+  .strictObject({
+    id: z.string(),
+    label: z.string(),
+    createdAtMs: milliseconds,
+    expiresAtMs: milliseconds.nullable(),
+  })
+  .meta({ id: 'Token', description: 'An API token, without its secret.' });
+
+const newTokenSchema = z
+  .strictObject({ label: z.string().max(256).optional(), expiresAtMs: milliseconds.max(8.64e15).nullish() })
+  .meta({ id: 'NewToken', description: 'A token to create. By default it never expires.' });
+
+const createdTokenSchema = z
+  .strictObject({ ...tokenSchema.shape, token: z.string() })
+  .meta({ id: 'CreatedToken', description: 'The new token. Its secret cannot be retrieved again.' });
+
+const userSchema = z
+  .strictObject({
+    name: z.string(),
+    role: roleSchema.nullable(),
+    source: sourceSchema,
+    hasPassword: z.boolean(),
+    scram: z.array(z.strictObject({ mechanism: z.string(), iterations: count })),
+    tokens: z.array(tokenSchema),
+  })
+  .meta({ id: 'User', description: 'A user. Secrets and hashes are never returned.' });
+
+const changeSchema = z
+  .strictObject({
+    role: roleSchema.nullable().exactOptional().meta({ description: 'Null removes the role.' }),
+    password: z.string().min(1).exactOptional(),
+    passwordHash: z.string().exactOptional().meta({ description: "In Polylog's or Mosquitto's format." }),
+  })
+  .meta({ id: 'UserChange', description: 'Absent fields keep their value.' });
+
+const newUserSchema = z
+  .strictObject({ name, ...changeSchema.shape })
+  .meta({ id: 'NewUser', description: 'A user to create.' });
+
+const userPage = pageSchema(userSchema, 'UserPage', 'A page of users, by name.');
+const tokenPage = pageSchema(tokenSchema, 'TokenPage', "All of a user's tokens.");
+const readConfig = { role: 'admin', errorCodes: ['not_found'] } as const;
+const changeConfig = { role: 'admin', errorCodes: ['not_found', ...CHANGE_ERRORS] } as const;
+
+export type UserItem = z.output<typeof userSchema>;
+export type TokenItem = z.output<typeof tokenSchema>;
+
+export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
+  const requireUser = (userName: string): UserItem => {
+    const user = hub.users.get(userName);
+    if (user !== undefined) return userItem(user);
+    throw new AdminError('not_found', `user "${userName}" does not exist`, { field: 'name' });
+  };
+
+  server.get('/api/v1/users', {
+    config: { role: 'admin' },
+    schema: {
+      operationId: 'listUsers',
+      summary: 'List users.',
+      tags: ['users'],
+      querystring: pageQuery,
+      response: { 200: userPage, ...errorResponses },
+    },
+    handler: ({ query }) => {
+      const sorted = hub.users.list().toSorted((a, b) => (a.name < b.name ? -1 : 1));
+      const { items, next } = paginate(sorted, (user) => user.name, query);
+      return { items: items.map(userItem), next };
+    },
+  });
+
+  server.post('/api/v1/users', {
+    config: { role: 'admin', errorCodes: ['exists', ...CHANGE_ERRORS] },
+    schema: {
+      operationId: 'createUser',
+      summary: 'Create a user.',
+      tags: ['users'],
+      body: newUserSchema,
+      response: { 201: userSchema, ...errorResponses },
+    },
+    handler: async ({ principal, body: { name: userName, ...change } }, reply) => {
+      const user = requireSuccess(await hub.users.put(principal, userName, change, 'create'));
+      return reply.code(201).send(userItem(user));
+    },
+  });
+
+  server.get('/api/v1/users/:name', {
+    config: readConfig,
+    schema: {
+      operationId: 'getUser',
+      summary: 'Get a user.',
+      tags: ['users'],
+      params: userParams,
+      response: { 200: userSchema, ...errorResponses },
+    },
+    handler: ({ params }) => requireUser(params.name),
+  });
+
+  server.patch('/api/v1/users/:name', {
+    config: changeConfig,
+    schema: {
+      operationId: 'alterUser',
+      summary: "Change a user's role or password.",
+      tags: ['users'],
+      params: userParams,
+      body: changeSchema,
+      response: { 200: userSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params, body }) =>
+      userItem(requireSuccess(await hub.users.put(principal, params.name, body, 'update'))),
+  });
+
+  server.delete('/api/v1/users/:name', {
+    config: changeConfig,
+    schema: {
+      operationId: 'deleteUser',
+      summary: 'Delete a user and its tokens. Access rules that name it remain.',
+      tags: ['users'],
+      params: userParams,
+      response: { 204: z.null().meta({ description: 'The user was deleted.' }), ...errorResponses },
+    },
+    handler: async ({ principal, params }, reply) => {
+      requireSuccess(await hub.users.remove(principal, params.name));
+      return reply.code(204).send(null);
+    },
+  });
+
+  server.get('/api/v1/users/:name/tokens', {
+    config: readConfig,
+    schema: {
+      operationId: 'listTokens',
+      summary: "List a user's API tokens.",
+      tags: ['users'],
+      params: userParams,
+      response: { 200: tokenPage, ...errorResponses },
+    },
+    handler: ({ params }) => ({ items: requireUser(params.name).tokens, next: null }),
+  });
+
+  server.post('/api/v1/users/:name/tokens', {
+    config: changeConfig,
+    schema: {
+      operationId: 'createToken',
+      summary: "Create an API token with the user's permissions.",
+      tags: ['users'],
+      params: userParams,
+      body: newTokenSchema,
+      response: { 201: createdTokenSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params, body }, reply) => {
+      const options = { label: body.label ?? '', expiresAtMs: body.expiresAtMs ?? undefined };
+      const created = requireSuccess(await hub.users.createToken(principal, params.name, options));
+      return reply.code(201).send({ ...tokenItem(created), token: created.token });
+    },
+  });
+
+  server.delete('/api/v1/users/:name/tokens/:id', {
+    config: changeConfig,
+    schema: {
+      operationId: 'deleteToken',
+      summary: 'Revoke an API token.',
+      tags: ['users'],
+      params: z.strictObject({ name, id: z.string().max(256) }),
+      response: { 204: z.null().meta({ description: 'The token was revoked.' }), ...errorResponses },
+    },
+    handler: async ({ principal, params }, reply) => {
+      requireSuccess(await hub.users.removeToken(principal, params.name, params.id));
+      return reply.code(204).send(null);
+    },
+  });
+}
+
+function userItem(user: UserView): UserItem {
+  return { ...user, role: user.role ?? null, scram: [...user.scram], tokens: user.tokens.map(tokenItem) };
+}
+
+function tokenItem({ id, label, createdAtMs, expiresAtMs }: TokenView): TokenItem {
+  return { id, label, createdAtMs, expiresAtMs: expiresAtMs ?? null };
+}
