@@ -24,6 +24,7 @@ const PROTOCOL_IMPORTS = [
   [/^src\/broker\.ts$/, /./],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
+  [/^src\/security\/rules\//, /^protocols\/mqtt\/(mapping\/|topic-filter|subscriptions\/record-topic)/],
   [/^src\/cli\/bench\//, /^protocols\/kafka\/(wire\/|messages\/|records\/|error-codes)/],
 ];
 

@@ -1,7 +1,7 @@
 // The resolved broker configuration: durations and sizes are numbers, and paths are absolute. Code below src/broker.ts
 // never reads the file, the environment or flags. The schema files describe each setting.
 
-import type { ListenerSecurity } from '../../protocols/port/index.ts';
+import type { AccessRule, ListenerSecurity } from '../../protocols/port/index.ts';
 import type { MappingConfig } from './mappings.ts';
 
 export interface BrokerConfig {
@@ -16,6 +16,7 @@ export interface BrokerConfig {
   readonly declaredTopics: readonly DeclaredTopic[];
   readonly kafka: KafkaConfig;
   readonly mqtt: MqttConfig;
+  readonly access?: readonly AccessRule[];
   /** The default topics of `/metrics/detailed`. */
   readonly detailedTopics: readonly string[];
 }

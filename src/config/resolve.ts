@@ -1,5 +1,7 @@
 // Converts the validated configuration to a BrokerConfig.
+
 import path from 'node:path';
+import { resolveAccess } from './access.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
@@ -26,6 +28,7 @@ export function resolveBroker(
     nodeId: server.node_id,
     ...(server.rack === undefined ? {} : { rack: server.rack }),
     listeners: config.listener.map((listener) => resolveListener(listener, workingDirectory)),
+    ...(config.access.length === 0 ? {} : { access: config.access.map(resolveAccess) }),
     storage: {
       flushTimeoutMs: storage.flush_timeout,
       diskReserveBytes: storage.disk_reserve_size,

@@ -1,7 +1,9 @@
 // Cross-field validation. Sections that fail the schema are skipped and the rest are still checked, so that one error
 // does not hide others.
+
 import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
+import { accessRules, accessSchema } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
 import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
@@ -38,6 +40,10 @@ export function findRuleViolations(
     ...topicNameRules(sections.declaredTopics),
     ...topicRules(sections),
     ...kafkaRules(sections.kafka),
+    ...accessRules(
+      validElements(values['access'], (value) => accessSchema.safeParse(value, NO_JIT).data),
+      values['listener'],
+    ),
     ...mappingRules(sections.mappings),
   ];
 }

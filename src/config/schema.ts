@@ -1,6 +1,8 @@
 // The configuration schema. It validates the file and all overrides, and generates the reference table in
 // docs/configuration.md. Unknown keys are errors.
+
 import * as z from 'zod';
+import { accessListSchema } from './access.ts';
 import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
@@ -281,6 +283,8 @@ export const configSchema = z.strictObject({
   topic: z.array(topicSchema).max(10_000).prefault([]),
 
   mapping: z.array(mappingSchema).max(1000).prefault([]),
+
+  access: accessListSchema,
 
   kafka: kafkaSchema,
 

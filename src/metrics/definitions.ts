@@ -74,6 +74,8 @@ export const METRICS = {
   buffer_bytes_max: gauge('Buffer memory limit, by use', 'use'),
   event_loop_delay_seconds: histogram('Event loop delay'),
 
+  access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
+
   config_reload_total: counter('Configuration reloads', 'result'),
 } as const satisfies Readonly<Record<string, MetricDefinition>>;
 

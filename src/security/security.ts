@@ -64,7 +64,11 @@ async function openEnforced(
   const userService = await openUsers(context, config);
   services.push(userService);
   const { authenticator, users } = userService;
-  return { ...SECURITY_DISABLED, authenticator, users };
+  const { openRules } = await import('./rules/rule-service.ts');
+  const ruleService = await openRules(context, config, userService.roles);
+  services.push(ruleService);
+  const { access, rules } = ruleService;
+  return { authenticator, users, access, rules };
 }
 
 async function openDisabled({ metaStore, log }: SecurityContext): Promise<Security> {

@@ -11,7 +11,7 @@ import { MqttError } from '../errors.ts';
 import { filterPattern, rulesReaching } from '../mapping/reach.ts';
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
 import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
-import { isPublishableTopic } from '../subscriptions/record-topic.ts';
+import { messageTopicOf } from '../subscriptions/record-topic.ts';
 import { isShared, isSharedFilter, isTopicFilter, isTopicName, sharedFilterOf } from '../topic-filter.ts';
 
 export function createMappingAdmin(context: Context): MqttMappingAdmin {
@@ -65,7 +65,13 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
   }
 
   function ofRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping {
-    const { messageTopic, by } = messageTopicOf(topic, key, topicHeader);
+    const { messageTopic, by } = messageTopicOf(
+      mappings,
+      mappings.nameOf(topic),
+      key,
+      topicHeader,
+      options.topicLevelsMax,
+    );
     const { rule } = mappings.map(messageTopic);
     return {
       messageTopic,
@@ -74,29 +80,6 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
       delivers: rule?.rule.direction !== 'in',
       qos: rule?.rule.qos ?? DEFAULT_QOS,
     };
-  }
-
-  /** Uses the same precedence as subscriptions/record-topic.ts. */
-  function messageTopicOf(
-    topic: string,
-    key: Buffer | null,
-    topicHeader: Buffer | undefined,
-  ): Pick<RecordMapping, 'messageTopic' | 'by'> {
-    const isTopic = (bytes: Buffer): boolean =>
-      isPublishableTopic(bytes, 0, bytes.length, options.topicLevelsMax);
-    if (topicHeader !== undefined && isTopic(topicHeader))
-      return { messageTopic: topicHeader.toString('utf8'), by: 'header' };
-    const name = mappings.nameOf(topic);
-    const bytes = key ?? Buffer.alloc(0);
-    const end = key === null ? -1 : bytes.length;
-    const fromRule =
-      name.reverseMapping && mappings.mqttTopicOf(name.reverseMapping, bytes, key === null ? -1 : 0, end);
-    if (fromRule !== undefined && isTopic(fromRule))
-      return { messageTopic: fromRule.toString('utf8'), by: 'rule' };
-    const hasTopicPrefix = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;
-    if (key !== null && hasTopicPrefix && isTopic(key))
-      return { messageTopic: key.toString('utf8'), by: 'key' };
-    return { messageTopic: topic, by: 'name' };
   }
 
   return { list: () => mappings.rules.map(({ rule }) => viewOf(rule)), ofTopic, ofFilter, ofRecord };

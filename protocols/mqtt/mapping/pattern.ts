@@ -101,3 +101,13 @@ export function intersects(left: Pattern, right: Pattern): boolean {
   }
   return true;
 }
+
+/** Returns the pattern of the topics that match both, without captures. */
+export function intersection(left: Pattern, right: Pattern): Pattern | undefined {
+  if (!intersects(left, right)) return undefined;
+  const [longer, shorter] = left.levels.length > right.levels.length ? [left, right] : [right, left];
+  const levels = longer.levels.map((level, depth) =>
+    level.kind === 'any' ? (shorter.levels[depth] ?? level) : level,
+  );
+  return { levels, isOpen: left.isOpen && right.isOpen, names: new Set() };
+}

@@ -27,7 +27,7 @@ export function rulesReaching(
 }
 
 /** Returns the pattern of MQTT topics that a rule maps to `kafkaTopic`, if any. */
-function patternIn(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
+export function patternIn(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
   const captures = rule.readKafkaTopic(kafkaTopic);
   if (captures === undefined) return undefined;
   const whole = captures.get('mqttTopic');

@@ -1,6 +1,6 @@
 // Determines a record's MQTT topic and subscribers. In order of precedence: the topic it was published to, the
 // `mqtt.topic` header, a reverse mapping rule, a key that starts with `<Kafka topic>/`, and the Kafka topic name.
-import type { RecordCursor } from '../../port/index.ts';
+import type { RecordCursor, RecordMapping } from '../../port/index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
 import type { KafkaTopicName, ReverseMapping } from '../mapping/reverse-mapping.ts';
@@ -94,6 +94,29 @@ export class RecordTopics<Subscriber> {
   #isTopic(bytes: Buffer, start: number, end: number): boolean {
     return isPublishableTopic(bytes, start, end, this.#levelsMax);
   }
+}
+
+/** Applies the precedence of {@link RecordTopics.match} to a record that has not been stored. */
+export function messageTopicOf(
+  mappings: Mappings,
+  name: KafkaTopicName,
+  key: Buffer | null,
+  topicHeader: Buffer | undefined,
+  levelsMax: number,
+): Pick<RecordMapping, 'messageTopic' | 'by'> {
+  const isTopic = (bytes: Buffer): boolean => isPublishableTopic(bytes, 0, bytes.length, levelsMax);
+  if (topicHeader !== undefined && isTopic(topicHeader))
+    return { messageTopic: topicHeader.toString('utf8'), by: 'header' };
+  const bytes = key ?? Buffer.alloc(0);
+  const end = key === null ? -1 : bytes.length;
+  const fromRule =
+    name.reverseMapping && mappings.mqttTopicOf(name.reverseMapping, bytes, key === null ? -1 : 0, end);
+  if (fromRule !== undefined && isTopic(fromRule))
+    return { messageTopic: fromRule.toString('utf8'), by: 'rule' };
+  const hasTopicPrefix = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;
+  if (key !== null && hasTopicPrefix && isTopic(key))
+    return { messageTopic: key.toString('utf8'), by: 'key' };
+  return { messageTopic: name.bytes.toString(), by: 'name' };
 }
 
 /** Whether the bytes are a topic name that a client could publish to. */

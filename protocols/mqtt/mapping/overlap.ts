@@ -1,0 +1,64 @@
+// Relates MQTT filters to Kafka topics for access control. Unlike reach.ts, it includes messages that are stored but
+// never delivered, and it reports an overlap whenever it cannot rule one out.
+import { kafkaTopicOf } from '../records/record-mapping.ts';
+import { covers, intersection, intersects, type Pattern } from './pattern.ts';
+import { patternIn } from './reach.ts';
+import { type CompiledRule, ruleProblems } from './rule.ts';
+
+/** A name of this length may end in a digest, which cannot be reversed. */
+const TRUNCATED_NAME_LENGTH = 249;
+
+/** Whether a publish, or a record without an `mqtt.topic` header, can put a matching message in the Kafka topic. */
+export function mayStore(kafkaTopic: string, filter: Pattern, rules: readonly CompiledRule[]): boolean {
+  const [first] = filter.levels;
+  // A record can take its MQTT topic from the Kafka topic's name, or from a key that starts with it.
+  if (first?.kind !== 'literal' || first.text === kafkaTopic) return true;
+  if (first.text.startsWith('$')) return false;
+  for (const rule of rules) {
+    const part = intersection(rule.pattern, filter);
+    if (part === undefined) continue;
+    if (ruleMayStore(kafkaTopic, part, rule)) return true;
+    if (covers(rule.pattern, filter)) return false;
+  }
+  return defaultMayStore(kafkaTopic, filter);
+}
+
+/** Lists the Kafka topics that {@link mayStore} messages for a filter. Undefined if that depends on a wildcard. */
+export function kafkaTopicsOf(filter: Pattern, rules: readonly CompiledRule[]): string[] | undefined {
+  const [first] = filter.levels;
+  if (first?.kind !== 'literal') return undefined;
+  const rule = rules.find(({ pattern }) => intersects(pattern, filter));
+  if (rule === undefined) {
+    const topic = defaultTopicOf(filter);
+    return topic === undefined ? undefined : [topic];
+  }
+  const levels = filter.levels.flatMap((level) => (level.kind === 'literal' ? [level.text] : []));
+  const captures = filter.isOpen || levels.length < filter.levels.length ? undefined : rule.captures(levels);
+  const topic = captures && rule.kafkaTopicOf(levels.join('/'), captures);
+  return topic === undefined ? undefined : [topic, first.text];
+}
+
+function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRule): boolean {
+  const { rule, topicTemplate } = compiled;
+  if (rule.preset === undefined && topicTemplate === undefined) return defaultMayStore(kafkaTopic, filter);
+  // Only inbound rules may have a template without delimiters between its variables.
+  const isAmbiguous = rule.direction === 'in' && ruleProblems({ ...rule, direction: 'both' }).length > 0;
+  if (isAmbiguous) {
+    const start = topicTemplate?.[0];
+    if (start?.kind !== 'text' || kafkaTopic.startsWith(start.text)) return true;
+  }
+  if (kafkaTopic.length === TRUNCATED_NAME_LENGTH) return true;
+  const stored = patternIn(compiled, kafkaTopic);
+  return stored !== undefined && intersects(stored, filter);
+}
+
+function defaultMayStore(kafkaTopic: string, filter: Pattern): boolean {
+  return (defaultTopicOf(filter) ?? kafkaTopic) === kafkaTopic;
+}
+
+/** Undefined if the first non-empty level is a wildcard. */
+function defaultTopicOf({ levels, isOpen }: Pattern): string | undefined {
+  const first = levels.find((level) => level.kind === 'any' || level.text !== '');
+  if (first === undefined) return isOpen ? undefined : kafkaTopicOf('/');
+  return first.kind === 'literal' ? kafkaTopicOf(first.text) : undefined;
+}

@@ -1,0 +1,98 @@
+// The schema, validation and resolution of `[[access]]` rules.
+import * as z from 'zod';
+import type { AccessRule } from '../../protocols/port/index.ts';
+import { CLUSTER_NAME, RULE_OPERATIONS, RULES_MAX, ruleProblem } from '../security/rules/rule.ts';
+import type { Indexed, RuleViolation } from './rule-violation.ts';
+
+const text = (description: string) => z.string().optional().meta({ description });
+const operations = (description: string) =>
+  z
+    .array(z.enum(RULE_OPERATIONS))
+    .max(RULE_OPERATIONS.length)
+    .optional()
+    .meta({ description, form: 'list of operations' });
+
+export const accessSchema = z.strictObject({
+  user: z.string().meta({ description: 'User name, or `*` for all users, including `ANONYMOUS`.' }),
+  from: text('Client address or CIDR range. Unset: any address.'),
+  allow: operations(`Operations to allow: ${RULE_OPERATIONS.map((name) => `\`${name}\``).join(', ')}.`),
+  deny: operations('Operations to deny, even if another rule allows them. Replaces `allow`.'),
+  mqtt: text(
+    'MQTT topic filter, which may contain `{user}` and `{client_id}`. A rule has exactly one of `mqtt`, `topic`, `group`, `transactional_id` and `cluster`.',
+  ),
+  topic: text('Topic name, `prefix*` or `*`, which may contain `{user}`. Applies to every protocol.'),
+  group: text('Consumer group, written like `topic`.'),
+  transactional_id: text('Transactional ID, written like `topic`.'),
+  cluster: z.boolean().optional().meta({ description: 'Applies the rule to the Kafka cluster resource.' }),
+});
+
+export const accessListSchema = z.array(accessSchema).max(RULES_MAX).prefault([]);
+
+type ValidatedAccess = z.output<typeof accessSchema>;
+
+const RESOURCE_KEYS = ['mqtt', 'topic', 'group', 'transactional_id', 'cluster'] as const;
+
+function resourceKeysOf(entry: ValidatedAccess) {
+  return RESOURCE_KEYS.filter((key) => entry[key] !== undefined && entry[key] !== false);
+}
+
+/** @param entry must name a resource; see {@link accessRules} */
+export function resolveAccess(entry: ValidatedAccess): AccessRule {
+  const { user, from, allow, deny } = entry;
+  const key = resourceKeysOf(entry)[0]!;
+  const name = key === 'cluster' ? CLUSTER_NAME : (entry[key] ?? '');
+  const prefixed = key !== 'mqtt' && name !== '*' && name.endsWith('*');
+  return {
+    user,
+    ...(from === undefined ? {} : { from }),
+    effect: deny === undefined ? 'allow' : 'deny',
+    operations: deny ?? allow ?? [],
+    kind: key === 'transactional_id' ? 'transactional-id' : key,
+    name: prefixed ? name.slice(0, -1) : name,
+    prefixed,
+  };
+}
+
+/** @param listeners unvalidated, so that another error in a listener does not hide its `auth` */
+export function* accessRules(
+  entries: readonly Indexed<ValidatedAccess>[],
+  listeners: unknown,
+): Generator<RuleViolation> {
+  const isSecured = Array.isArray(listeners) && listeners.some((listener) => listener?.auth !== undefined);
+  if (entries[0] !== undefined && !isSecured) {
+    yield {
+      path: ['access', entries[0].index],
+      message: 'would not be enforced, because no listener has auth',
+      hint: 'set auth on a listener, or remove the [[access]] rules',
+    };
+  }
+  for (const { index, value } of entries) {
+    const violation = violationOf(value);
+    if (violation) yield { ...violation, path: ['access', index, ...violation.path] };
+  }
+}
+
+function violationOf(entry: ValidatedAccess): RuleViolation | undefined {
+  if ((entry.allow === undefined) === (entry.deny === undefined)) {
+    return { path: [], message: 'must have exactly one of allow and deny' };
+  }
+  const [key, secondKey] = resourceKeysOf(entry);
+  if (key === undefined || secondKey !== undefined) {
+    return { path: [], message: `must have exactly one of ${RESOURCE_KEYS.join(', ')}` };
+  }
+  const rule = resolveAccess(entry);
+  const problem = ruleProblem(rule);
+  if (problem !== undefined) {
+    const keys: Partial<Record<keyof AccessRule, string>> = { name: key, operations: rule.effect };
+    return { path: [keys[problem.field] ?? problem.field], message: problem.message };
+  }
+  // The mistakes below are valid rules that never match, which is dangerous in a deny rule.
+  if (rule.user.startsWith('User:')) {
+    return { path: ['user'], message: 'must not start with "User:"', hint: 'write only the user name' };
+  }
+  if (key === 'topic' && entry.topic !== '*' && !/^([\w.-]|\{user\})+$/.test(rule.name)) {
+    const hint = 'write a name, "prefix*" or "*"; use the key mqtt for an MQTT filter';
+    return { path: [key], message: 'can match no topic name', hint };
+  }
+  return undefined;
+}

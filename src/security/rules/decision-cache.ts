@@ -1,0 +1,27 @@
+// Decisions by principal and resource name. All principals share one memory budget, and the cache is emptied when full.
+import type { Principal } from '../../../protocols/port/index.ts';
+
+const BYTES_MAX = 16 * 1024 * 1024;
+/** Estimated overhead of an entry. */
+const ENTRY_BYTES = 160;
+
+export class DecisionCache<Value> {
+  #entries = new WeakMap<Principal, Map<string, Value>>();
+  #bytes = 0;
+
+  get(principal: Principal, name: string): Value | undefined {
+    return this.#entries.get(principal)?.get(name);
+  }
+
+  set(principal: Principal, name: string, value: Value): Value {
+    if (this.#bytes > BYTES_MAX) this.clear();
+    this.#bytes += ENTRY_BYTES + 2 * name.length;
+    this.#entries.set(principal, (this.#entries.get(principal) ?? new Map<string, Value>()).set(name, value));
+    return value;
+  }
+
+  clear(): void {
+    this.#entries = new WeakMap();
+    this.#bytes = 0;
+  }
+}

@@ -1,0 +1,58 @@
+// Explains an access decision, for `polylog access test`.
+import {
+  isShared,
+  isSharedFilter,
+  isTopicFilter,
+  isTopicName,
+  sharedFilterOf,
+} from '../../../protocols/mqtt/topic-filter.ts';
+import type { AccessDecision, AccessRule } from '../../../protocols/port/index.ts';
+import { isAllowed, needsLiteralRule, type Policy, type Verdict } from './policy.ts';
+import { describeRule } from './rule.ts';
+import type { Query } from './rule-set.ts';
+
+export function explain(
+  policy: Policy,
+  query: Query,
+  kind: AccessRule['kind'],
+  name: string,
+): AccessDecision {
+  if (kind === 'mqtt') {
+    return explainMqtt(policy, query, isShared(name) && isSharedFilter(name) ? sharedFilterOf(name) : name);
+  }
+  const verdict = policy.resource(query, kind, name);
+  if (verdict === undefined && needsLiteralRule(query.operation, kind, name)) {
+    return {
+      allowed: false,
+      reason: 'An internal topic needs the admin role or a rule with its exact name.',
+    };
+  }
+  const isOverlap = typeof verdict === 'object' && verdict.kind === 'mqtt';
+  return decisionOf(verdict, isOverlap ? ' The topic can contain messages that match this filter.' : '');
+}
+
+function explainMqtt(policy: Policy, query: Query, name: string): AccessDecision {
+  const { principal, operation } = query;
+  if (operation !== 'read' && operation !== 'write') {
+    return { allowed: false, reason: 'MQTT topics have only the operations read and write.' };
+  }
+  if (isTopicName(name)) {
+    const { kafkaTopic } = policy.mappings.map(name);
+    const verdict = policy.mqtt(query, name, kafkaTopic);
+    const isByTopic = typeof verdict === 'object' && verdict.kind === 'topic';
+    return decisionOf(verdict, isByTopic ? ` The MQTT topic is stored in topic "${kafkaTopic}".` : '');
+  }
+  if (operation === 'write' || !isTopicFilter(name)) {
+    return { allowed: false, reason: `Invalid MQTT ${operation === 'write' ? 'topic name' : 'filter'}.` };
+  }
+  return policy.allowsSubscription(principal, name)
+    ? { allowed: true, reason: 'The subscription is accepted, and each message is checked by its topic.' }
+    : { allowed: false, reason: 'The user may read no topic that this filter matches.' };
+}
+
+function decisionOf(verdict: Verdict, detail: string): AccessDecision {
+  const allowed = isAllowed(verdict);
+  if (verdict === undefined) return { allowed, reason: 'No rule or role allows it.' };
+  if (typeof verdict === 'string') return { allowed, reason: `The role ${verdict} allows it.` };
+  return { allowed, reason: `Matches the rule: ${describeRule(verdict)}.${detail}`, rule: verdict };
+}

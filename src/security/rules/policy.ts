@@ -1,0 +1,148 @@
+// Decides access from a snapshot of the rules and mappings. The order is: the admin role, deny rules, allow rules, the
+// other roles, and denial by default.
+import type { Mappings } from '../../../protocols/mqtt/mapping/mappings.ts';
+import { kafkaTopicsOf, mayStore } from '../../../protocols/mqtt/mapping/overlap.ts';
+import { covers, intersection, matchPattern, type Pattern } from '../../../protocols/mqtt/mapping/pattern.ts';
+import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
+import type {
+  AccessRuleView,
+  Operation,
+  Principal,
+  ResourceKind,
+  Role,
+} from '../../../protocols/port/index.ts';
+import { isReservedTopicName } from '../../hub/topics/names.ts';
+import { isWildcardRule } from './rule.ts';
+import { type Query, RuleSet } from './rule-set.ts';
+
+/** The rule or role that decides a request. Undefined means denial by default. */
+export type Verdict = AccessRuleView | Role | undefined;
+
+export function isAllowed(verdict: Verdict): boolean {
+  return typeof verdict === 'object' ? verdict.effect === 'allow' : verdict !== undefined;
+}
+
+/** No rule contains this character, so a name that ends in it matches only wildcards and prefixes. */
+const UNLISTED = '\0';
+
+export class Policy {
+  readonly mappings: Mappings;
+  readonly #rules: RuleSet;
+  readonly #userRole: (user: string) => Role | undefined;
+
+  constructor(
+    rules: readonly AccessRuleView[],
+    mappings: Mappings,
+    roleOf: (user: string) => Role | undefined,
+  ) {
+    this.mappings = mappings;
+    this.#rules = new RuleSet(rules, mappings.rules);
+    this.#userRole = roleOf;
+  }
+
+  roleOf(principal: Principal): Role | undefined {
+    return principal.inProcess === true ? 'admin' : this.#userRole(principal.name);
+  }
+
+  resource(query: Query, kind: ResourceKind, name: string): Verdict {
+    const verdict = this.#byName(query, kind, name);
+    if (verdict === 'admin' || !isAllowed(verdict)) return verdict;
+    const readsTopic = kind === 'topic' && query.operation === 'read';
+    return (readsTopic ? this.overlappingDeny(query, name) : undefined) ?? verdict;
+  }
+
+  mqtt(query: Query, mqttTopic: string, kafkaTopic: string | undefined): Verdict {
+    const role = this.roleOf(query.principal);
+    if (role === 'admin') return role;
+    const isSystem = mqttTopic.startsWith('$');
+    if (isSystem && query.operation !== 'read') return undefined;
+    const matches = (filter: string) =>
+      matchPattern(filterPattern(filter), mqttTopic.split('/')) !== undefined;
+    const denial = this.#rules.byFilter(query, 'deny', mqttTopic, matches);
+    if (denial !== undefined) return denial;
+    if (kafkaTopic !== undefined && !isSystem) {
+      const verdict = this.#byName(query, 'topic', kafkaTopic);
+      if (verdict !== undefined || isReservedTopicName(kafkaTopic)) return verdict;
+    }
+    return this.#rules.byFilter(query, 'allow', mqttTopic, matches) ?? byRole(role, query.operation, 'topic');
+  }
+
+  /** Finds an `mqtt` deny rule for part of a Kafka topic. MQTT's state topics hold messages of every MQTT topic. */
+  overlappingDeny(query: Query, kafkaTopic: string): AccessRuleView | undefined {
+    if (kafkaTopic.startsWith('__mqtt_')) return this.#rules.scan(query, 'deny', 'mqtt', () => true);
+    return this.#rules.overlappingDeny(query, kafkaTopic);
+  }
+
+  allowsAny(query: Query, kind: ResourceKind): boolean {
+    return this.#allowsSome(query, kind, () => true);
+  }
+
+  /** May allow a filter whose topics are all denied by a combination of rules. Deliveries are checked separately. */
+  allowsSubscription(principal: Principal, filter: string): boolean {
+    const role = this.roleOf(principal);
+    if (role === 'admin') return true;
+    const query: Query = { principal, operation: 'read' };
+    const pattern = filterPattern(filter);
+    const escapesDenials = (part: Pattern | undefined) =>
+      part !== undefined &&
+      !this.#rules.byFilter(query, 'deny', filterOf(part), (name) => covers(filterPattern(name), part));
+    if (!escapesDenials(pattern)) return false;
+    const hasMqttRule = () =>
+      this.#rules.byFilter(query, 'allow', filter, (name) =>
+        escapesDenials(intersection(filterPattern(name), pattern)),
+      ) !== undefined;
+    if (filter.startsWith('$')) return role !== undefined || hasMqttRule();
+
+    const verdicts = kafkaTopicsOf(pattern, this.mappings.rules)?.map((name) =>
+      this.#byName(query, 'topic', name),
+    );
+    if (verdicts !== undefined)
+      return verdicts.some(isAllowed) || (verdicts.includes(undefined) && hasMqttRule());
+    return (
+      hasMqttRule() ||
+      this.#allowsSome(query, 'topic', (name) => mayStore(name, pattern, this.mappings.rules))
+    );
+  }
+
+  /** Whether a role, wildcard, prefix or relevant literal name is allowed and not overridden by a deny rule. */
+  #allowsSome(query: Query, kind: ResourceKind, isRelevant: (name: string) => boolean): boolean {
+    const allows = (name: string) => isAllowed(this.#byName(query, kind, name));
+    if (allows(UNLISTED)) return true;
+    const found = this.#rules.scan(query, 'allow', kind, (name, rule) =>
+      rule.prefixed ? allows(name + UNLISTED) : !isWildcardRule(rule) && isRelevant(name) && allows(name),
+    );
+    return found !== undefined;
+  }
+
+  /** Decides without regard to `mqtt` rules. */
+  #byName(query: Query, kind: ResourceKind, name: string): Verdict {
+    const role = this.roleOf(query.principal);
+    if (role === 'admin') return role;
+    const literalOnly = needsLiteralRule(query.operation, kind, name);
+    return (
+      this.#rules.byName(query, 'deny', kind, name) ??
+      this.#rules.byName(query, 'allow', kind, name, literalOnly) ??
+      (literalOnly ? undefined : byRole(role, query.operation, kind))
+    );
+  }
+}
+
+/** Internal topics hold every user's state, so wildcards, prefixes and roles only describe them. */
+export function needsLiteralRule(operation: Operation, kind: ResourceKind | 'mqtt', name: string): boolean {
+  return kind === 'topic' && !isDescribe(operation) && isReservedTopicName(name);
+}
+
+function byRole(role: Role | undefined, operation: Operation, kind: ResourceKind): Verdict {
+  if (role === 'operator') return kind === 'cluster' && operation === 'alter' ? undefined : role;
+  return isDescribe(operation) || (kind === 'topic' && operation === 'read') ? role : undefined;
+}
+
+function isDescribe(operation: Operation): boolean {
+  return operation === 'describe' || operation === 'describe-configs';
+}
+
+function filterOf({ levels, isOpen }: Pattern): string {
+  return [...levels.map((level) => (level.kind === 'any' ? '+' : level.text)), ...(isOpen ? ['#'] : [])].join(
+    '/',
+  );
+}

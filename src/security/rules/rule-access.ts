@@ -1,0 +1,112 @@
+// Implements the port's Access: caches the decisions that hot paths repeat, and announces changes.
+import { isShared, sharedFilterOf } from '../../../protocols/mqtt/topic-filter.ts';
+import type {
+  Access,
+  Operation,
+  Principal,
+  RecordGuard,
+  ResourceKind,
+} from '../../../protocols/port/index.ts';
+import { DecisionCache } from './decision-cache.ts';
+import { isAllowed, type Policy } from './policy.ts';
+import { createRecordGuard } from './record-guard.ts';
+
+interface RuleAccessOptions {
+  /** Called for the first decision after a change. */
+  loadPolicy(): Policy;
+  topicLevelsMax(): number;
+  readonly denied: Access['denied'];
+}
+
+type TopicDecisions = Partial<Record<Operation, boolean>> & { guard?: RecordGuard };
+
+interface MqttDecisions {
+  readonly kafkaTopic: string | undefined;
+  read?: boolean;
+  write?: boolean;
+}
+
+export class RuleAccess implements Access {
+  readonly enforced = true;
+  readonly denied: Access['denied'];
+  readonly #options: RuleAccessOptions;
+  readonly #listeners = new Set<() => void>();
+  readonly #topics = new DecisionCache<TopicDecisions>();
+  readonly #mqttTopics = new DecisionCache<MqttDecisions>();
+  #policy: Policy | undefined;
+  #version = 1;
+
+  constructor(options: RuleAccessOptions) {
+    this.#options = options;
+    this.denied = options.denied;
+  }
+
+  get version(): number {
+    return this.#version;
+  }
+
+  get policy(): Policy {
+    this.#policy ??= this.#options.loadPolicy();
+    return this.#policy;
+  }
+
+  /** Must be called after rules, roles or mappings have changed. */
+  invalidate(): void {
+    this.#policy = undefined;
+    this.#topics.clear();
+    this.#mqttTopics.clear();
+    this.#version++;
+    for (const listener of [...this.#listeners]) listener();
+  }
+
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean {
+    const decisions = kind === 'topic' ? this.#topicDecisions(principal, name) : {};
+    decisions[operation] ??= isAllowed(this.policy.resource({ principal, operation }, kind, name));
+    return decisions[operation];
+  }
+
+  allowsAny(principal: Principal, operation: Operation, kind: ResourceKind): boolean {
+    return this.policy.allowsAny({ principal, operation }, kind);
+  }
+
+  allowsMqtt(
+    principal: Principal,
+    operation: 'read' | 'write',
+    mqttTopic: string,
+    kafkaTopic: string | undefined,
+  ): boolean {
+    let decisions = this.#mqttTopics.get(principal, mqttTopic);
+    if (decisions === undefined || decisions.kafkaTopic !== kafkaTopic) {
+      decisions = this.#mqttTopics.set(principal, mqttTopic, { kafkaTopic });
+    }
+    decisions[operation] ??= isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic));
+    return decisions[operation];
+  }
+
+  allowsSubscription(principal: Principal, filter: string): boolean {
+    return this.policy.allowsSubscription(principal, isShared(filter) ? sharedFilterOf(filter) : filter);
+  }
+
+  recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined {
+    const { policy } = this;
+    if (policy.roleOf(principal) === 'admin') return undefined;
+    const decisions = this.#topicDecisions(principal, kafkaTopic);
+    decisions.guard ??= createRecordGuard({
+      policy,
+      principal,
+      kafkaTopic,
+      topicLevelsMax: this.#options.topicLevelsMax(),
+      mayPublish: (mqttTopic, storedIn) => this.allowsMqtt(principal, 'write', mqttTopic, storedIn),
+    });
+    return decisions.guard;
+  }
+
+  #topicDecisions(principal: Principal, name: string): TopicDecisions {
+    return this.#topics.get(principal, name) ?? this.#topics.set(principal, name, {});
+  }
+}

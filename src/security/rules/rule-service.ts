@@ -1,0 +1,58 @@
+// Connects the rule store, the roles and the mappings to the port's Access and RuleAdmin.
+import { Mappings } from '../../../protocols/mqtt/mapping/mappings.ts';
+import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
+import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { Roles, SecurityContext, SecurityService } from '../service.ts';
+import { explain } from './explain.ts';
+import { Policy } from './policy.ts';
+import { RuleAccess } from './rule-access.ts';
+import { RuleStore } from './rule-store.ts';
+
+export interface RuleService extends SecurityService {
+  readonly access: Access;
+  readonly rules: RuleAdmin;
+}
+
+export async function openRules(
+  context: SecurityContext,
+  config: BrokerConfig,
+  roles: Roles,
+): Promise<RuleService> {
+  let { mqtt } = config;
+  const mappings = new Mappings(mqtt.mappings);
+  const denials = { mqtt: 0, topic: 0, group: 0, 'transactional-id': 0, cluster: 0 };
+  const store = await RuleStore.open(context);
+  store.declare(config.access ?? []);
+
+  const access = new RuleAccess({
+    loadPolicy: () => new Policy(store.list(), mappings, (user) => roles.roleOf(user)),
+    topicLevelsMax: () => mqtt.topicLevelsMax,
+    denied(principal, operation, kind, name) {
+      denials[kind]++;
+      context.audit.denied(principal, operation, kind, name);
+    },
+  });
+  store.onStoredChange(() => access.invalidate());
+  roles.onRoleChange(() => access.invalidate());
+
+  return {
+    access,
+    rules: {
+      list: () => store.list(),
+      add: (actor, rules) => store.add(actor, rules),
+      remove: (actor, ids) => store.remove(actor, ids),
+      explain: (principal, operation, kind, name) =>
+        explain(access.policy, { principal, operation }, kind, name),
+    },
+    prepare: (next) => () => {
+      mqtt = next.mqtt;
+      mappings.replace(mqtt.mappings);
+      store.declare(next.access ?? []);
+      access.invalidate();
+    },
+    collect(sink) {
+      for (const [kind, count] of Object.entries(denials)) sink.add('access_denied_total', count, { kind });
+    },
+    close: () => store.close(),
+  };
+}

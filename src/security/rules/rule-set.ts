@@ -1,0 +1,134 @@
+// An immutable set of rules, grouped by user, effect and kind. A group is indexed when it is first searched.
+import { isIP } from 'node:net';
+import { mayStore } from '../../../protocols/mqtt/mapping/overlap.ts';
+import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
+import type { CompiledRule } from '../../../protocols/mqtt/mapping/rule.ts';
+import { type AddressList, addressList } from '../../../protocols/net/address-list.ts';
+import type {
+  AccessRule,
+  AccessRuleView,
+  Operation,
+  Principal,
+  ResourceKind,
+} from '../../../protocols/port/index.ts';
+import { FilterIndex, widestLevels } from './filter-index.ts';
+import { NameIndex } from './name-index.ts';
+import { coversOperation, expandName, isWildcardRule } from './rule.ts';
+
+export interface Query {
+  readonly principal: Principal;
+  readonly operation: Operation;
+}
+
+type Effect = AccessRule['effect'];
+type Found = AccessRuleView | undefined;
+/** A further condition on a rule. `name` is the rule's name with its placeholders filled in. */
+type Condition = (name: string, rule: AccessRuleView) => boolean;
+
+interface Group {
+  readonly rules: AccessRuleView[];
+  names?: NameIndex;
+  filters?: FilterIndex;
+  /** Candidates for {@link RuleSet.overlappingDeny}, by Kafka topic. Cleared when full. */
+  overlaps?: Map<string, readonly AccessRuleView[]>;
+}
+
+type UserGroups = Record<Effect, Partial<Record<AccessRule['kind'], Group>>>;
+
+/** Smaller groups are scanned instead of caching their overlaps. */
+const OVERLAP_GROUP_SIZE_MIN = 32;
+const OVERLAP_TOPICS_MAX = 1024;
+const TOPIC_NAME_LENGTH_MAX = 249;
+
+export class RuleSet {
+  readonly #users = new Map<string, UserGroups>();
+  readonly #networks = new Map<string, AddressList>();
+  readonly #mappings: readonly CompiledRule[];
+
+  constructor(rules: readonly AccessRuleView[], mappings: readonly CompiledRule[]) {
+    this.#mappings = mappings;
+    for (const rule of rules) {
+      const groups = this.#users.get(rule.user) ?? { allow: {}, deny: {} };
+      const group = groups[rule.effect][rule.kind] ?? { rules: [] };
+      group.rules.push(rule);
+      groups[rule.effect][rule.kind] = group;
+      this.#users.set(rule.user, groups);
+    }
+  }
+
+  /** Finds a rule that matches a resource name. */
+  byName(query: Query, effect: Effect, kind: ResourceKind, name: string, literalOnly = false): Found {
+    const accept = this.#acceptor(query, (pattern, rule) => {
+      if (literalOnly) return !rule.prefixed && rule.name === name;
+      return isWildcardRule(rule) || (rule.prefixed ? name.startsWith(pattern) : name === pattern);
+    });
+    return this.#search(query, effect, kind, (group) => {
+      group.names ??= new NameIndex(group.rules);
+      return group.names.find(name, accept);
+    });
+  }
+
+  /** Finds an `mqtt` rule that meets the condition, among those that may intersect a topic or filter. */
+  byFilter(query: Query, effect: Effect, filter: string, condition: Condition): Found {
+    // A leading wildcard does not match a topic that starts with $ [MQTT-4.7.2-1].
+    const accept = this.#acceptor(
+      query,
+      (name, rule) => name.startsWith('$') === filter.startsWith('$') && condition(name, rule),
+    );
+    return this.#search(query, effect, 'mqtt', (group) => {
+      group.filters ??= new FilterIndex(group.rules);
+      return group.filters.find(filter.split('/'), accept);
+    });
+  }
+
+  /** Finds an `mqtt` deny rule that may match a message stored in the Kafka topic. */
+  overlappingDeny(query: Query, kafkaTopic: string): Found {
+    const overlaps = (filter: string) => mayStore(kafkaTopic, filterPattern(filter), this.#mappings);
+    const accept = this.#acceptor(query, overlaps);
+    return this.#search(query, 'deny', 'mqtt', (group) => {
+      const { rules } = group;
+      if (rules.length < OVERLAP_GROUP_SIZE_MIN || kafkaTopic.length > TOPIC_NAME_LENGTH_MAX)
+        return rules.find(accept);
+      if (group.overlaps === undefined || group.overlaps.size > OVERLAP_TOPICS_MAX)
+        group.overlaps = new Map();
+      const candidates =
+        group.overlaps.get(kafkaTopic) ?? rules.filter(({ name }) => overlaps(widestLevels(name).join('/')));
+      group.overlaps.set(kafkaTopic, candidates);
+      return candidates.find(accept);
+    });
+  }
+
+  /** Finds a rule without an index. */
+  scan(query: Query, effect: Effect, kind: AccessRule['kind'], condition: Condition): Found {
+    const accept = this.#acceptor(query, condition);
+    return this.#search(query, effect, kind, ({ rules }) => rules.find(accept));
+  }
+
+  #search(
+    { principal }: Query,
+    effect: Effect,
+    kind: AccessRule['kind'],
+    find: (group: Group) => Found,
+  ): Found {
+    const own = this.#users.get(principal.name)?.[effect][kind];
+    const shared = this.#users.get('*')?.[effect][kind];
+    return (own && find(own)) ?? (shared && find(shared));
+  }
+
+  #acceptor({ principal, operation }: Query, condition: Condition): (rule: AccessRuleView) => boolean {
+    return (rule) => {
+      if (!coversOperation(rule, operation)) return false;
+      const name = expandName(rule.name, principal);
+      return name !== undefined && condition(name, rule) && this.#coversAddress(rule, principal);
+    };
+  }
+
+  #coversAddress({ from, effect }: AccessRule, { remoteAddress }: Principal): boolean {
+    if (from === undefined) return true;
+    // An unknown address may be in any range.
+    if (isIP(remoteAddress) === 0) return effect === 'deny';
+    const network = this.#networks.get(from) ?? addressList([from]);
+    this.#networks.set(from, network);
+    return network.has(remoteAddress);
+  }
+}

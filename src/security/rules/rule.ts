@@ -1,0 +1,141 @@
+// Validation, canonical form and placeholders of a single access rule.
+import { createHash } from 'node:crypto';
+import { isTopicFilter } from '../../../protocols/mqtt/topic-filter.ts';
+import type { AccessRule, AccessRuleView, Operation, Principal } from '../../../protocols/port/index.ts';
+import { ANONYMOUS } from '../../../protocols/principals.ts';
+import { isNetwork } from '../../config/address.ts';
+
+export const RULE_OPERATIONS = [
+  'all',
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+  'describe',
+  'describe-configs',
+  'alter-configs',
+  'cluster-action',
+  'idempotent-write',
+] as const;
+
+/** Limit for the configuration file, and separately for run-time rules. */
+export const RULES_MAX = 100_000;
+export const CLUSTER_NAME = 'kafka-cluster';
+export const PLACEHOLDER = /\{(user|client_id)\}/;
+
+const PLACEHOLDERS = new RegExp(PLACEHOLDER, 'g');
+const TEXT_LENGTH_MAX = 1024;
+const KINDS: readonly AccessRule['kind'][] = ['mqtt', 'topic', 'group', 'transactional-id', 'cluster'];
+const MQTT_OPERATIONS: AccessRule['operations'] = ['all', 'read', 'write'];
+
+/** As in Kafka, these implications hold for allow rules only. */
+const IMPLIED_BY: Partial<Record<Operation, AccessRule['operations']>> = {
+  describe: ['read', 'write', 'delete', 'alter'],
+  'describe-configs': ['alter-configs'],
+};
+
+export interface RuleProblem {
+  readonly field: keyof AccessRule;
+  readonly message: string;
+}
+
+/** Returns the first reason why a rule is invalid. */
+export function ruleProblem(rule: AccessRule): RuleProblem | undefined {
+  const messages: [keyof AccessRule, string | undefined][] = [
+    ['kind', choiceProblem([rule.kind], KINDS)],
+    ['effect', choiceProblem([rule.effect], ['allow', 'deny'])],
+    ['user', textProblem(rule.user)],
+    ['from', networkProblem(rule.from)],
+    ['operations', choiceProblem(rule.operations, rule.kind === 'mqtt' ? MQTT_OPERATIONS : RULE_OPERATIONS)],
+    ['name', rule.kind === 'cluster' ? undefined : (textProblem(rule.name) ?? nameProblem(rule))],
+  ];
+  for (const [field, message] of messages) if (message !== undefined) return { field, message };
+  return undefined;
+}
+
+function choiceProblem(values: readonly string[], choices: readonly string[]): string | undefined {
+  if (values.length === 0) return 'must not be empty';
+  const unknown = values.filter((value) => !choices.includes(value));
+  if (unknown.length === 0) return undefined;
+  return `must be one of ${choices.join(', ')}, not ${JSON.stringify(unknown[0])}`;
+}
+
+function textProblem(text: string): string | undefined {
+  if (text === '' || text.length > TEXT_LENGTH_MAX) return `must have 1 to ${TEXT_LENGTH_MAX} characters`;
+  return /\p{Cc}/u.test(text) ? 'must not contain control characters' : undefined;
+}
+
+function networkProblem(from: string | undefined): string | undefined {
+  if (from === undefined || isNetwork(from)) return undefined;
+  return `must be an IP address or a CIDR range such as "10.0.0.0/8", not ${JSON.stringify(from)}`;
+}
+
+function nameProblem({ kind, name, prefixed }: AccessRule): string | undefined {
+  if (kind !== 'mqtt') {
+    return name.includes('{client_id}') ? 'may contain {client_id} only in an mqtt rule' : undefined;
+  }
+  if (prefixed) return 'cannot be a prefix in an mqtt rule; end the filter with /#';
+  if (!isTopicFilter(name)) return 'must be a topic filter: + and # occupy a whole level, and # is last';
+  if (/^\$(share|replay)\//.test(name)) return 'must be a plain filter, without $share or $replay';
+  // A misspelled placeholder would silently disable a deny rule.
+  const unknown = /\{[A-Za-z_]+\}/.exec(name.replace(PLACEHOLDERS, '-'))?.[0];
+  return unknown && `contains the unknown placeholder ${unknown}; use {user} or {client_id}`;
+}
+
+/** Drops foreign fields and orders the rest, so that equal rules serialize equally. */
+export function canonicalRule({
+  user,
+  from,
+  effect,
+  operations,
+  kind,
+  name,
+  prefixed,
+}: AccessRule): AccessRule {
+  return {
+    user,
+    ...(from === undefined ? {} : { from }),
+    effect,
+    operations: RULE_OPERATIONS.filter((operation) => operations.includes(operation)),
+    kind,
+    name: kind === 'cluster' ? CLUSTER_NAME : name,
+    prefixed: kind !== 'cluster' && prefixed,
+  };
+}
+
+export function ruleView(rule: AccessRule, source: AccessRuleView['source']): AccessRuleView {
+  const canonical = canonicalRule(rule);
+  const id = createHash('sha256').update(JSON.stringify(canonical)).digest('hex').slice(0, 16);
+  return { id, source, ...canonical };
+}
+
+export function coversOperation({ effect, operations }: AccessRule, operation: Operation): boolean {
+  const implying = effect === 'allow' ? IMPLIED_BY[operation] : undefined;
+  return operations.some((listed) => listed === operation || listed === 'all' || implying?.includes(listed));
+}
+
+/** Whether a rule that is not an `mqtt` rule applies to every name. */
+export function isWildcardRule({ kind, name, prefixed }: AccessRule): boolean {
+  return kind === 'cluster' || (name === '*' && !prefixed);
+}
+
+/** Fills in the placeholders. Returns undefined, which matches nothing, if a value is absent or would widen the rule. */
+export function expandName(name: string, principal: Principal): string | undefined {
+  if (!name.includes('{')) return name;
+  const user = principal.name === ANONYMOUS ? undefined : principal.name;
+  let isUsable = true;
+  const expanded = name.replace(PLACEHOLDERS, (_text, placeholder: string, at: number) => {
+    const value = (placeholder === 'user' ? user : principal.clientId) ?? '';
+    if (value === '' || /[+#/]/.test(value) || (at === 0 && value.startsWith('$'))) isUsable = false;
+    return value;
+  });
+  return isUsable ? expanded : undefined;
+}
+
+/** Formats a rule for messages and the audit log. */
+export function describeRule({ user, from, effect, operations, kind, name, prefixed }: AccessRule): string {
+  const resource = kind === 'cluster' ? kind : `${kind} ${JSON.stringify(prefixed ? `${name}*` : name)}`;
+  const origin = from === undefined ? '' : ` from ${from}`;
+  return `${effect} ${operations.join(', ')} on ${resource} for user ${JSON.stringify(user)}${origin}`;
+}
