@@ -1,17 +1,25 @@
 // The TCP listener behind Kafka, MQTT, WebSocket and the admin API. An accepted socket passes these stages in order:
-// connection limit, PROXY header, per-address limit, connect rate limit, hand-over to the protocol.
+// connection limit, PROXY header, per-address limit, connect rate limit, TLS handshake, hand-over to the protocol.
 import { type AddressInfo, createServer, type Server, type ServerOpts, type Socket } from 'node:net';
-import type { Clock, ListenerOptions, ListenerView, Timer } from '../port/index.ts';
+import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
 import type { AddressCounts } from './address-counts.ts';
 import { type AddressList, addressList, plainAddress } from './address-list.ts';
 import { Admission } from './admission.ts';
 import { readProxyHeader } from './proxy-protocol.ts';
+import { invalidatesConnections } from './security-change.ts';
+import { TlsReloader } from './tls-reloader.ts';
 
 const HANDSHAKE_TIMEOUT_MS = 10_000;
+/** Delay before connections invalidated by a reload are closed, so that the reload request gets its response. */
+const INVALIDATED_CLOSE_MS = 500;
 
 export type ExceededLimit = 'address-limit' | 'connect-rate';
-export type DropReason = 'connection-limit' | 'address-limit' | 'untrusted-proxy' | 'proxy-header';
-type Limits = Pick<ListenerOptions, 'connectionsMax' | 'connectRateMax' | 'proxyTrusted'>;
+export type DropReason =
+  | 'connection-limit'
+  | 'address-limit'
+  | 'untrusted-proxy'
+  | 'proxy-header'
+  | 'tls-handshake';
 
 export interface Peer {
   /** The client's address, taken from the PROXY header if there is one. */
@@ -26,6 +34,7 @@ export interface Peer {
 export interface ListenerHandler {
   readonly protocol: string;
   readonly clock: Clock;
+  readonly log?: Logger;
   readonly socketOptions?: ServerOpts;
   /** Per-address limit, shared by the protocol's listeners. */
   readonly addresses?: AddressCounts;
@@ -34,7 +43,7 @@ export interface ListenerHandler {
   onAccepted?(): void;
   /** Takes ownership of a socket that passed all stages. */
   onConnection(socket: Socket, peer: Peer): void;
-  /** Called when the listener closes a socket instead of handing it over. */
+  /** Called when the listener closes a socket instead of handing it over. The listener logs `tls-handshake` itself. */
   onDropped(reason: DropReason, remoteAddress: string, detail?: string): void;
   onError(error: Error): void;
 }
@@ -46,9 +55,12 @@ export class Listener {
   readonly #handler: ListenerHandler;
   readonly #admission: Admission;
   readonly #servers: Server[] = [];
-  readonly #sockets = new Set<Socket>();
+  readonly #tls: TlsReloader;
+  /** Maps each TCP socket to the TLS socket that wraps it, or else to itself. */
+  readonly #sockets = new Map<Socket, Socket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
   readonly #pending = new Set<Socket>();
+  #security: ListenerSecurity;
   #connectionsMax = 0;
   #trustedProxies: AddressList | undefined;
   #closedSocketBytes = 0;
@@ -60,18 +72,28 @@ export class Listener {
     this.#port = options.port;
     this.#handler = handler;
     this.#admission = new Admission(handler.clock);
+    this.#tls = new TlsReloader(options.name, handler.clock, handler.log);
+    this.#security = options;
     this.setLimits(options);
   }
 
   get view(): ListenerView {
     const { protocol } = this.#handler;
-    return { name: this.name, protocol, host: this.#host, port: this.#port, connections: this.#sockets.size };
+    const files = this.#tls.acceptor?.files;
+    return {
+      name: this.name,
+      protocol,
+      host: this.#host,
+      port: this.#port,
+      connections: this.#sockets.size,
+      ...(files && { certificateExpiresAtMs: files.expiresAtMs }),
+    };
   }
 
   /** Bytes written to all sockets so far, including transport framing. */
   get bytesSent(): number {
     let bytes = this.#closedSocketBytes;
-    for (const socket of this.#sockets) bytes += socket.bytesWritten;
+    for (const socket of this.#sockets.keys()) bytes += socket.bytesWritten;
     return bytes;
   }
 
@@ -85,10 +107,35 @@ export class Listener {
     server.on('error', (error) => this.#handler.onError(error));
     this.#port = (server.address() as AddressInfo).port;
     this.#servers.push(server);
+    const tlsError = this.#servers.length === 1 ? this.#tls.configure(this.#security.tls) : undefined;
+    if (tlsError === undefined) return;
+    await this.stop();
+    throw tlsError;
   }
 
-  /** Applies to new connections only. */
-  setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: Limits): void {
+  /** Rereads the certificates and applies the options to new connections. Stricter security closes the existing ones. */
+  change(options: ListenerOptions): void {
+    if (invalidatesConnections(this.#security, options)) this.#closeExisting();
+    this.#security = options;
+    this.#tls.configure(options.tls);
+    this.setLimits(options);
+  }
+
+  #closeExisting(): void {
+    const { clock, log } = this.#handler;
+    const sockets = [...this.#sockets.values()];
+    log?.info('listener-security-changed', { listener: this.name, connections: sockets.length });
+    for (const socket of this.#pending) socket.destroy();
+    clock.setTimer(INVALIDATED_CLOSE_MS, () => {
+      for (const socket of sockets) socket.destroy();
+    });
+  }
+
+  setLimits({
+    connectionsMax,
+    connectRateMax = 0,
+    proxyTrusted,
+  }: Pick<ListenerOptions, 'connectionsMax' | 'connectRateMax' | 'proxyTrusted'>): void {
     this.#connectionsMax = connectionsMax;
     this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
     this.#admission.setRate(connectRateMax);
@@ -98,9 +145,10 @@ export class Listener {
   async stop(): Promise<void> {
     this.#stopped ??= Promise.all([
       ...this.#servers.map((server) => new Promise((resolve) => server.close(resolve))),
-      ...[...this.#sockets].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
+      ...[...this.#sockets.keys()].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
     ]);
     this.#admission.close();
+    this.#tls.stop();
     for (const socket of this.#pending) socket.destroy();
     await this.#stopped;
   }
@@ -109,7 +157,7 @@ export class Listener {
   async drain(timeoutMs: number, onTimeout?: () => void): Promise<void> {
     const timer = this.#handler.clock.setTimer(timeoutMs, () => {
       onTimeout?.();
-      for (const socket of this.#sockets) socket.destroy();
+      for (const socket of this.#sockets.values()) socket.destroy();
     });
     await this.stop();
     timer.cancel();
@@ -134,7 +182,7 @@ export class Listener {
       this.#drop(socket, 'connection-limit', address);
       return;
     }
-    this.#sockets.add(socket);
+    this.#sockets.set(socket, socket);
     this.#pending.add(socket);
     socket.on('close', () => {
       this.#sockets.delete(socket);
@@ -172,15 +220,46 @@ export class Listener {
       return;
     }
     socket.on('close', () => addresses?.remove(remoteAddress));
-    const handOver = (exceededLimit?: ExceededLimit) =>
-      this.#handOver(socket, { remoteAddress, exceededLimit });
-    if (decision === 'reject') handOver('address-limit');
-    else if (!this.#admission.enter(socket, handOver)) handOver('connect-rate');
+    const proceed = (exceededLimit?: ExceededLimit) => {
+      const peer = { remoteAddress, exceededLimit };
+      if (this.#security.tls === undefined) this.#handOver(socket, socket, peer);
+      else this.#startTls(socket, peer);
+    };
+    if (decision === 'reject') proceed('address-limit');
+    else if (!this.#admission.enter(socket, proceed)) proceed('connect-rate');
   }
 
-  /** The only path to the protocol. No bytes after the PROXY header have been consumed yet. */
-  #handOver(socket: Socket, peer: Peer): void {
-    this.#pending.delete(socket);
+  #startTls(tcp: Socket, peer: Peer): void {
+    const { remoteAddress, exceededLimit } = peer;
+    const onFailed = (reason: string) => {
+      this.#handler.log?.warn('tls-handshake-failed', { listener: this.name, remoteAddress, reason });
+      this.#drop(tcp, 'tls-handshake', remoteAddress, reason);
+    };
+    const { acceptor } = this.#tls;
+    // An error response would cost a handshake, which is the load that the connect rate limits.
+    if (acceptor === undefined || exceededLimit === 'connect-rate') {
+      onFailed(acceptor === undefined ? 'no valid certificate is loaded' : 'connection rate exceeded');
+      return;
+    }
+    const deadline = this.handshakeDeadline(tcp, onFailed);
+    // A client that disconnects during the handshake must not hold its slot until the deadline.
+    const { allowHalfOpen } = tcp;
+    tcp.allowHalfOpen = false;
+    acceptor.accept(tcp, {
+      onFailed,
+      onSecure: (socket, certificateName) => {
+        deadline.cancel();
+        if (tcp.destroyed) return;
+        socket.allowHalfOpen = allowHalfOpen;
+        this.#sockets.set(tcp, socket);
+        this.#handOver(tcp, socket, { ...peer, certificateName });
+      },
+    });
+  }
+
+  /** The only path to the protocol. None of the protocol's bytes have been consumed yet. */
+  #handOver(tcp: Socket, socket: Socket, peer: Peer): void {
+    this.#pending.delete(tcp);
     this.#handler.onConnection(socket, peer);
     if (socket.isPaused()) socket.resume();
   }

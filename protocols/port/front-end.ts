@@ -45,6 +45,8 @@ export interface ListenerView {
   readonly host: string;
   readonly port: number;
   readonly connections: number;
+  /** Set on TLS listeners. */
+  readonly certificateExpiresAtMs?: number;
 }
 
 export interface FrontEnd {
@@ -55,7 +57,7 @@ export interface FrontEnd {
   listeners(): readonly ListenerView[];
   /** Makes `messaging` available without a listener. */
   open?(): Promise<void>;
-  /** Applies a listener's new limits to new connections. Its address and transport cannot change. */
+  /** Applies a listener's new limits and security settings. Its address and transport cannot change. */
   changeListener?(options: ListenerOptions): void;
   /** Drains one listener and resolves when its connections are closed. */
   closeListener?(name: string): Promise<void>;

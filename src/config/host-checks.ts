@@ -6,6 +6,7 @@ import path from 'node:path';
 import { probeListen } from '../lifecycle/listen-probe.ts';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
+import { certificateWarnings } from './certificate-checks.ts';
 import type { LoadedConfig } from './load.ts';
 import { listeningPorts, lockHolder } from './processes.ts';
 import type { Path } from './schema-tree.ts';
@@ -22,7 +23,7 @@ export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]>
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
   ]);
-  return issues.flat();
+  return [...issues.flat(), ...certificateWarnings(config, Date.now())];
 }
 
 async function checkDataDirectory(config: LoadedConfig, hubPid: number | undefined): Promise<ConfigIssue[]> {

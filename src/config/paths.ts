@@ -1,10 +1,15 @@
-// Checks that the data directory is usable before the store opens, so that the error can cite the line that sets it.
+// Checks that the data directory and the certificates are usable before startup, so that errors can cite their lines.
 import { access, constants, stat } from 'node:fs/promises';
 import path from 'node:path';
+import { certificateErrors } from './certificate-checks.ts';
 import type { LoadedConfig } from './load.ts';
 import { type ConfigIssue, type Source, sourceOf } from './sources.ts';
 
 export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
+  return [...(await checkDataDirectory(config)), ...certificateErrors(config)];
+}
+
+async function checkDataDirectory(config: LoadedConfig): Promise<ConfigIssue[]> {
   const directory = config.broker.dataDirectory;
   const problem = await directoryProblem(directory);
   if (problem === undefined) return [];

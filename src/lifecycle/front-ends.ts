@@ -1,4 +1,5 @@
 // Opens, changes and closes listeners at startup and on reload. A front end is created for its first listener.
+import { readTlsFiles } from '../../protocols/net/tls-files.ts';
 import type { FrontEnd, Hub, ListenerView, Logger } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
@@ -21,7 +22,7 @@ export interface AdminServer {
   listeners(): readonly ListenerView[];
   /** @throws BrokerError `listen` */
   listen(listener: ListenerConfig): Promise<void>;
-  /** Applies new limits. The address cannot change. */
+  /** Applies new limits and security settings. The address cannot change. */
   changeListener(listener: ListenerConfig): void;
   /** Stops accepting and resolves when in-flight requests have finished. */
   closeListener(name: string): Promise<void>;
@@ -94,8 +95,9 @@ export class FrontEnds {
     this.#isStopping = true;
   }
 
-  /** Opens the listeners added in `next`, all or none. Throws BrokerError. */
+  /** Validates every listener's certificates and opens the listeners added in `next`, all or none. Throws BrokerError. */
   async openNew(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
+    for (const listener of next.listeners) checkCertificates(listener);
     const added = next.listeners.filter(({ name }) =>
       running.listeners.every((existing) => existing.name !== name),
     );
@@ -193,6 +195,14 @@ export class FrontEnds {
 export function listenError({ name, host, port }: ListenerConfig, error: unknown): BrokerError {
   const reason = error instanceof Error ? error.message : String(error);
   return new BrokerError('listen', `listener "${name}" cannot listen on ${host}:${port}: ${reason}`, error);
+}
+
+function checkCertificates({ name, tls }: ListenerConfig): void {
+  try {
+    if (tls !== undefined) readTlsFiles(tls);
+  } catch (error) {
+    throw new BrokerError('listen', `listener "${name}": ${(error as Error).message}`, error);
+  }
 }
 
 function listenerOptions({ advertised: _, hosts: __, ...options }: ListenerConfig) {

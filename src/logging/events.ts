@@ -103,6 +103,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'follower-read-failed': "A log tailer's read failed with an internal error.",
     'listener-failed': 'A change callback threw an unexpected error.',
     'listener-not-closed': 'A listener removed by a reload did not close in time.',
+    'listener-security-changed':
+      "A reload made a listener's security stricter, so its connections are closed.",
     'partition-not-opened': 'A partition could not be opened. Other partitions remain available.',
     'partition-reopened': 'A failed partition was reopened and accepts appends again.',
     'partitions-not-reopened': 'Failed partitions could not be reopened and will be retried.',
@@ -117,6 +119,11 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     stopped: 'The hub stopped.',
     'stopped-at-once': 'A second signal forced an immediate exit.',
     stopping: 'The hub received a signal and is shutting down.',
+    'tls-certificate-expired': 'A listener loaded a certificate that has expired.',
+    'tls-certificate-refused':
+      "A listener's certificate files are invalid. Any previous certificate stays in use.",
+    'tls-certificate-reloaded': 'A listener uses changed certificate files for new connections.',
+    'tls-handshake-failed': 'A TLS handshake failed or timed out.',
     'topic-config-without-effect':
       'A topic config was stored but has no effect. Logged once per config name.',
     'topic-configured': "A topic's configuration changed.",

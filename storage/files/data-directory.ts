@@ -18,7 +18,8 @@ export interface NodeIdentity {
 /** Creates the directory if necessary. @throws StorageError data-directory */
 export async function prepareDirectory(fileSystem: FileSystem, directory: string): Promise<void> {
   try {
-    const isNew = await makeDirectory(fileSystem, directory);
+    // Other users could otherwise read records and password hashes. An existing directory keeps its mode.
+    const isNew = await makeDirectory(fileSystem, directory, 0o700);
     if (!(await fileSystem.stat(directory)).isDirectory) {
       throw new StorageError('data-directory', `data directory ${directory} is a file, not a directory`);
     }

@@ -19,7 +19,7 @@ export function withDescriptorLimit(fileSystem: FileSystem, max: number): FileSy
     syncDirectory: (path) => semaphore.run(() => fileSystem.syncDirectory(path)),
     readdir: (path) => fileSystem.readdir(path),
     stat: (path) => fileSystem.stat(path),
-    mkdir: (path) => fileSystem.mkdir(path),
+    mkdir: (path, mode) => fileSystem.mkdir(path, mode),
     rename: (from, to) => fileSystem.rename(from, to),
     unlink: (path) => fileSystem.unlink(path),
     removeTree: (path) => fileSystem.removeTree(path),

@@ -14,7 +14,7 @@ export interface FileSystem {
   readdir(path: string): Promise<readonly string[]>;
   stat(path: string): Promise<FileStatus>;
   /** Fails if the directory exists. Durable after `syncDirectory` of its parent. */
-  mkdir(path: string): Promise<void>;
+  mkdir(path: string, mode?: number): Promise<void>;
   /** Replaces `to` if it exists. Durable after `syncDirectory` of both parents. */
   rename(from: string, to: string): Promise<void>;
   unlink(path: string): Promise<void>;
@@ -105,7 +105,7 @@ export const nodeFileSystem: FileSystem = {
     const status = await stat(path);
     return { size: status.size, isDirectory: status.isDirectory(), mtimeMs: status.mtimeMs };
   },
-  mkdir: async (path) => void (await mkdir(path)),
+  mkdir: async (path, mode) => void (await mkdir(path, mode)),
   rename,
   unlink,
   removeTree,

@@ -137,9 +137,9 @@ export function isOffset(value: unknown): value is number {
 }
 
 /** Returns false if the directory already exists. Durable after `syncDirectory` of its parent. */
-export async function makeDirectory(fileSystem: FileSystem, path: string): Promise<boolean> {
+export async function makeDirectory(fileSystem: FileSystem, path: string, mode?: number): Promise<boolean> {
   try {
-    await fileSystem.mkdir(path);
+    await fileSystem.mkdir(path, mode);
     return true;
   } catch (error) {
     if (errorCodeOf(error) === 'EEXIST') return false;

@@ -54,6 +54,7 @@ export class MqttListener {
     this.tcp = new Listener(options, {
       protocol: options.protocol ?? 'mqtt',
       clock: context.clock,
+      log: context.log,
       socketOptions: { keepAlive: true, keepAliveInitialDelay: TCP_KEEP_ALIVE_MS },
       addresses: context.addresses,
       handshakeTimeoutMs: () => context.options.connectTimeoutMs,
@@ -68,7 +69,7 @@ export class MqttListener {
   /** Applies limits and origins to new connections. The address and transport cannot change. */
   change(options: ListenerOptions): void {
     this.#options = { ...this.#options, origins: options.origins ?? [] };
-    this.tcp.setLimits(options);
+    this.tcp.change(options);
     this.optionsChanged();
   }
 
@@ -113,7 +114,8 @@ export class MqttListener {
       log.warn('mqtt-too-many-of-address', { listener, remoteAddress });
     } else if (reason === 'connection-limit') log.warn('mqtt-too-many-connections', { listener });
     else if (reason === 'untrusted-proxy') log.warn('mqtt-proxy-not-trusted', { listener, remoteAddress });
-    else log.warn('mqtt-proxy-header', { listener, proxyAddress: remoteAddress, reason: detail });
+    else if (reason === 'proxy-header')
+      log.warn('mqtt-proxy-header', { listener, proxyAddress: remoteAddress, reason: detail });
   }
 
   #onUpgradeRejected(reason: string, socket: Duplex): void {

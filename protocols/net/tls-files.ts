@@ -1,0 +1,96 @@
+// Reads and validates the PEM files of a TLS listener.
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { readFileSync, statSync } from 'node:fs';
+import { createSecureContext } from 'node:tls';
+import type { TlsOptions } from '../port/index.ts';
+
+const FILE_BYTES_MAX = 1024 ** 2;
+
+type Setting = 'cert' | 'key' | 'ca';
+
+export class TlsFileError extends Error {
+  override readonly name = 'TlsFileError';
+  readonly setting: Setting;
+
+  constructor(setting: Setting, file: string, problem: string) {
+    super(`${file} ${problem}`);
+    this.setting = setting;
+  }
+}
+
+export interface TlsFiles {
+  /** Normalized PEM text, in the form of `tls.createSecureContext` options. */
+  readonly pem: { readonly cert: string; readonly key: string; readonly ca: string[] };
+  readonly certificate: X509Certificate;
+  /** The earliest expiry in the certificate chain. */
+  readonly expiresAtMs: number;
+}
+
+/** @throws TlsFileError, whose message never quotes a file's content */
+export function readTlsFiles({ cert, key, ca }: TlsOptions): TlsFiles {
+  const certificates = read('cert', cert, parseCertificates);
+  const privateKey = read('key', key, parsePrivateKey);
+  const certificate = certificates.find((candidate) => candidate.checkPrivateKey(privateKey));
+  if (certificate === undefined)
+    throw new TlsFileError('key', key, `is not the private key of the certificate in ${cert}`);
+  // Some authorities deliver the chain root first, but TLS sends the server's certificate first.
+  const chain = [certificate, ...certificates.filter((other) => other !== certificate)];
+  const pem = {
+    cert: chain.join(''),
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
+    // Without a list, Node would trust its public root certificates.
+    ca: ca === undefined ? [] : read('ca', ca, parseCertificates).map(String),
+  };
+  try {
+    createSecureContext(pem);
+  } catch (error) {
+    throw new TlsFileError('cert', cert, `cannot be used for TLS: ${(error as Error).message}`);
+  }
+  return { pem, certificate, expiresAtMs: Math.min(...chain.map(({ validTo }) => Date.parse(validTo))) };
+}
+
+const READ_PROBLEMS: Readonly<Record<string, string>> = {
+  ENOENT: 'does not exist',
+  EACCES: 'is not readable by this user',
+};
+
+function read<T>(setting: Setting, file: string, parse: (text: string) => T): T {
+  try {
+    const status = statSync(file);
+    if (!status.isFile()) throw new Error('is not a regular file');
+    if (status.size > FILE_BYTES_MAX) throw new Error('is larger than 1 MiB');
+    // PEM is ASCII, so removing NUL bytes also decodes the UTF-16 that PowerShell writes.
+    return parse(readFileSync(file, 'latin1').replaceAll('\0', ''));
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    const problem = code === undefined ? message : (READ_PROBLEMS[code] ?? `cannot be read: ${message}`);
+    throw new TlsFileError(setting, file, problem);
+  }
+}
+
+function parseCertificates(text: string): X509Certificate[] {
+  const blocks = pemBlocks(text, 'CERTIFICATE');
+  if (blocks.length === 0)
+    throw new Error('contains no PEM certificate; convert DER or PKCS #12 files with openssl');
+  return blocks.map((block) => new X509Certificate(block));
+}
+
+function parsePrivateKey(text: string): KeyObject {
+  if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text))
+    throw new Error('is encrypted; remove the passphrase with "openssl pkey"');
+  const [block] = pemBlocks(text, 'PRIVATE KEY');
+  if (block === undefined)
+    throw new Error('contains no PEM private key; convert DER or PKCS #12 files with openssl');
+  return createPrivateKey(block);
+}
+
+/** Returns the blocks whose label ends with `kind`. Tolerates any white space (RFC 7468 §2) and JSON's `\n`. */
+function pemBlocks(text: string, kind: string): string[] {
+  const blocks = text.matchAll(/-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)(-----END \1-----)?/g);
+  return [...blocks].flatMap(([, label = '', body = '', end]) => {
+    if (!label.endsWith(kind)) return [];
+    if (end === undefined) throw new Error(`is truncated: END ${label} is missing`);
+    const lines = body.replace(/\\[rn]|[^A-Za-z0-9+/=]/g, '').replace(/.{1,64}/g, '$&\n');
+    return [`-----BEGIN ${label}-----\n${lines}${end}\n`];
+  });
+}

@@ -1,0 +1,82 @@
+// Keeps a listener's TLS acceptor in step with its certificate files. Established connections are not affected.
+import { stat } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock, Logger, Timer, TlsOptions } from '../port/index.ts';
+import { TlsAcceptor } from './tls-acceptor.ts';
+import { readTlsFiles } from './tls-files.ts';
+
+/** Polling, unlike fs.watch, follows the symbolic links that certbot and Kubernetes replace. */
+export const TLS_POLL_MS = 5000;
+
+export class TlsReloader {
+  readonly #listener: string;
+  readonly #clock: Clock;
+  readonly #log: Logger | undefined;
+  #options: TlsOptions | undefined;
+  #acceptor: TlsAcceptor | undefined;
+  #timer: Timer | undefined;
+  #fileVersions = '';
+  #error: Error | undefined;
+
+  constructor(listener: string, clock: Clock, log: Logger | undefined) {
+    this.#listener = listener;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /** Undefined without TLS, or if no valid files have been read for the current options. */
+  get acceptor(): TlsAcceptor | undefined {
+    return this.#acceptor;
+  }
+
+  /** Reads the files now and whenever they change. Returns the error if they are invalid. */
+  configure(options: TlsOptions | undefined): Error | undefined {
+    this.stop();
+    // The old acceptor might admit clients that the new options exclude.
+    if (!isDeepStrictEqual(options, this.#options)) this.#acceptor = undefined;
+    this.#options = options;
+    if (options === undefined) return undefined;
+    this.#load(options);
+    this.#schedulePoll(options);
+    return this.#error;
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  #schedulePoll(options: TlsOptions): void {
+    const timer = this.#clock.setTimer(TLS_POLL_MS, async () => {
+      const versions = (await Promise.all([options.cert, options.key, options.ca].map(fileVersion))).join();
+      if (this.#timer !== timer) return;
+      if (versions !== this.#fileVersions || this.#error !== undefined) this.#load(options);
+      this.#fileVersions = versions;
+      this.#schedulePoll(options);
+    });
+    this.#timer = timer;
+  }
+
+  #load(options: TlsOptions): void {
+    const listener = this.#listener;
+    const previous = this.#acceptor;
+    try {
+      const files = readTlsFiles(options);
+      this.#error = undefined;
+      if (isDeepStrictEqual(files.pem, previous?.files.pem)) return;
+      this.#acceptor = new TlsAcceptor(options, files, this.#clock);
+      const fields = { listener, expires: new Date(files.expiresAtMs).toISOString() };
+      if (previous !== undefined) this.#log?.info('tls-certificate-reloaded', fields);
+      if (files.expiresAtMs <= this.#clock.now()) this.#log?.warn('tls-certificate-expired', fields);
+    } catch (error) {
+      const reason = (error as Error).message;
+      if (reason !== this.#error?.message) this.#log?.error('tls-certificate-refused', { listener, reason });
+      this.#error = error as Error;
+    }
+  }
+}
+
+async function fileVersion(file: string | undefined): Promise<string> {
+  const status = file === undefined ? undefined : await stat(file).catch(() => undefined);
+  return status === undefined ? '' : `${status.ino}:${status.size}:${status.ctimeMs}`;
+}

@@ -1,0 +1,61 @@
+// Checks the certificate files that listeners name.
+import { statSync } from 'node:fs';
+import { isIP } from 'node:net';
+import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
+import type { LoadedConfig } from './load.ts';
+import { type ConfigIssue, dottedKey, sourceOf } from './sources.ts';
+import { DAY_MS } from './value-kinds.ts';
+
+const EXPIRY_WARNING_MS = 14 * DAY_MS;
+const WORLD_READABLE = 0o004;
+
+/** Reports files that would prevent startup. */
+export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue> {
+  for (const [index, { tls }] of config.broker.listeners.entries()) {
+    try {
+      if (tls !== undefined) readTlsFiles(tls);
+    } catch (error) {
+      if (!(error instanceof TlsFileError)) throw error;
+      yield issueAt(config, index, error.setting, error.message);
+    }
+  }
+}
+
+/** Reports certificates that clients would reject, and exposed keys. Requires that there are no `certificateErrors`. */
+export function* certificateWarnings(config: LoadedConfig, nowMs: number): Generator<ConfigIssue> {
+  for (const [index, { tls, advertised }] of config.broker.listeners.entries()) {
+    if (tls === undefined) continue;
+    const { certificate, expiresAtMs } = readTlsFiles(tls);
+    const warning = (problem: string, hint: string) =>
+      issueAt(config, index, 'cert', `${tls.cert} ${problem}`, hint);
+    if (expiresAtMs < nowMs + EXPIRY_WARNING_MS)
+      yield warning(
+        `${expiresAtMs < nowMs ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}`,
+        'renew it',
+      );
+    if (Date.parse(certificate.validFrom) > nowMs)
+      yield warning(`is not valid until ${certificate.validFrom}`, 'check the system clock');
+    const host = advertised?.host;
+    if (host !== undefined && !(isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)))
+      yield warning(`does not cover the advertised host ${host}`, 'add it as a subject alternative name');
+    if (process.platform !== 'win32' && statSync(tls.key).mode & WORLD_READABLE)
+      yield issueAt(
+        config,
+        index,
+        'key',
+        `${tls.key} is readable by every user`,
+        'restrict it with chmod 600',
+      );
+  }
+}
+
+function issueAt(
+  { raw }: LoadedConfig,
+  index: number,
+  setting: string,
+  message: string,
+  hint?: string,
+): ConfigIssue {
+  const path = ['listener', index, 'tls', setting];
+  return { source: sourceOf(raw, path), key: dottedKey(raw.values, path), message, hint };
+}

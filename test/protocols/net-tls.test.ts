@@ -1,0 +1,276 @@
+import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import net from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Duplex } from 'node:stream';
+import tls from 'node:tls';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Listener, type Peer } from '../../protocols/net/listener.ts';
+import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
+import { TLS_POLL_MS } from '../../protocols/net/tls-reloader.ts';
+import type { ListenerOptions, TlsOptions } from '../../protocols/port/index.ts';
+import { createCertificates, type TestCertificates } from '../helpers/certificates.ts';
+
+let directory: string;
+let certificates: TestCertificates;
+let foreign: TestCertificates;
+const newCertificates = async () => createCertificates(await mkdtemp(join(directory, 'ca-')));
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'polylog-tls-'));
+  certificates = await newCertificates();
+  foreign = await newCertificates();
+});
+afterAll(() => rm(directory, { recursive: true }));
+
+/** A listener that sends each client its `Peer` and then echoes. Its timers fire only through `fire`. */
+async function listen(tlsOptions: Partial<TlsOptions> = {}, extra: Partial<ListenerOptions> = {}) {
+  const timers = new Map<() => unknown, number>();
+  const clock = {
+    now: Date.now,
+    monotonic: () => 0,
+    setTimer(delayMs: number, callback: () => void) {
+      timers.set(callback, delayMs);
+      return { cancel: () => void timers.delete(callback) };
+    },
+  };
+  const fire = async (delayMs: number) => {
+    for (const [callback, delay] of [...timers])
+      if (delay === delayMs && timers.delete(callback)) await callback();
+  };
+  const logged: string[] = [];
+  const record = (event: string, fields?: { reason?: unknown }) =>
+    void logged.push(`${event} ${fields?.reason ?? ''}`.trim());
+  const options: ListenerOptions = {
+    name: 'test',
+    host: '127.0.0.1',
+    port: 0,
+    connectionsMax: 10,
+    tls: { ...certificates.server.files, clientAuth: 'request', ...tlsOptions },
+    ...extra,
+  };
+  const listener = new Listener(options, {
+    protocol: 'echo',
+    clock,
+    log: { debug: record, info: record, warn: record, error: record },
+    socketOptions: { allowHalfOpen: true },
+    onConnection(socket, peer) {
+      socket.write(JSON.stringify(peer));
+      socket.pipe(socket);
+    },
+    onDropped: () => undefined,
+    onError: (error) => record(error.message),
+  });
+  await listener.bind();
+  onTestFinished(async () => void (await Promise.all([listener.drain(0), fire(0)])));
+  const { host, port } = listener.view;
+  const tcp = () => net.connect(port, host).on('error', () => undefined);
+  /** `peer` is undefined if the connection was refused. */
+  const connect = async (client: tls.ConnectionOptions = {}) => {
+    const socket = tls.connect({ host, port, ca: certificates.ca, ...client }).on('error', () => undefined);
+    const session = new Promise<Buffer>((resolve) => socket.once('session', resolve));
+    const peer = await new Promise<Peer | undefined>((resolve) => {
+      socket
+        .once('data', (data) => resolve(JSON.parse(String(data))))
+        .once('close', () => resolve(undefined));
+    });
+    return { socket, peer, session };
+  };
+  const connections = (count: number) =>
+    vi.waitFor(() => expect(listener.view.connections).toBe(count), 5000);
+  return { listener, options, clock, logged, fire, tcp, connect, connections };
+}
+
+async function expectEcho(socket: net.Socket): Promise<void> {
+  socket.write('ping');
+  expect(String(await once(socket, 'data'))).toBe('ping');
+}
+
+describe('handshake', () => {
+  test('accepts TLS 1.2 and 1.3, and refuses TLS 1.1 and plaintext', async () => {
+    const { connect, tcp, logged, connections } = await listen();
+    for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const)
+      expect((await connect({ maxVersion })).socket.getProtocol()).toBe(maxVersion);
+    await connect({ minVersion: 'TLSv1', maxVersion: 'TLSv1.1', ciphers: 'DEFAULT@SECLEVEL=0' });
+    await once(tcp().end('GET / HTTP/1.1\r\n\r\n').resume(), 'close');
+    expect(logged).toEqual([
+      'tls-handshake-failed unsupported protocol',
+      'tls-handshake-failed the client does not use TLS',
+    ]);
+    await connections(2);
+  });
+
+  test('follows a PROXY header that arrives together with the ClientHello', async () => {
+    const { connect, tcp } = await listen({}, { proxyTrusted: ['127.0.0.1'] });
+    const proxy = tcp();
+    const headers = [Buffer.from('PROXY TCP4 192.0.2.7 192.0.2.1 4000 8883\r\n')];
+    const socket = new Duplex({
+      read: () => undefined,
+      write: (chunk, _encoding, done) => void proxy.write(Buffer.concat([...headers.splice(0), chunk]), done),
+    });
+    proxy.on('data', (chunk) => socket.push(chunk));
+    const { peer } = await connect({ socket, ...(await certificates.client('pump7')) });
+    expect(peer).toEqual({ remoteAddress: '192.0.2.7', certificateName: 'pump7' });
+  });
+
+  test('completes after waiting for the connect rate', async () => {
+    const { connect, connections, listener, options } = await listen({}, { connectRateMax: 1 });
+    await connect();
+    const queued = connect();
+    await connections(2);
+    listener.change({ ...options, connectRateMax: 0 });
+    await expectEcho((await queued).socket);
+  });
+
+  test('closes a stalled client at the deadline, and does not log a TCP health check', async () => {
+    const { connect, tcp, fire, logged, connections } = await listen();
+    await once(tcp().end(), 'close');
+    const { socket } = await connect();
+    tcp().write(Buffer.from([0x16, 3, 1]));
+    await connections(2);
+    await fire(10_000);
+    await connections(1);
+    await expectEcho(socket);
+    expect(logged).toEqual(['tls-handshake-failed handshake not completed within 10000 ms']);
+  });
+
+  test('closes a connection that sends a corrupt record or renegotiates', async () => {
+    const { connect, tcp, connections } = await listen();
+    const raw = tcp();
+    await connect({ socket: Duplex.from({ readable: raw, writable: raw }) });
+    raw.write(Buffer.concat([Buffer.from([0x17, 3, 3, 0, 32]), Buffer.alloc(32)]));
+    const { socket } = await connect({ maxVersion: 'TLSv1.2' });
+    socket.renegotiate({}, () => undefined);
+    await connections(0);
+  });
+});
+
+describe('client certificates', () => {
+  const altNames = [
+    { type: 'email', value: 'pump@example.com' },
+    { type: 'url', value: 'spiffe://plant/a, DNS:admin' },
+    { type: 'dns', value: 'pump.example' },
+  ] as const;
+  test.each([
+    [undefined, ['Pumpe Süd, 7'], 'Pumpe Süd, 7'],
+    [undefined, [], 'pump.example'],
+    [undefined, ['pump', 'admin'], undefined],
+    ['cn', [], undefined],
+    ['san-dns', ['pump'], 'pump.example'],
+    ['san-uri', ['pump'], 'spiffe://plant/a, DNS:admin'],
+    ['san-email', ['pump'], 'pump@example.com'],
+  ] as const)('field %s with common names %j gives %s', async (clientName, names, certificateName) => {
+    const { connect } = await listen(clientName && { clientName });
+    const subject = [{ O: ['Plant'] }, ...names.map((name) => ({ CN: [name] }))];
+    const { peer } = await connect(await certificates.client('', { subject, altNames: [...altNames] }));
+    expect(peer).toEqual({ remoteAddress: '127.0.0.1', certificateName });
+  });
+
+  test.each([
+    ['request', { remoteAddress: '127.0.0.1' }],
+    ['require', undefined],
+  ] as const)(
+    '%s: a missing, foreign, expired or server certificate gives no name',
+    async (clientAuth, expected) => {
+      const { connect } = await listen({ clientAuth });
+      const expired = await certificates.client('admin', { expiresAtMs: Date.now() - 60_000 });
+      for (const client of [{}, await foreign.client('admin'), expired, certificates.server])
+        expect((await connect({ ...client, ca: certificates.ca })).peer).toEqual(expected);
+    },
+  );
+
+  test('a resumed session keeps its name only while the certificate is trusted and valid', async () => {
+    const { connect, clock, listener, options } = await listen();
+    const sessionOf = async (client: object) => (await connect({ ...client, ca: certificates.ca })).session;
+    const nameIn = async (session: Buffer) => (await connect({ session })).peer!.certificateName;
+    const session = await sessionOf(await certificates.client('pump7'));
+    expect(await nameIn(session)).toBe('pump7');
+    expect(await nameIn(await sessionOf({}))).toBeUndefined();
+    expect(await nameIn(await sessionOf(await foreign.client('admin')))).toBeUndefined();
+    clock.now = () => Number.MAX_SAFE_INTEGER;
+    expect(await nameIn(session)).toBeUndefined();
+    clock.now = Date.now;
+    listener.change({ ...options, tls: { ...options.tls!, ca: foreign.caFile } });
+    expect(await nameIn(session)).toBeUndefined();
+  });
+});
+
+describe('reload', () => {
+  test('serves changed files to new connections, and keeps the old certificate while they are invalid', async () => {
+    const { server, ca, renew } = await newCertificates();
+    const { connect, fire, logged, listener, options } = await listen(server.files);
+    const expectServed = async ({ cert }: { cert: string }) =>
+      expect((await connect({ ca })).socket.getPeerCertificate().raw).toEqual(new X509Certificate(cert).raw);
+    const { socket } = await connect({ ca });
+    await writeFile(server.files.key, foreign.server.key);
+    await fire(TLS_POLL_MS);
+    await fire(TLS_POLL_MS);
+    await expectServed(server);
+    const renewed = await renew({ expiresAtMs: Date.UTC(2090, 0) });
+    await fire(TLS_POLL_MS);
+    await expectServed(renewed);
+    expect(listener.view.certificateExpiresAtMs).toBe(Date.UTC(2090, 0));
+    expect(logged).toEqual([expect.stringContaining('is not the private key'), 'tls-certificate-reloaded']);
+    const latest = await renew();
+    listener.change(options);
+    await expectServed(latest);
+    await fire(500);
+    await expectEcho(socket);
+  });
+
+  test.each<[Partial<ListenerOptions>, number]>([
+    [{ auth: ['plain', 'mtls', 'jwt'] }, 2],
+    [{ auth: ['mtls'] }, 1],
+    [{ anonymous: false }, 1],
+  ])('closes older connections only if the change is stricter: %j', async (change, remaining) => {
+    const { connect, fire, listener, options, connections } = await listen(
+      {},
+      { auth: ['plain', 'mtls'], anonymous: true },
+    );
+    await connect();
+    listener.change({ ...options, ...change });
+    const { socket } = await connect();
+    await fire(500);
+    await expectEcho(socket);
+    await connections(remaining);
+  });
+});
+
+describe('PEM files', () => {
+  async function readCombined(content: string | Buffer) {
+    const file = join(directory, 'combined.pem');
+    await writeFile(file, content);
+    return readTlsFiles({ cert: file, key: file, clientAuth: 'none' });
+  }
+  const combined = () => certificates.ca + certificates.server.cert + certificates.server.key;
+
+  test.each<[string, (text: string) => string | Buffer]>([
+    ['a BOM and CRLF', (text) => `\ufeff${text.replaceAll('\n', '\r\n')}`],
+    ['UTF-16', (text) => Buffer.from(`\ufeff${text}`, 'utf16le')],
+    ['a title and indentation', (text) => `Bag Attributes\n${text}`.replaceAll('\n', '\n\n  ')],
+    ['JSON escapes', (text) => JSON.stringify(text)],
+  ])('reads a root-first bundle with %s', async (_name, vary) => {
+    const { cert, key, ca } = certificates.server;
+    expect((await readCombined(vary(combined()))).pem).toEqual({ cert: cert + ca, key, ca: [] });
+  });
+
+  test('names the cause of an error', async () => {
+    const { cert } = certificates.server;
+    await expect(readCombined(new X509Certificate(cert).raw)).rejects.toThrow('convert DER');
+    await expect(readCombined(cert)).rejects.toThrow('contains no PEM private key');
+    await expect(readCombined(combined().replaceAll('PRIVATE', 'ENCRYPTED PRIVATE'))).rejects.toThrow(
+      'is encrypted',
+    );
+    await expect(listen({ ca: join(directory, 'absent.pem') })).rejects.toThrow('absent.pem does not exist');
+  });
+
+  test('rejects truncated files, and reports corrupt ones only as TlsFileError', async () => {
+    const text = combined();
+    for (let position = 0; position < text.length - 1; position += 23) {
+      await expect(readCombined(text.slice(0, position))).rejects.toThrow(TlsFileError);
+      const corrupt = `${text.slice(0, position)}z${text.slice(position + 1)}`;
+      await readCombined(corrupt).catch((error) => expect(error).toBeInstanceOf(TlsFileError));
+    }
+  });
+});
