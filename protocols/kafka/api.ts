@@ -213,6 +213,15 @@ export function authorizeCluster(call: Call, operation: Operation): boolean {
   return authorize(call, operation, 'cluster', CLUSTER_NAME);
 }
 
+/**
+ * Some APIs accept a permission on the cluster in place of one on each topic or group. Only a rule counts for this:
+ * roles cover those resources directly, and must not override a deny rule on them.
+ */
+export function hasClusterRule(call: Call, operation: Operation): boolean {
+  if (!allowsCluster(call, operation)) return false;
+  return call.kafka.hub.rules.explain(call.principal, operation, 'cluster', CLUSTER_NAME).rule !== undefined;
+}
+
 /** The client address in Java's `InetAddress` format, as Kafka reports and stores it. */
 export function clientHostOf(call: Call): string {
   return `/${call.principal.remoteAddress}`;

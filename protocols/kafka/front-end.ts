@@ -94,6 +94,7 @@ export class KafkaFrontEnd implements FrontEnd {
   /** Includes removed listeners that are still draining. */
   readonly #connectionsByListener = new Map<Listener, Set<Connection>>();
   readonly #stopWatchingLogins: () => void;
+  readonly #stopWatchingRules: () => void;
   #idleTimer: Timer | undefined;
 
   constructor(kafka: Omit<KafkaContext, 'listeners'>) {
@@ -112,6 +113,7 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#stopWatchingLogins = kafka.hub.authenticator.onRevocation(() => {
       for (const connection of this.#connections()) connection.closeIfRevoked();
     });
+    this.#stopWatchingRules = kafka.hub.access.onChange(() => kafka.fetchSessions.markAllDue());
     this.#scheduleIdleCheck();
   }
 
@@ -192,6 +194,7 @@ export class KafkaFrontEnd implements FrontEnd {
 
   async close(): Promise<void> {
     this.#stopWatchingLogins();
+    this.#stopWatchingRules();
     this.#idleTimer?.cancel();
     this.#kafka.offsets.close();
     this.#kafka.groups.close();

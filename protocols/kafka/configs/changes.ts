@@ -1,7 +1,7 @@
 // Logic shared by AlterConfigs and IncrementalAlterConfigs. Only topic configs can be altered.
 
 import type { TopicConfigChange } from '../../port/index.ts';
-import { allows, type Call } from '../api.ts';
+import { authorize, authorizeCluster, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { checkBrokerResource, checkTopicResource, RESOURCE_TYPES, type ResourceError } from './resources.ts';
@@ -90,7 +90,7 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
     case RESOURCE_TYPES.broker:
     case RESOURCE_TYPES.brokerLogger:
     case RESOURCE_TYPES.clientMetrics:
-      if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) {
+      if (!authorizeCluster(call, 'alter-configs')) {
         const message = 'Cluster authorization failed.';
         return { code: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, message };
       }
@@ -98,7 +98,7 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
       if (resourceType === RESOURCE_TYPES.clientMetrics || resourceName === '') return undefined;
       return checkBrokerResource(call, resourceName);
     case RESOURCE_TYPES.group:
-      if (allows(call, 'alter', 'group', resourceName)) return undefined;
+      if (authorize(call, 'alter-configs', 'group', resourceName)) return undefined;
       return {
         code: ERROR_CODES.GROUP_AUTHORIZATION_FAILED,
         message: `Not authorized to alter group '${resourceName}'.`,

@@ -1,7 +1,7 @@
 // Constants and resource checks shared by the config APIs.
 
 import type { TopicConfigEntry } from '../../port/index.ts';
-import { allows, type Call } from '../api.ts';
+import { authorize, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 
 export const RESOURCE_TYPES = {
@@ -36,8 +36,8 @@ export function checkTopicResource(
   operation: 'describe' | 'alter',
 ): ResourceError | undefined {
   const { topics } = call.kafka.hub;
-  if (!allows(call, operation, 'topic', name)) {
-    const message = `Not authorized to ${operation} topic '${name}'.`;
+  if (!authorize(call, `${operation}-configs`, 'topic', name)) {
+    const message = `Not authorized to ${operation} the configs of topic '${name}'.`;
     return { code: ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, message };
   }
   const illegal = topics.illegalName(name);

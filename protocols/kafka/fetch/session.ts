@@ -3,7 +3,7 @@
 // A request examines only the partitions that are due: those that were added or updated, have records or an error, or
 // have advanced. Caught-up partitions are watched instead, so idle partitions add nothing to the cost of a fetch.
 
-import type { Partition, Visibility } from '../../port/index.ts';
+import type { Partition, Principal, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import type { FetchRequest, FetchResponse } from '../messages/fetch.ts';
 import { mayHaveMore } from './readable-end.ts';
@@ -56,6 +56,8 @@ export class FetchSession {
   readonly usesTopicIds: boolean;
   /** The address of the client that opened it. */
   readonly client: string;
+  /** Only this user can resume or close the session. */
+  readonly user: string;
   readonly createdMs: number;
   /** The epoch expected in the next request. */
   epoch = 1;
@@ -70,10 +72,11 @@ export class FetchSession {
   #listener: SessionListener | undefined;
   #isClosed = false;
 
-  constructor(id: number, usesTopicIds: boolean, client: string, upTo: Visibility, nowMs: number) {
+  constructor(id: number, usesTopicIds: boolean, owner: Principal, upTo: Visibility, nowMs: number) {
     this.id = id;
     this.usesTopicIds = usesTopicIds;
-    this.client = client;
+    this.client = owner.remoteAddress;
+    this.user = owner.name;
     this.#upTo = upTo;
     this.createdMs = nowMs;
     this.usedMs = nowMs;
@@ -87,10 +90,14 @@ export class FetchSession {
   due(upTo: Visibility): FetchedPartition[] {
     if (upTo !== this.#upTo) {
       this.#upTo = upTo;
-      for (const { partitions } of this.#topics.values())
-        for (const cached of partitions.values()) this.#due.add(cached);
+      this.markAllDue();
     }
     return [...this.#due];
+  }
+
+  markAllDue(): void {
+    for (const { partitions } of this.#topics.values())
+      for (const cached of partitions.values()) this.#due.add(cached);
   }
 
   upsert({ topic, request }: FetchedPartition): void {

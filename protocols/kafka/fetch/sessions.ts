@@ -5,7 +5,7 @@
 // smallest established session that is smaller than itself. An address that has used its share of either limit can
 // evict only its own sessions.
 
-import type { Clock, Random, Visibility } from '../../port/index.ts';
+import type { Clock, Principal, Random, Visibility } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { FetchRequest } from '../messages/fetch.ts';
 import { type FetchedPartition, FetchSession } from './session.ts';
@@ -78,14 +78,15 @@ export class FetchSessions {
   }
 
   /** Resolves the request's session. A full request closes the session that it names. */
-  begin(request: FetchRequest, usesTopicIds: boolean): FetchPlan {
+  begin(request: FetchRequest, usesTopicIds: boolean, user: string): FetchPlan {
     const { sessionId, sessionEpoch } = request;
+    const named = this.#sessions.get(sessionId);
+    const session = named?.user === user ? named : undefined;
     if (sessionEpoch === FIRST_EPOCH || sessionEpoch === NO_SESSION_EPOCH) {
-      this.#close(this.#sessions.get(sessionId));
+      this.#close(session);
       const opensSession = sessionEpoch === FIRST_EPOCH;
       return { kind: 'full', fetched: fetchedOf(request, usesTopicIds), opensSession };
     }
-    const session = this.#sessions.get(sessionId);
     if (session === undefined) return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     if (session.epoch !== sessionEpoch) return rejected(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
     if (session.usesTopicIds !== usesTopicIds) return rejected(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
@@ -122,20 +123,20 @@ export class FetchSessions {
     return { kind: 'incremental', session };
   }
 
-  /** Creates a session for a full request from the address `client`. Returns undefined if the cache is full. */
+  /** Creates a session for a full request. Returns undefined if the cache is full. */
   open(
     fetched: readonly FetchedPartition[],
     usesTopicIds: boolean,
-    client: string,
+    owner: Principal,
     upTo: Visibility,
   ): FetchSession | undefined {
     if (fetched.length === 0) return undefined;
     const nowMs = this.#clock.monotonic();
-    const session = new FetchSession(this.#newId(), usesTopicIds, client, upTo, nowMs);
+    const session = new FetchSession(this.#newId(), usesTopicIds, owner, upTo, nowMs);
     for (const partition of fetched) session.upsert(partition);
     for (;;) {
       const isAddressFull = !hasCapacity(
-        this.#usageByAddress.get(client) ?? NO_USAGE,
+        this.#usageByAddress.get(session.client) ?? NO_USAGE,
         session,
         this.#addressLimits,
       );
@@ -148,6 +149,11 @@ export class FetchSessions {
     this.#sessions.set(session.id, session);
     this.#count(session, 1, session.byteLength);
     return session;
+  }
+
+  /** Makes the next requests examine, and so authorize, idle partitions too. */
+  markAllDue(): void {
+    for (const session of this.#sessions.values()) session.markAllDue();
   }
 
   close(): void {

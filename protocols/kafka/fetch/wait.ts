@@ -1,5 +1,5 @@
-// Delays a Fetch until enough bytes arrive, it times out, a topic is deleted or it is cancelled. The wait is driven by
-// partition notifications and counts only new bytes.
+// Delays a Fetch until enough bytes arrive, it times out, a topic is deleted, access rules change or it is cancelled.
+// The wait is driven by partition notifications and counts only new bytes.
 
 import type { Hub, Partition, Visibility } from '../../port/index.ts';
 import { readableUpTo } from './readable-end.ts';
@@ -32,10 +32,12 @@ export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'gone'
     const watch = new ByteWatch(hub, wait, () => end('read'));
     const timer = clock.setTimer(wait.maxWaitMs, () => end('read'));
     const unsubscribe = wait.onCancel((reason) => end(reason === 'gone' ? 'gone' : 'read'));
+    const stopWatchingRules = hub.access.onChange(() => end('read'));
     function end(outcome: 'read' | 'gone'): void {
       watch.close();
       timer.cancel();
       unsubscribe();
+      stopWatchingRules();
       wait.histogram.observe((clock.monotonic() - sinceMs) / 1000);
       resolve(outcome);
     }

@@ -1,7 +1,7 @@
 // Runs the KIP-848 state machine in consumer/. Owns its timers, record queue, topic metadata and regex resolution, and
 // migrates groups between protocols. Responses are sent once the resulting records are durable.
 
-import type { Hub, StateRecord, Timer } from '../../port/index.ts';
+import type { Hub, Principal, StateRecord, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
 import { createGroup, type Group, type JoinRequest } from './classic/group.ts';
 import type { LeavingMember, MemberIdentity } from './classic/membership.ts';
@@ -35,6 +35,7 @@ import {
 import type { GroupRecord, JoinResult, SyncResult } from './effects.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
 import { RecordQueue } from './record-queue.ts';
+import { RegexAccess } from './regex-access.ts';
 import { RegexResolver } from './regex-resolver.ts';
 import { encodeGroup } from './state-records.ts';
 import { HubTopics } from './topic-image.ts';
@@ -66,6 +67,7 @@ export class ConsumerCoordinator {
   readonly #queue: RecordQueue;
   readonly #topics: HubTopics;
   readonly #resolver: RegexResolver;
+  readonly #regexAccess: RegexAccess;
   readonly #timers = new Map<GroupEntry, Map<string, Timer>>();
 
   constructor(hub: Hub, settings: ConsumerSettings, store: GroupStore, classic: ClassicCoordinator) {
@@ -76,10 +78,15 @@ export class ConsumerCoordinator {
     this.#queue = new RecordQueue(store, (entry) => this.#onRollback(entry));
     this.#topics = new HubTopics(hub, ({ name }) => this.#topicChanged(name));
     this.#resolver = new RegexResolver(hub);
+    this.#regexAccess = new RegexAccess(hub.access);
   }
 
   /** Handles ConsumerGroupHeartbeat from an existing or joining member. */
-  async heartbeat(groupId: string, request: HeartbeatRequest): Promise<HeartbeatResult | GroupFailure> {
+  async heartbeat(
+    groupId: string,
+    request: HeartbeatRequest,
+    principal: Principal,
+  ): Promise<HeartbeatResult | GroupFailure> {
     const matchedTopics = await this.#matchedTopics(groupId, request.topicRegex);
     if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
     const rejection = this.#checkAdmission(groupId, request);
@@ -94,7 +101,11 @@ export class ConsumerCoordinator {
     const problem = entry.consumer === undefined ? this.#upgrade(entry, request, ctx, extra) : undefined;
     if (problem !== undefined) return problem;
     const group = this.#groupOf(entry);
-    const result = heartbeat(group, { ...request, matchedTopics }, ctx);
+    const visible = this.#regexAccess.visibleTo(principal, matchedTopics);
+    const result = heartbeat(group, { ...request, matchedTopics: visible }, ctx);
+    const staleRegex =
+      'errorCode' in result ? undefined : this.#regexAccess.onHeartbeat(group, result.memberId, principal);
+    if (staleRegex !== undefined) void this.#refreshRegex(entry, group, staleRegex, undefined);
     return this.#finish(entry, group, ctx, result, extra);
   }
 
@@ -354,7 +365,7 @@ export class ConsumerCoordinator {
         ? matched.topics
         : [...new Set([...before.filter((known) => known !== name), ...matched.topics])].sort();
     const ctx = this.#newContext();
-    regexesResolved(group, new Map([[regex, topics]]), ctx);
+    regexesResolved(group, new Map([[regex, this.#regexAccess.visibleToGroup(group, regex, topics)]]), ctx);
     void this.#commit(entry, group, ctx);
   }
 }

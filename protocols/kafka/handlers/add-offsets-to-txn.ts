@@ -1,7 +1,7 @@
 // AddOffsetsToTxn adds a group's offsets partition to a transaction, so that it receives a marker. KIP-890 clients rely
 // on TxnOffsetCommit instead.
 
-import { allows, defineApi } from '../api.ts';
+import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { AddOffsetsToTxnRequest, AddOffsetsToTxnResponse } from '../messages/add-offsets-to-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
@@ -17,9 +17,10 @@ export const addOffsetsToTxn = defineApi({
   response: AddOffsetsToTxnResponse,
   async handle(request, call): Promise<AddOffsetsToTxnResponse> {
     const { transactionalId, groupId } = request;
-    if (!allows(call, 'write', 'transactional-id', transactionalId))
+    if (!authorize(call, 'write', 'transactional-id', transactionalId))
       return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
-    if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
+    if (!authorize(call, 'read', 'group', groupId))
+      return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
     const { transactions, transactionalOffsets } = call.kafka;
     const code = await transactions.add(request, [transactionalOffsets.offsetsPartitionOf(groupId)], 0, [
       groupId,

@@ -1,7 +1,7 @@
 // AddPartitionsToTxn adds all of the partitions or none. Versions 4+ are for brokers (KIP-890): they batch
-// transactions, support `verifyOnly` and require permission to alter the cluster.
+// transactions, support `verifyOnly` and require the ClusterAction permission.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { AddPartitionsToTxnRequest, AddPartitionsToTxnResponse } from '../messages/add-partitions-to-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
@@ -30,7 +30,7 @@ export const addPartitionsToTxn = defineApi({
       };
       return { resultsByTopicV3AndBelow: await addPartitions(call, identity, request.v3AndBelowTopics) };
     }
-    if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId))
+    if (!authorizeCluster(call, 'cluster-action'))
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, resultsByTransaction: [] };
     const resultsByTransaction = await Promise.all(
       request.transactions.map(async (transaction) => ({
@@ -55,7 +55,7 @@ async function addPartitions(
   identity: TransactionalProducer,
   topics: Topics,
 ): Promise<TopicResult[]> {
-  if (!allows(call, 'write', 'transactional-id', identity.transactionalId))
+  if (!authorize(call, 'write', 'transactional-id', identity.transactionalId))
     return resultsFrom(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const partitions = flatten(topics);
   const errors = partitions.map((partition) => checkPartition(call, partition));
@@ -75,7 +75,7 @@ async function addPartitions(
 
 function checkPartition(call: Call, { topic, partition }: TopicPartition): ErrorCode {
   const view = call.kafka.hub.topics.get(topic);
-  if (view?.internal === true || !allows(call, 'write', 'topic', topic))
+  if (view?.internal === true || !authorize(call, 'write', 'topic', topic))
     return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   return view?.partitions[partition] === undefined
     ? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION

@@ -1,6 +1,6 @@
 // AlterPartitionReassignments (KIP-455). This node is the only replica, so the only valid reassignment is a no-op.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   AlterPartitionReassignmentsRequest,
@@ -19,7 +19,7 @@ export const alterPartitionReassignments = defineApi({
   request: AlterPartitionReassignmentsRequest,
   response: AlterPartitionReassignmentsResponse,
   handle(request, call): AlterPartitionReassignmentsResponse {
-    if (!allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) {
+    if (!authorizeCluster(call, 'alter')) {
       const errorMessage = 'Cluster authorization failed.';
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, responses: [] };
     }

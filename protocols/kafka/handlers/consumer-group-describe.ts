@@ -1,6 +1,6 @@
 // ConsumerGroupDescribe (KIP-848). Classic groups are reported as not found. Version 1 adds the member type (KIP-1099).
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   type Assignment,
@@ -42,7 +42,7 @@ export const consumerGroupDescribe = defineApi({
 function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: string): GroupResult {
   const { groups } = call.kafka;
   if (groupId === '') return failure(groupId, ERROR_CODES.INVALID_GROUP_ID);
-  if (!allows(call, 'describe', 'group', groupId))
+  if (!authorize(call, 'describe', 'group', groupId))
     return failure(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
   const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return failure(groupId, availability);
@@ -54,7 +54,16 @@ function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: st
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)
     : OPERATIONS_UNKNOWN;
-  return { ...describeGroup(call, entry.consumer), authorizedOperations };
+  const described = describeGroup(call, entry.consumer);
+  const topics = described.members.flatMap(({ assignment, targetAssignment }) => [
+    ...assignment.topicPartitions,
+    ...targetAssignment.topicPartitions,
+  ]);
+  if (topics.some(({ topicName }) => !authorize(call, 'describe', 'topic', topicName))) {
+    const message = 'The group uses topics that the client is not authorized to describe.';
+    return failure(groupId, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, message);
+  }
+  return { ...described, authorizedOperations };
 }
 
 function describeGroup(call: Call, group: ConsumerGroup): GroupResult {

@@ -1,7 +1,7 @@
 // ConsumerGroupHeartbeat (KIP-848). Responds once the resulting changes are durable. Version 1 adds regex subscriptions
 // and client-generated member ids. Rack ids are stored, but assignment is not rack-aware.
 
-import { allows, type Call, clientHostOf, defineApi } from '../api.ts';
+import { authorize, type Call, clientHostOf, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { ASSIGNORS } from '../groups/consumer/assignors.ts';
 import type { Assignment } from '../groups/consumer/consumer-group.ts';
@@ -25,9 +25,9 @@ export const consumerGroupHeartbeat = defineApi({
   response: ConsumerGroupHeartbeatResponse,
   async handle(request, call): Promise<ConsumerGroupHeartbeatResponse> {
     const { groupId, memberId, memberEpoch, instanceId } = request;
-    if (!allows(call, 'read', 'group', groupId))
+    if (!authorize(call, 'read', 'group', groupId))
       return failure(groupFailure('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
-    const hidden = request.subscribedTopicNames?.some((name) => !allows(call, 'describe', 'topic', name));
+    const hidden = request.subscribedTopicNames?.some((name) => !authorize(call, 'describe', 'topic', name));
     if (hidden === true)
       return failure(groupFailure('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
     const problem = checkRequest(request, call.version);
@@ -38,7 +38,7 @@ export const consumerGroupHeartbeat = defineApi({
       if ('errorCode' in left) return failure(left);
       return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
     }
-    const result = await consumers.heartbeat(groupId, heartbeatOf(request, call));
+    const result = await consumers.heartbeat(groupId, heartbeatOf(request, call), call.principal);
     if ('errorCode' in result) return failure(result);
     return {
       errorCode: ERROR_CODES.NONE,

@@ -2,7 +2,7 @@
 
 import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';
@@ -39,7 +39,7 @@ async function extendTopic(
 ): Promise<TopicResult> {
   const { hub } = call.kafka;
   const { name, count } = topic;
-  if (!allows(call, 'alter', 'topic', name))
+  if (!authorize(call, 'alter', 'topic', name))
     return failure(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   const view = hub.topics.get(name);
   if (view === undefined)

@@ -3,7 +3,7 @@
 
 import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicError, TopicView } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { CONFIG_SOURCES } from '../configs/resources.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
@@ -50,8 +50,7 @@ async function createTopic(
   topic: TopicRequest,
 ): Promise<TopicResult> {
   const { hub } = call.kafka;
-  const isAllowed =
-    allows(call, 'create', 'cluster', hub.cluster.clusterId) || allows(call, 'create', 'topic', topic.name);
+  const isAllowed = hasClusterRule(call, 'create') || authorize(call, 'create', 'topic', topic.name);
   if (!isAllowed)
     return failure(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (hub.topics.get(topic.name) !== undefined)
@@ -105,6 +104,10 @@ function resultOf(call: Call, topic: TopicRequest, created: TopicView | TopicErr
   if (created === 'deadline')
     return failure(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
   if ('error' in created) return failure(topic, TOPIC_ERROR_CODES[created.error], created.message);
+  if (!allows(call, 'describe-configs', 'topic', topic.name)) {
+    const topicConfigErrorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+    return { ...failure(topic, ERROR_CODES.NONE, null), topicId: created.topicId, topicConfigErrorCode };
+  }
   return {
     name: topic.name,
     topicId: created.topicId,

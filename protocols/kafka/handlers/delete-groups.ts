@@ -1,6 +1,6 @@
 // DeleteGroups deletes empty groups and their offsets, and responds once that is durable.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { DeleteGroupsRequest, DeleteGroupsResponse } from '../messages/delete-groups.ts';
 
@@ -21,6 +21,6 @@ export const deleteGroups = defineApi({
 });
 
 async function deleteGroup(call: Call, groupId: string): Promise<ErrorCode> {
-  if (!allows(call, 'delete', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
+  if (!authorize(call, 'delete', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
   return call.kafka.groupAdministration.deleteGroup(groupId);
 }

@@ -3,7 +3,7 @@
 
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';
@@ -52,7 +52,7 @@ async function deleteInPartition(
 ): Promise<PartitionResult> {
   const { hub } = call.kafka;
   const { partitionIndex } = request;
-  if (!allows(call, 'delete', 'topic', topic))
+  if (!authorize(call, 'delete', 'topic', topic))
     return failure(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = hub.topics.get(topic);
   const partition = hub.topics.partition(topic, partitionIndex);

@@ -2,7 +2,7 @@
 
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicView } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { DeleteTopicsRequest, DeleteTopicsResponse } from '../messages/delete-topics.ts';
@@ -73,7 +73,7 @@ async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicR
   const problem = checkRef(ref);
   if (problem !== undefined) return failure(ref, ERROR_CODES.INVALID_REQUEST, problem);
   const name = view?.name ?? ref.name;
-  if (name !== null && !allows(call, 'delete', 'topic', name))
+  if (name !== null && !mayDelete(call, name, view !== undefined))
     return failure(ref, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (view === undefined) {
     const code = ref.name === null ? ERROR_CODES.UNKNOWN_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
@@ -88,6 +88,12 @@ async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicR
   } catch (error) {
     return failure(ref, reportInternalError(hub, `DeleteTopics of ${view.name}`, error), null);
   }
+}
+
+/** A client that may describe a topic learns that it is missing, even without permission to delete it. */
+function mayDelete(call: Call, name: string, exists: boolean): boolean {
+  if (hasClusterRule(call, 'delete')) return true;
+  return (!exists || authorize(call, 'delete', 'topic', name)) && authorize(call, 'describe', 'topic', name);
 }
 
 function checkRef({ name, topicId }: TopicRef): string | undefined {

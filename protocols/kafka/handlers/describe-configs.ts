@@ -2,7 +2,7 @@
 // in Kafka, a null or empty key list selects all configs.
 
 import type { TopicConfigEntry } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
 import {
   BROKER_NAMES,
   type BrokerConfig,
@@ -106,7 +106,7 @@ function configsOf(call: Call, resourceType: number, name: string): readonly Con
       if (!mayDescribeCluster(call)) return notAllowed('the cluster');
       return name === '' ? unnamed('Client metrics subscription') : [];
     case RESOURCE_TYPES.group:
-      if (!allows(call, 'describe', 'group', name)) return notAllowed(`group ${name}`, 'group');
+      if (!authorize(call, 'describe-configs', 'group', name)) return notAllowed(`group ${name}`, 'group');
       if (name === '') return unnamed('Group');
       return groupConfigs(call).map((config) => brokerConfigResult(config, false));
     default:
@@ -115,7 +115,7 @@ function configsOf(call: Call, resourceType: number, name: string): readonly Con
 }
 
 function mayDescribeCluster(call: Call): boolean {
-  return allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId);
+  return authorizeCluster(call, 'describe-configs');
 }
 
 function notAllowed(resource: string, kind: 'group' | 'cluster' = 'cluster'): ResourceError {

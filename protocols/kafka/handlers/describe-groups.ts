@@ -1,7 +1,7 @@
 // DescribeGroups, for classic groups only. An unknown group is reported as Dead, and from version 6 also as
 // GROUP_ID_NOT_FOUND (KIP-1043).
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { type Group, type Member, metadataOf, NO_ASSIGNMENT } from '../groups/classic/group.ts';
 import { CLASSIC_STATE_NAMES } from '../groups/group-types.ts';
@@ -26,7 +26,7 @@ export const describeGroups = defineApi({
 
 function describe(request: DescribeGroupsRequest, call: Call, groupId: string): GroupResult {
   const { groups } = call.kafka;
-  if (!allows(call, 'describe', 'group', groupId))
+  if (!authorize(call, 'describe', 'group', groupId))
     return failure(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
   const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return failure(groupId, availability);

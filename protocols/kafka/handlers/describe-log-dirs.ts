@@ -1,7 +1,7 @@
 // DescribeLogDirs (KIP-113) reports the single data directory, with disk space from version 4 (KIP-827). Unknown and
 // offline partitions are omitted.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeLogDirsRequest, DescribeLogDirsResponse } from '../messages/describe-log-dirs.ts';
 
@@ -20,7 +20,7 @@ export const describeLogDirs = defineApi({
   response: DescribeLogDirsResponse,
   async handle(request, call): Promise<DescribeLogDirsResponse> {
     const { hub } = call.kafka;
-    if (!allows(call, 'describe', 'cluster', hub.cluster.clusterId))
+    if (!authorizeCluster(call, 'describe'))
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, results: [] };
     const space = call.version >= SPACE_VERSION_MIN ? await hub.diskSpace() : undefined;
     const directory: DirectoryResult = {

@@ -1,6 +1,6 @@
 // DescribeProducers (KIP-664). Duplicate partitions are rejected, so that a small request cannot cause a huge response.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { DescribeProducersRequest, DescribeProducersResponse } from '../messages/describe-producers.ts';
 
@@ -32,7 +32,7 @@ export const describeProducers = defineApi({
 
 function describePartition(call: Call, topic: string, partitionIndex: number): PartitionResult {
   const { topics, cluster } = call.kafka.hub;
-  if (!allows(call, 'read', 'topic', topic))
+  if (!authorize(call, 'read', 'topic', topic))
     return failure(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   if (topics.illegalName(topic) !== undefined)
     return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);

@@ -2,7 +2,7 @@
 // eligible leader replicas.
 
 import type { TopicView } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   DescribeTopicPartitionsRequest,
@@ -34,7 +34,8 @@ export const describeTopicPartitions = defineApi({
     const topics: TopicResult[] = [];
     for (const name of names) {
       const from = name === cursor?.topicName ? cursor.partitionIndex : 0;
-      const topic = call.kafka.hub.topics.get(name);
+      // A hidden topic must not count towards the page, or the cursor would reveal it.
+      const topic = allows(call, 'describe', 'topic', name) ? call.kafka.hub.topics.get(name) : undefined;
       if (remaining === 0) return { topics, nextCursor: { topicName: name, partitionIndex: from } };
       topics.push(describeTopic(call, name, topic, from, from + remaining));
       const partitions = Math.max(0, (topic?.partitions.length ?? 0) - from);
@@ -74,7 +75,8 @@ function describeTopic(
   to: number,
 ): TopicResult {
   const { topics, cluster } = call.kafka.hub;
-  if (!allows(call, 'describe', 'topic', name)) return failure(name, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+  if (!authorize(call, 'describe', 'topic', name))
+    return failure(name, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const topicAuthorizedOperations = topicOperations(call, name);
   if (topic === undefined) {
     const isIllegal = topics.illegalName(name) !== undefined;

@@ -1,6 +1,6 @@
 // DescribeTransactions (KIP-664). The partition list includes partitions of the offsets topic.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   DescribeTransactionsRequest,
@@ -25,8 +25,8 @@ export const describeTransactions = defineApi({
 });
 
 function describe(call: Call, transactionalId: string): Described {
-  const { transactions, hub } = call.kafka;
-  if (!allows(call, 'describe', 'transactional-id', transactionalId))
+  const { transactions } = call.kafka;
+  if (!authorize(call, 'describe', 'transactional-id', transactionalId))
     return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   if (transactionalId === '') return failure(transactionalId, ERROR_CODES.INVALID_REQUEST);
   const availability = transactions.availability(transactionalId);
@@ -34,9 +34,7 @@ function describe(call: Call, transactionalId: string): Described {
   const transaction = transactions.store.get(transactionalId)?.transaction;
   if (transaction === undefined) return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_NOT_FOUND);
   const { timeoutMs, startedAtMs, producerId, producerEpoch, partitions, state } = transaction;
-  const topics = [...partitions].filter(
-    ([topic]) => hub.topics.get(topic)?.internal === true || allows(call, 'describe', 'topic', topic),
-  );
+  const topics = [...partitions].filter(([topic]) => allows(call, 'describe', 'topic', topic));
   return {
     errorCode: ERROR_CODES.NONE,
     transactionalId,

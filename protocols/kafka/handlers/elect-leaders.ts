@@ -1,7 +1,7 @@
 // ElectLeaders (KIP-183, KIP-460). A partition's only replica is either the leader or offline, so no election takes
 // place. A null topic list selects all topics and omits partitions that need no election.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ElectLeadersRequest, ElectLeadersResponse } from '../messages/elect-leaders.ts';
 import { exceedsPartitionLimit } from '../requests/partition-limit.ts';
@@ -53,7 +53,7 @@ function checkRequest(call: Call, electionType: number): Outcome | undefined {
     const errorMessage = `Unknown election type ${electionType}.`;
     return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage };
   }
-  if (allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId)) return undefined;
+  if (authorizeCluster(call, 'alter')) return undefined;
   const errorMessage = 'Cluster authorization failed.';
   return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage };
 }

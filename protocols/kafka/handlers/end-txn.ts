@@ -1,7 +1,7 @@
 // EndTxn responds once the decision is durable. Markers are written afterwards, and the producer's next request waits
 // for them. Version 5 returns the bumped epoch, or a new producer id if the epoch is exhausted (KIP-890).
 
-import { allows, defineApi } from '../api.ts';
+import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { EndTxnRequest, EndTxnResponse } from '../messages/end-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
@@ -18,7 +18,7 @@ export const endTxn = defineApi({
   response: EndTxnResponse,
   async handle(request, call): Promise<EndTxnResponse> {
     const { transactionalId, producerId, producerEpoch, committed } = request;
-    if (!allows(call, 'write', 'transactional-id', transactionalId))
+    if (!authorize(call, 'write', 'transactional-id', transactionalId))
       return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
     const raisesEpoch = call.version >= RAISES_EPOCH_VERSION_MIN;
     const result = await call.kafka.transactions.end(transactionalId, {

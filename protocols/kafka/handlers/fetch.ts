@@ -6,7 +6,7 @@
 // hints (KIP-951). Replica fetches and rack-aware reads are not supported.
 
 import type { AbortedTransaction, Partition } from '../../port/index.ts';
-import { allows, type Call, DeferredResponse, defineApi } from '../api.ts';
+import { authorize, type Call, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
 import { type PrefetchTarget, predictNextFetch, prefetch } from '../fetch/prefetch.ts';
@@ -50,6 +50,8 @@ interface Fetch extends FetchReading {
   readonly request: FetchRequest;
   readonly call: Call;
   readonly context: Exclude<FetchPlan, { readonly kind: 'refused' }>;
+  /** The version of the rules when the request arrived. */
+  readonly accessVersion: number;
   /** In an incremental fetch, only the partitions that are due. */
   items: readonly FetchItem[];
   /** Ranges to prefetch after the response is sent. */
@@ -70,7 +72,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
   const isValid = ISOLATION_LEVELS.has(request.isolationLevel);
   if (!isValid && call.version >= REQUEST_ERROR_SINCE_VERSION)
     return { errorCode: ERROR_CODES.INVALID_REQUEST, responses: [] };
-  const context = call.kafka.fetchSessions.begin(request, usesTopicIds(call));
+  const context = call.kafka.fetchSessions.begin(request, usesTopicIds(call), call.principal.name);
   if (context.kind === 'refused') return { errorCode: context.errorCode, responses: [] };
   const bytesMax = Math.max(0, Math.min(request.maxBytes, call.kafka.settings.fetchBytesMax));
   const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
@@ -89,6 +91,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     cursor,
     rangeCache,
     isById,
+    accessVersion: call.kafka.hub.access.version,
     next: [],
   };
   const onSent = (): void => {
@@ -108,6 +111,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
   const minBytes = Math.min(request.minBytes, fetch.bytesMax);
   const mayWait =
     maxWaitMs > 0 &&
+    !haveRulesChanged(fetch) &&
     (items.length > 0 || session !== undefined) &&
     items.every((item) => hasNoError(item) && item.diverging === undefined);
   if (mayWait && bytes < minBytes) {
@@ -166,7 +170,7 @@ function itemOf(source: FetchedPartition, { replicaId, replicaState }: FetchRequ
     emptyUpTo: -1,
   };
   if (name === undefined) item.errorCode = unknownIdError(topic, call);
-  else if (!allows(call, 'read', 'topic', name)) item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  else if (!authorize(call, 'read', 'topic', name)) item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   else if (partition === undefined) item.errorCode = ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   else {
     item.errorCode = checkLeaderEpoch(partition, request.currentLeaderEpoch);
@@ -227,6 +231,7 @@ function respond(fetch: Fetch): FetchResponse {
     for (const item of fetch.items) releaseItem(item);
     return { errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, responses: [] };
   }
+  if (haveRulesChanged(fetch)) dropRevoked(fetch);
   const session = sessionOf(fetch);
   let encodedBytes = 0;
   const responses: TopicResult[] = [];
@@ -247,16 +252,23 @@ function respond(fetch: Fetch): FetchResponse {
   return { sessionId: session?.id ?? 0, responses, nodeEndpoints };
 }
 
+function haveRulesChanged({ call, accessVersion }: Fetch): boolean {
+  return call.kafka.hub.access.version !== accessVersion;
+}
+
+function dropRevoked({ call, items }: Fetch): void {
+  for (const item of items.filter(hasNoError)) {
+    if (item.partition === undefined || authorize(call, 'read', 'topic', item.partition.topic)) continue;
+    releaseItem(item);
+    item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  }
+}
+
 /** Returns the request's session, creating one if a full request calls for it. */
 function sessionOf({ context, call, upTo }: Fetch): FetchSession | undefined {
   if (context.kind === 'incremental') return context.session;
   if (!context.opensSession || call.version < SESSIONS_SINCE_VERSION) return undefined;
-  return call.kafka.fetchSessions.open(
-    context.fetched,
-    usesTopicIds(call),
-    call.principal.remoteAddress,
-    upTo,
-  );
+  return call.kafka.fetchSessions.open(context.fetched, usesTopicIds(call), call.principal, upTo);
 }
 
 function resultOf(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {

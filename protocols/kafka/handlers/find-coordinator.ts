@@ -1,6 +1,6 @@
 // FindCoordinator for groups and transactions, batched from version 4 (KIP-699). Share groups are not supported.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { FindCoordinatorRequest, FindCoordinatorResponse } from '../messages/find-coordinator.ts';
 import { endpointOf } from '../requests/nodes.ts';
@@ -30,11 +30,11 @@ export const findCoordinator = defineApi({
 function coordinatorOf(call: Call, keyType: number, key: string): Coordinator {
   switch (keyType) {
     case GROUP:
-      return allows(call, 'describe', 'group', key)
+      return authorize(call, 'describe', 'group', key)
         ? nodeOf(call, 'group', key)
         : failure(key, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, 'Group authorization failed.');
     case TRANSACTION:
-      return allows(call, 'describe', 'transactional-id', key)
+      return authorize(call, 'describe', 'transactional-id', key)
         ? nodeOf(call, 'transaction', key)
         : failure(
             key,

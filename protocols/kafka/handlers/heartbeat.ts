@@ -1,6 +1,6 @@
 // Heartbeat for classic group members. REBALANCE_IN_PROGRESS makes the member rejoin.
 
-import { allows, defineApi } from '../api.ts';
+import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { HeartbeatRequest, HeartbeatResponse } from '../messages/heartbeat.ts';
 
@@ -14,7 +14,8 @@ export const heartbeat = defineApi({
   handle(request, call): HeartbeatResponse {
     const { groupId, memberId, groupInstanceId, generationId } = request;
     if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
-    if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
+    if (!authorize(call, 'read', 'group', groupId))
+      return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
     const identity = { memberId, groupInstanceId, generation: generationId };
     return { errorCode: call.kafka.groups.heartbeat(groupId, identity) };
   },

@@ -2,7 +2,7 @@
 // locally (KIP-360). For a transactional id, the coordinator fences the previous producer and aborts its open
 // transaction, returning CONCURRENT_TRANSACTIONS meanwhile.
 
-import { allows, type Call, clientHostOf, defineApi } from '../api.ts';
+import { authorize, authorizeCluster, type Call, clientHostOf, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { InitProducerIdRequest, InitProducerIdResponse } from '../messages/init-producer-id.ts';
@@ -19,11 +19,11 @@ export const initProducerId = defineApi({
   request: InitProducerIdRequest,
   response: InitProducerIdResponse,
   async handle(request, call): Promise<InitProducerIdResponse> {
-    const { hub, transactions } = call.kafka;
+    const { transactions } = call.kafka;
     const { transactionalId, transactionTimeoutMs, producerId, producerEpoch } = request;
-    if (transactionalId !== null && !allows(call, 'write', 'transactional-id', transactionalId))
+    if (transactionalId !== null && !authorize(call, 'write', 'transactional-id', transactionalId))
       return failure(ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-    if (transactionalId === null && !allows(call, 'write', 'cluster', hub.cluster.clusterId))
+    if (transactionalId === null && !mayProduceIdempotently(call))
       return failure(ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
     if (producerId === -1 ? producerEpoch !== -1 : producerEpoch === -1)
       return failure(ERROR_CODES.INVALID_REQUEST);
@@ -36,6 +36,14 @@ export const initProducerId = defineApi({
     return { ...result, errorCode: clientFenceCode(result.errorCode, call.version, FENCED_VERSION_MIN) };
   },
 });
+
+/** Permission to write to any topic is enough (KIP-679). */
+function mayProduceIdempotently(call: Call): boolean {
+  return (
+    call.kafka.hub.access.allowsAny(call.principal, 'write', 'topic') ||
+    authorizeCluster(call, 'idempotent-write')
+  );
+}
 
 async function idempotentProducer({ kafka }: Call): Promise<InitProducerIdResponse> {
   try {

@@ -1,7 +1,7 @@
 // JoinGroup. The response is deferred until the join phase ends. Version 4 adds MEMBER_ID_REQUIRED (KIP-394), 5 static
 // members (KIP-345), 7 the protocol type (KIP-559) and 9 `skipAssignment` (KIP-814).
 
-import { allows, type Call, clientHostOf, DeferredResponse, defineApi } from '../api.ts';
+import { authorize, type Call, clientHostOf, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { JoinRequest } from '../groups/classic/group.ts';
 import type { JoinResult } from '../groups/effects.ts';
@@ -21,7 +21,7 @@ export const joinGroup = defineApi({
   handle(request, call): JoinGroupResponse | DeferredResponse<JoinGroupResponse> {
     const { groupId, memberId } = request;
     if (groupId === '') return failure(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
-    if (!allows(call, 'read', 'group', groupId))
+    if (!authorize(call, 'read', 'group', groupId))
       return failure(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
     const result = call.kafka.groups.join(groupId, joinRequestOf(request, call));
     return DeferredResponse.of(result, (joined) => responseOf(call, joined));

@@ -1,7 +1,7 @@
 // LeaveGroup. From version 3 it takes a list of members, which may be identified by instance id alone (KIP-345). Leave
 // reasons (KIP-800) are logged.
 
-import { allows, defineApi } from '../api.ts';
+import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { LeavingMember } from '../groups/classic/membership.ts';
 import { LeaveGroupRequest, LeaveGroupResponse } from '../messages/leave-group.ts';
@@ -18,7 +18,8 @@ export const leaveGroup = defineApi({
   handle(request, call): LeaveGroupResponse {
     const { groupId } = request;
     if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
-    if (!allows(call, 'read', 'group', groupId)) return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
+    if (!authorize(call, 'read', 'group', groupId))
+      return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
     const isList = call.version >= MEMBERS_VERSION_MIN;
     const leavers: readonly LeavingMember[] = isList
       ? request.members

@@ -1,6 +1,6 @@
 // ListConfigResources (KIP-1142). Only brokers and topics are listed. Version 0 covers only client metrics.
 
-import { allows, defineApi } from '../api.ts';
+import { authorizeCluster, defineApi } from '../api.ts';
 import { RESOURCE_TYPES } from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import {
@@ -20,7 +20,7 @@ export const listConfigResources = defineApi({
   response: ListConfigResourcesResponse,
   handle(request, call): ListConfigResourcesResponse {
     const { cluster, topics } = call.kafka.hub;
-    if (!allows(call, 'describe', 'cluster', cluster.clusterId))
+    if (!authorizeCluster(call, 'describe-configs'))
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, configResources: [] };
     if (call.version < KINDS_VERSION_MIN) return { errorCode: ERROR_CODES.NONE, configResources: [] };
     const kinds = new Set(request.resourceTypes.length === 0 ? ALL_KINDS : request.resourceTypes);

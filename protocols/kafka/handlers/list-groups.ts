@@ -1,6 +1,6 @@
 // ListGroups, including groups that have only offsets. Filters by state (KIP-518) and type (KIP-848).
 
-import { allows, defineApi } from '../api.ts';
+import { allows, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { listedGroup } from '../groups/administration.ts';
 import { filterOf } from '../groups/group-types.ts';
@@ -17,10 +17,11 @@ export const listGroups = defineApi({
     const { store } = call.kafka.groups;
     const isWantedState = filterOf(request.statesFilter);
     const isWantedType = filterOf(request.typesFilter);
+    const seesAll = hasClusterRule(call, 'describe');
     const groups = [...store.entries()]
       .map(listedGroup)
       .filter(({ groupState, groupType }) => isWantedState(groupState) && isWantedType(groupType))
-      .filter(({ groupId }) => allows(call, 'describe', 'group', groupId));
+      .filter(({ groupId }) => seesAll || allows(call, 'describe', 'group', groupId));
     return { errorCode: ERROR_CODES.NONE, groups };
   },
 });

@@ -2,7 +2,7 @@
 // MAX_TIMESTAMP (KIP-734). There is no tiered storage, so the whole log is local and `timeoutMs` is ignored.
 
 import type { Partition, Visibility } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { readableUpTo } from '../fetch/readable-end.ts';
 import { reportInternalError } from '../internal-errors.ts';
@@ -76,7 +76,7 @@ async function listPartition(
   upTo: Visibility,
 ): Promise<PartitionResult> {
   const { hub } = call.kafka;
-  if (!allows(call, 'describe', 'topic', topic))
+  if (!authorize(call, 'describe', 'topic', topic))
     return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = hub.topics.partition(topic, request.partitionIndex);
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
@@ -124,7 +124,9 @@ async function epochAt(call: Call, partition: Partition, offset: number): Promis
   if (range.refused !== undefined) return -1;
   const { cursor } = call.kafka;
   cursor.reset(range);
-  return cursor.nextBatch() ? cursor.batchLeaderEpoch : partition.leaderEpoch;
+  const epoch = cursor.nextBatch() ? cursor.batchLeaderEpoch : partition.leaderEpoch;
+  range.release?.();
+  return epoch;
 }
 
 function failure({ partitionIndex }: PartitionRequest, errorCode: ErrorCode): PartitionResult {

@@ -1,6 +1,6 @@
 // ListPartitionReassignments (KIP-455). A single node never has a reassignment in progress.
 
-import { allows, defineApi } from '../api.ts';
+import { authorizeCluster, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import {
   ListPartitionReassignmentsRequest,
@@ -15,8 +15,7 @@ export const listPartitionReassignments = defineApi({
   request: ListPartitionReassignmentsRequest,
   response: ListPartitionReassignmentsResponse,
   handle(_request, call): ListPartitionReassignmentsResponse {
-    if (allows(call, 'describe', 'cluster', call.kafka.hub.cluster.clusterId))
-      return { errorCode: ERROR_CODES.NONE, topics: [] };
+    if (authorizeCluster(call, 'describe')) return { errorCode: ERROR_CODES.NONE, topics: [] };
     const errorMessage = 'Cluster authorization failed.';
     return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, topics: [] };
   },

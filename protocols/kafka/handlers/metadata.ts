@@ -3,7 +3,7 @@
 // (KIP-1102).
 
 import type { TopicView } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { MetadataRequest, MetadataResponse } from '../messages/metadata.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
@@ -77,21 +77,23 @@ async function describeTopic(
   call: Call,
   topic: TopicRequest,
 ): Promise<TopicResult> {
-  const { topics } = call.kafka.hub;
+  const { topics, settings } = call.kafka.hub;
   if (hasId(topic) || topic.name === null) {
     const view = topics.getById(topic.topicId);
-    return view !== undefined && allows(call, 'describe', 'topic', view.name)
+    if (view === undefined) return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_ID);
+    return authorize(call, 'describe', 'topic', view.name)
       ? topicMetadata(request, call, view)
-      : failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_ID);
+      : failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   }
-  if (!allows(call, 'describe', 'topic', topic.name))
+  if (!authorize(call, 'describe', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = topics.get(topic.name);
   if (view !== undefined) return topicMetadata(request, call, view);
   if (topics.illegalName(topic.name) !== undefined)
     return failure(call, topic, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
-  if (!request.allowAutoTopicCreation) return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  if (!allows(call, 'create', 'topic', topic.name))
+  if (!request.allowAutoTopicCreation || !settings.autoCreate)
+    return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+  if (!hasClusterRule(call, 'create') && !authorize(call, 'create', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const created = await topics.ensure(topic.name);
   return 'error' in created

@@ -2,7 +2,7 @@
 // and then see them. Version 6 adds the leader epoch (KIP-320) and 9 the member epoch (KIP-848). `retentionTimeMs` is
 // ignored in favour of the broker setting (KIP-211).
 
-import { allows, DeferredResponse, defineApi, type Outcome } from '../api.ts';
+import { authorize, DeferredResponse, defineApi, type Outcome } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { COMMIT_CHUNK_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
@@ -21,7 +21,7 @@ export const offsetCommit = defineApi({
   response: OffsetCommitResponse,
   handle(request, call): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
     const { groupId } = request;
-    if (!allows(call, 'read', 'group', groupId))
+    if (!authorize(call, 'read', 'group', groupId))
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const committed = commitOffsets(request, call, (identity, items) =>
       call.kafka.offsets.commit(groupId, identity, items),

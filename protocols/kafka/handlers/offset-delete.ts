@@ -1,6 +1,6 @@
 // OffsetDelete (KIP-496). Offsets of subscribed topics cannot be deleted. Deleting a missing offset succeeds.
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { OffsetDeleteRequest, OffsetDeleteResponse } from '../messages/offset-delete.ts';
 
@@ -15,7 +15,7 @@ export const offsetDelete = defineApi({
   response: OffsetDeleteResponse,
   async handle(request, call): Promise<OffsetDeleteResponse> {
     const { groupId } = request;
-    if (!allows(call, 'delete', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    if (!authorize(call, 'delete', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     if (groupId === '') return failure(ERROR_CODES.INVALID_GROUP_ID);
     const targets = request.topics.flatMap(({ name, partitions }) =>
       partitions.map(({ partitionIndex }) => ({ topic: name, partition: partitionIndex })),
@@ -33,7 +33,7 @@ export const offsetDelete = defineApi({
 });
 
 function checkPartition(call: Call, topic: string, partition: number): ErrorCode {
-  if (!allows(call, 'read', 'topic', topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  if (!authorize(call, 'read', 'topic', topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   return call.kafka.hub.topics.partition(topic, partition) === undefined
     ? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION
     : ERROR_CODES.NONE;

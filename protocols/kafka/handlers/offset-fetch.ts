@@ -1,7 +1,7 @@
 // OffsetFetch. A null topic list selects all committed offsets, and a missing offset is -1. Version 7 adds
 // `requireStable` (KIP-447), 8 multiple groups (KIP-709) and 9 the member epoch (KIP-848).
 
-import { allows, type Call, defineApi } from '../api.ts';
+import { allows, authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { CommittedOffset } from '../groups/state-records.ts';
 import { OffsetFetchRequest, OffsetFetchResponse } from '../messages/offset-fetch.ts';
@@ -80,7 +80,7 @@ function fetchGroup(
 
 function checkGroup(call: Call, groupId: string, { memberId, memberEpoch }: Requester): ErrorCode {
   const { groups, offsets } = call.kafka;
-  if (!allows(call, 'describe', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
+  if (!authorize(call, 'describe', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
   const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return availability;
   return offsets.checkFetch(groupId, memberId, memberEpoch);
@@ -92,7 +92,7 @@ function fetchTopic(
   { name, partitionIndexes }: TopicRequest,
   requester: Requester,
 ): TopicResult {
-  const isAllowed = allows(call, 'describe', 'topic', name);
+  const isAllowed = authorize(call, 'describe', 'topic', name);
   return {
     name,
     partitions: partitionIndexes.map((partition) => {

@@ -2,7 +2,7 @@
 // epoch at or below the requested one: -1 for a future epoch, and the log start offset for one older than the log.
 
 import type { Partition } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   OffsetForLeaderEpochRequest,
@@ -30,7 +30,7 @@ export const offsetForLeaderEpoch = defineApi({
 });
 
 function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): PartitionResult {
-  if (!allows(call, 'describe', 'topic', topic))
+  if (!hasClusterRule(call, 'cluster-action') && !authorize(call, 'describe', 'topic', topic))
     return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = call.kafka.hub.topics.partition(topic, request.partition);
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);

@@ -20,6 +20,7 @@ import type {
 } from '../../port/index.ts';
 import {
   allows,
+  authorize,
   type Call,
   CLOSE_CONNECTION,
   DeferredResponse,
@@ -50,6 +51,7 @@ import {
   type WriteOptions,
   writeRecords,
 } from '../records/record-mapping.ts';
+import { findForbiddenTopic } from '../security/record-guard.ts';
 import { PRODUCE_VERSIONS, writerCode } from '../transactions/verification.ts';
 
 const ACKS: ReadonlyMap<number, Acks> = new Map([
@@ -260,8 +262,31 @@ function checkItem(
   return ERROR_CODES.NONE;
 }
 
+/** Runs in the same tick as the append, because rules can change during decompression or verification. */
+function checkRecordAccess(
+  { work: { call }, item, partition, batch }: CheckedItem,
+  section: Buffer,
+): PartitionResult | undefined {
+  const { access } = call.kafka.hub;
+  if (!access.enforced) return undefined;
+  const code = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  if (!authorize(call, 'write', 'topic', partition.topic)) return failure(item, code, null);
+  const guard = access.recordGuard(call.principal, partition.topic);
+  const forbidden = guard && findForbiddenTopic(guard, batch, section);
+  if (forbidden === undefined) return undefined;
+  access.denied(call.principal, 'write', 'mqtt', forbidden);
+  return failure(
+    item,
+    code,
+    "Not authorized to publish to the MQTT topic selected by a record's key or mqtt.topic header.",
+  );
+}
+
 /** Throws RecordsError, and appends nothing, if a record is invalid. */
-function append({ work, item, config, partition, batch }: CheckedItem, section: Buffer): void {
+function append(checked: CheckedItem, section: Buffer): void {
+  const { work, item, config, partition, batch } = checked;
+  item.result = checkRecordAccess(checked, section);
+  if (item.result !== undefined) return;
   const nowMs = work.call.kafka.hub.clock.now();
   const isLogAppendTime = config.messageTimestampType === 'LogAppendTime';
   const logAppendTimeMs = isLogAppendTime ? nowMs : -1;
@@ -300,7 +325,7 @@ function mayBeTransactional({ request, call }: Produce, { data }: Item): boolean
   const { transactionalId } = request;
   return transactionalId === null
     ? transactionalProducerOf(data.records) === undefined
-    : allows(call, 'write', 'transactional-id', transactionalId);
+    : authorize(call, 'write', 'transactional-id', transactionalId);
 }
 
 /** Reads the producer from the header of a transactional batch that has not been validated yet. */

@@ -1,7 +1,7 @@
 // SyncGroup responds once the leader's assignment is durable, or when a new rebalance starts. Version 5 requires the
 // protocol type and name (KIP-559).
 
-import { allows, DeferredResponse, defineApi } from '../api.ts';
+import { authorize, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { SyncGroupRequest, SyncGroupResponse } from '../messages/sync-group.ts';
 
@@ -17,7 +17,7 @@ export const syncGroup = defineApi({
     if (call.version >= 5 && (protocolType === null || protocolName === null))
       return failure(ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL);
     if (groupId === '') return failure(ERROR_CODES.INVALID_GROUP_ID);
-    if (!allows(call, 'read', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    if (!authorize(call, 'read', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     // Copied, because assignments outlive the request buffer.
     const assignments = new Map(
       request.assignments.map((item) => [item.memberId, Buffer.from(item.assignment)] as const),

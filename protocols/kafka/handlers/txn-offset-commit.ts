@@ -1,7 +1,7 @@
 // TxnOffsetCommit stores offsets that take effect when the transaction commits (KIP-98). Version 3 validates group
 // membership (KIP-447), and version 5 adds the group to the transaction implicitly (KIP-890).
 
-import { allows, defineApi } from '../api.ts';
+import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { TxnOffsetCommitRequest, TxnOffsetCommitResponse } from '../messages/txn-offset-commit.ts';
 import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
@@ -15,9 +15,9 @@ export const txnOffsetCommit = defineApi({
   response: TxnOffsetCommitResponse,
   async handle(request, call): Promise<TxnOffsetCommitResponse> {
     const { transactionalId, groupId } = request;
-    if (!allows(call, 'write', 'transactional-id', transactionalId))
+    if (!authorize(call, 'write', 'transactional-id', transactionalId))
       return rejectCommit(request, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-    if (!allows(call, 'read', 'group', groupId))
+    if (!authorize(call, 'read', 'group', groupId))
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const { transactionalOffsets, transactions } = call.kafka;
     return commitOffsets(request, call, (identity, items) =>

@@ -1,9 +1,9 @@
 // WriteTxnMarkers, used by remote coordinators and by `kafka-transactions` to abort a hanging transaction (KIP-664). It
-// requires permission to alter the cluster, which every client has when there are no ACLs, as in Kafka. Markers with a
+// requires Alter or ClusterAction on the cluster, and also Write for an internal topic. Markers with a
 // stale coordinator or producer epoch are always rejected.
 
 import type { TransactionEnd } from '../../port/index.ts';
-import { allows, type Call, defineApi } from '../api.ts';
+import { allowsCluster, authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { WriteTxnMarkersRequest, WriteTxnMarkersResponse } from '../messages/write-txn-markers.ts';
 
@@ -18,7 +18,7 @@ export const writeTxnMarkers = defineApi({
   request: WriteTxnMarkersRequest,
   response: WriteTxnMarkersResponse,
   async handle(request, call): Promise<WriteTxnMarkersResponse> {
-    const isAllowed = allows(call, 'alter', 'cluster', call.kafka.hub.cluster.clusterId);
+    const isAllowed = allowsCluster(call, 'alter') || authorizeCluster(call, 'cluster-action');
     const markers: MarkerResult[] = [];
     // Sequential, because two markers may belong to the same producer.
     for (const marker of request.markers) markers.push(await writeMarker(call, marker, isAllowed));
@@ -54,6 +54,8 @@ async function writeToPartition(
   const end: TransactionEnd = { producerId, producerEpoch, outcome, coordinatorEpoch };
   const partition = hub.topics.partition(topic, index);
   if (partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
+  if (hub.topics.get(topic)?.internal === true && !authorize(call, 'write', 'topic', topic))
+    return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic === transactionalOffsets.topic) return transactionalOffsets.endTransaction(index, end);
   const { refused: failure } = await partition.endTransaction(end);
   return failure === undefined ? ERROR_CODES.NONE : APPEND_ERROR_CODES[failure];

@@ -84,9 +84,18 @@ export function batchOptionsOf(
   };
 }
 
-/** Safe to share, because `writeRecords` is synchronous. */
+/** Safe to share, because a batch is always read synchronously. */
 const recordReader = new RecordReader();
 const NO_ERRORS: readonly InvalidRecord[] = [];
+
+/** Positions the shared reader before the first record of `section`, the result of {@link decompressBatch}. */
+export function readerOf(batch: RecordBatch, section: Buffer): RecordReader {
+  const isWholeBatch = section === batch.bytes;
+  const reader = recordReader;
+  if (isWholeBatch) reader.reset(section, batch.start + BATCH_HEADER_BYTES, batch.end, batch.recordCount);
+  else reader.reset(section, 0, section.length, batch.recordCount);
+  return reader;
+}
 
 export interface WriteOptions {
   /** Replaces the producer's timestamps when the topic uses LogAppendTime. */
@@ -113,10 +122,7 @@ export function writeRecords(
   const requireKeys = options.requireKeys ?? false;
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const presumesAppendTime = batch.isLogAppendTime && logAppendTimeMs >= 0;
-  const isWholeBatch = section === batch.bytes;
-  const reader = recordReader;
-  if (isWholeBatch) reader.reset(section, batch.start + BATCH_HEADER_BYTES, batch.end, batch.recordCount);
-  else reader.reset(section, 0, section.length, batch.recordCount);
+  const reader = readerOf(batch, section);
   const shift = writer.stage(section);
   const source = writer.staged;
   let keyErrors: readonly InvalidRecord[] = NO_ERRORS;

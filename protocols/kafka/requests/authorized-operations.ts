@@ -1,46 +1,21 @@
 // The authorized operations bit field (KIP-430). Bit n is the ACL operation with code n.
 
 import type { Operation, ResourceKind } from '../../port/index.ts';
-import { allows, type Call } from '../api.ts';
+import { allows, allowsCluster, type Call } from '../api.ts';
+import { CLUSTER_NAME, OPERATION_CODES } from '../security/acls.ts';
 
 /** Returned when the client did not request the field. */
 export const OPERATIONS_UNKNOWN = -0x8000_0000;
 
-interface AclOperation {
-  readonly code: number;
-  readonly operation: Operation;
-}
-
-const TOPIC_OPERATIONS: readonly AclOperation[] = [
-  { code: 3, operation: 'read' },
-  { code: 4, operation: 'write' },
-  { code: 5, operation: 'create' },
-  { code: 6, operation: 'delete' },
-  { code: 7, operation: 'alter' },
-  { code: 8, operation: 'describe' },
-  // DescribeConfigs, AlterConfigs.
-  { code: 10, operation: 'describe' },
-  { code: 11, operation: 'alter' },
-];
-
-const CLUSTER_OPERATIONS: readonly AclOperation[] = [
-  { code: 5, operation: 'create' },
-  { code: 7, operation: 'alter' },
-  { code: 8, operation: 'describe' },
-  // ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite.
-  { code: 9, operation: 'alter' },
-  { code: 10, operation: 'describe' },
-  { code: 11, operation: 'alter' },
-  { code: 12, operation: 'write' },
-];
-
-const GROUP_OPERATIONS: readonly AclOperation[] = [
-  { code: 3, operation: 'read' },
-  { code: 6, operation: 'delete' },
-  { code: 8, operation: 'describe' },
-  // DescribeConfigs, AlterConfigs.
-  { code: 10, operation: 'describe' },
-  { code: 11, operation: 'alter' },
+const COMMON: readonly Operation[] = ['describe', 'describe-configs', 'alter-configs'];
+const TOPIC_OPERATIONS: readonly Operation[] = [...COMMON, 'read', 'write', 'create', 'delete', 'alter'];
+const GROUP_OPERATIONS: readonly Operation[] = [...COMMON, 'read', 'delete'];
+const CLUSTER_OPERATIONS: readonly Operation[] = [
+  ...COMMON,
+  'create',
+  'alter',
+  'cluster-action',
+  'idempotent-write',
 ];
 
 export function topicOperations(call: Call, topic: string): number {
@@ -52,13 +27,13 @@ export function groupOperations(call: Call, groupId: string): number {
 }
 
 export function clusterOperations(call: Call): number {
-  return bitsOf(call, CLUSTER_OPERATIONS, 'cluster', call.kafka.hub.cluster.clusterId);
+  return allowsCluster(call, 'describe') ? bitsOf(call, CLUSTER_OPERATIONS, 'cluster', CLUSTER_NAME) : 0;
 }
 
-function bitsOf(call: Call, operations: readonly AclOperation[], kind: ResourceKind, name: string): number {
+function bitsOf(call: Call, operations: readonly Operation[], kind: ResourceKind, name: string): number {
   let bits = 0;
-  for (const { code, operation } of operations) {
-    if (allows(call, operation, kind, name)) bits |= 1 << code;
+  for (const operation of operations) {
+    if (allows(call, operation, kind, name)) bits |= 1 << OPERATION_CODES[operation];
   }
   return bits;
 }

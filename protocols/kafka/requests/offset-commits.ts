@@ -1,5 +1,5 @@
 // Request and response handling shared by OffsetCommit and TxnOffsetCommit.
-import { allows, type Call, clientHostOf } from '../api.ts';
+import { authorize, type Call, clientHostOf } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { CommitItem, Committer } from '../groups/offsets.ts';
 
@@ -29,7 +29,7 @@ export async function commitOffsets(
 ): Promise<CommitResponse> {
   const { memberId, groupInstanceId, generationIdOrMemberEpoch: generation } = request;
   const deniedTopics = new Set(
-    request.topics.map(({ name }) => name).filter((name) => !allows(call, 'read', 'topic', name)),
+    request.topics.map(({ name }) => name).filter((name) => !authorize(call, 'read', 'topic', name)),
   );
   const identity = {
     memberId,

@@ -6,6 +6,7 @@ import { FetchSessions } from '../../../../protocols/kafka/fetch/sessions.ts';
 import { FetchRequest } from '../../../../protocols/kafka/messages/fetch.ts';
 import { WireReader, ZERO_UUID } from '../../../../protocols/kafka/wire/reader.ts';
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
+import { ANONYMOUS, anonymousPrincipal } from '../../../../protocols/principals.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../../src/hub/clock.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { type KafkaSocket, openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
@@ -269,11 +270,13 @@ describe('the session cache', () => {
     const limits = { sessionsMax, bytesMax, clientShare, protectedMs: 2 * MINUTE_MS };
     const sessions = new FetchSessions(limits, clock, SYSTEM_RANDOM);
     const begin = (id: number, epoch: number, partitions: number) =>
-      sessions.begin(decoded(id, epoch, partitions), false);
+      sessions.begin(decoded(id, epoch, partitions), false, ANONYMOUS);
     const open = (partitions: number, client = '10.0.0.1'): number => {
       const context = begin(0, 0, partitions);
       if (context.kind !== 'full') throw new Error(context.kind);
-      return sessions.open(context.fetched, false, client, 'highWatermark')?.id ?? 0;
+      return (
+        sessions.open(context.fetched, false, anonymousPrincipal('kafka', client), 'highWatermark')?.id ?? 0
+      );
     };
     return { sessions, begin, open };
   }
