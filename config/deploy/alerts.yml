@@ -71,3 +71,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "p99 event loop delay is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+      - alert: PolylogCertificateExpiring
+        expr: polylog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace the certificate and key files. If they are already replaced, look for tls-certificate-refused in the log."

@@ -132,11 +132,13 @@ export class KafkaFrontEnd implements FrontEnd {
     const listener = new Listener(options, {
       protocol: this.protocol,
       clock,
+      log,
       addresses: this.#addresses,
       onConnection: (socket, peer) =>
         this.#accept(this.#listenerOptions.get(name) ?? options, connections, socket, peer),
       onDropped: (limit, remote) => {
         this.counters.connectionsRefused++;
+        if (limit === 'tls-handshake') return;
         if (limit === 'address-limit') this.counters.addressLimitRefused++;
         const reason = `too many connections${limit === 'address-limit' ? ' from this address' : ''}`;
         log.warn('kafka-connection-refused', { listener: name, remote, reason });
@@ -156,7 +158,7 @@ export class KafkaFrontEnd implements FrontEnd {
 
   changeListener(options: ListenerOptions): void {
     this.#listenerOptions.set(options.name, options);
-    this.#listeners.get(options.name)?.setLimits(options);
+    this.#listeners.get(options.name)?.change(options);
   }
 
   async closeListener(name: string): Promise<void> {

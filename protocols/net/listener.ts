@@ -34,7 +34,7 @@ export interface Peer {
 export interface ListenerHandler {
   readonly protocol: string;
   readonly clock: Clock;
-  readonly log?: Logger;
+  readonly log: Logger;
   readonly socketOptions?: ServerOpts;
   /** Per-address limit, shared by the protocol's listeners. */
   readonly addresses?: AddressCounts;
@@ -74,7 +74,7 @@ export class Listener {
     this.#admission = new Admission(handler.clock);
     this.#tls = new TlsReloader(options.name, handler.clock, handler.log);
     this.#security = options;
-    this.setLimits(options);
+    this.#setLimits(options);
   }
 
   get view(): ListenerView {
@@ -118,24 +118,20 @@ export class Listener {
     if (invalidatesConnections(this.#security, options)) this.#closeExisting();
     this.#security = options;
     this.#tls.configure(options.tls);
-    this.setLimits(options);
+    this.#setLimits(options);
   }
 
   #closeExisting(): void {
     const { clock, log } = this.#handler;
     const sockets = [...this.#sockets.values()];
-    log?.info('listener-security-changed', { listener: this.name, connections: sockets.length });
+    log.info('listener-security-changed', { listener: this.name, connections: sockets.length });
     for (const socket of this.#pending) socket.destroy();
     clock.setTimer(INVALIDATED_CLOSE_MS, () => {
       for (const socket of sockets) socket.destroy();
     });
   }
 
-  setLimits({
-    connectionsMax,
-    connectRateMax = 0,
-    proxyTrusted,
-  }: Pick<ListenerOptions, 'connectionsMax' | 'connectRateMax' | 'proxyTrusted'>): void {
+  #setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: ListenerOptions): void {
     this.#connectionsMax = connectionsMax;
     this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
     this.#admission.setRate(connectRateMax);
@@ -232,7 +228,7 @@ export class Listener {
   #startTls(tcp: Socket, peer: Peer): void {
     const { remoteAddress, exceededLimit } = peer;
     const onFailed = (reason: string) => {
-      this.#handler.log?.warn('tls-handshake-failed', { listener: this.name, remoteAddress, reason });
+      this.#handler.log.warn('tls-handshake-failed', { listener: this.name, remoteAddress, reason });
       this.#drop(tcp, 'tls-handshake', remoteAddress, reason);
     };
     const { acceptor } = this.#tls;

@@ -11,14 +11,14 @@ export const TLS_POLL_MS = 5000;
 export class TlsReloader {
   readonly #listener: string;
   readonly #clock: Clock;
-  readonly #log: Logger | undefined;
+  readonly #log: Logger;
   #options: TlsOptions | undefined;
   #acceptor: TlsAcceptor | undefined;
   #timer: Timer | undefined;
   #fileVersions = '';
   #error: Error | undefined;
 
-  constructor(listener: string, clock: Clock, log: Logger | undefined) {
+  constructor(listener: string, clock: Clock, log: Logger) {
     this.#listener = listener;
     this.#clock = clock;
     this.#log = log;
@@ -66,11 +66,11 @@ export class TlsReloader {
       if (isDeepStrictEqual(files.pem, previous?.files.pem)) return;
       this.#acceptor = new TlsAcceptor(options, files, this.#clock);
       const fields = { listener, expires: new Date(files.expiresAtMs).toISOString() };
-      if (previous !== undefined) this.#log?.info('tls-certificate-reloaded', fields);
-      if (files.expiresAtMs <= this.#clock.now()) this.#log?.warn('tls-certificate-expired', fields);
+      if (previous !== undefined) this.#log.info('tls-certificate-reloaded', fields);
+      if (files.expiresAtMs <= this.#clock.now()) this.#log.warn('tls-certificate-expired', fields);
     } catch (error) {
       const reason = (error as Error).message;
-      if (reason !== this.#error?.message) this.#log?.error('tls-certificate-refused', { listener, reason });
+      if (reason !== this.#error?.message) this.#log.error('tls-certificate-refused', { listener, reason });
       this.#error = error as Error;
     }
   }

@@ -64,16 +64,16 @@ async function openListener(
   options: Omit<HttpServerOptions, 'listener' | 'peers'>,
   listener: ListenerConfig,
 ): Promise<OpenListener> {
-  const { name, host, port, connectionsMax } = listener;
+  const { name, host } = listener;
   let configured = listener;
   const { buildHttpServer } = await import('./server.ts');
   const peers: HttpServerOptions['peers'] = new WeakMap();
   const server = await buildHttpServer({ ...options, peers, listener: () => configured });
   const { counters, log } = options;
-  const tcpOptions = { name, host, port, connectionsMax };
-  const tcp = new Listener(tcpOptions, {
+  const tcp = new Listener(listener, {
     protocol: 'http',
     clock: SYSTEM_CLOCK,
+    log,
     socketOptions: { allowHalfOpen: true },
     onConnection: (socket, peer) => {
       peers.set(socket, peer);
@@ -100,7 +100,7 @@ async function openListener(
     tcp,
     change: (config) => {
       configured = config;
-      tcp.setLimits({ connectionsMax: config.connectionsMax });
+      tcp.change(config);
     },
     // Closing the HTTP server ends idle connections at once and the others after their response.
     close: () => Promise.all([tcp.drain(DRAIN_MS), server.close()]),

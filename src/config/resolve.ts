@@ -111,7 +111,7 @@ export function resolveBroker(
   };
 }
 
-/** New connections per second. */
+/** New MQTT connections per second. */
 const DEFAULT_CONNECT_RATE = 1000;
 
 function resolveListener(listener: ValidatedListener, workingDirectory: string): ListenerConfig {
@@ -122,8 +122,8 @@ function resolveListener(listener: ValidatedListener, workingDirectory: string):
     port: listener.bind.port,
     ...(listener.advertised === undefined ? {} : { advertised: listener.advertised }),
     connectionsMax: listener.limits.connections,
-    // Only MQTT listeners use this limit.
-    connectRateMax: listener.limits.connect_rate ?? DEFAULT_CONNECT_RATE,
+    connectRateMax:
+      listener.limits.connect_rate ?? (listener.protocol.startsWith('mqtt') ? DEFAULT_CONNECT_RATE : 0),
     ...(listener.proxy_trusted === undefined ? {} : { proxyTrusted: listener.proxy_trusted }),
     ...(listener.origins === undefined ? {} : { origins: listener.origins }),
     ...(listener.hosts === undefined ? {} : { hosts: listener.hosts }),

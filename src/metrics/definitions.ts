@@ -26,6 +26,10 @@ export const METRICS = {
 
   connections: gauge('Open connections', 'protocol', 'listener'),
   connections_total: counter('Connections accepted or refused', 'protocol', 'result'),
+  tls_certificate_expiry_timestamp_seconds: gauge(
+    'Unix time of the earliest expiry in the certificate chain',
+    'listener',
+  ),
 
   records_appended_total: counter('Records written by clients', 'source'),
   bytes_appended_total: counter('Record bytes received from clients', 'source'),

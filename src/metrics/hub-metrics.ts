@@ -33,8 +33,11 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   const faults = target.ready().length;
   sink.add('ready', faults === 0 ? 1 : 0);
   sink.add('faults', faults);
-  for (const { protocol, name, connections } of target.listeners())
+  for (const { protocol, name, connections, certificateExpiresAtMs } of target.listeners()) {
     sink.add('connections', connections, { protocol, listener: name });
+    if (certificateExpiresAtMs !== undefined)
+      sink.add('tls_certificate_expiry_timestamp_seconds', certificateExpiresAtMs / 1000, { listener: name });
+  }
   collectStore(target, sink);
   collectLogs(hub.topics, sink);
   collectGroups(target.groups, hub.topics, sink);

@@ -367,7 +367,7 @@ export class Connection {
       return;
     }
     this.#slots.splice(0, written);
-    if (writer.length > 0) writer.writeTo(this.#socket);
+    if (writer.length > 0) this.#writeResponses();
     if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
       setImmediate(() => this.#runSentCallbacks());
     this.#reportMemory();
@@ -375,6 +375,23 @@ export class Connection {
     if (isHangingUp || (failure !== undefined && this.#slots.length === 0))
       this.#hangUp(failure ?? 'a produce request with acks=0 failed');
     this.#pump();
+  }
+
+  #writeResponses(): void {
+    const socket = this.#socket;
+    if (!('encrypted' in socket)) {
+      this.#options.writer.writeTo(socket);
+      return;
+    }
+    // A TLS write never completes synchronously, and a small one is not followed by `drain`.
+    socket.cork();
+    this.#options.writer.writeTo(socket);
+    socket.write('', () => {
+      if (this.#isClosed) return;
+      this.#runSentCallbacks();
+      this.#reportMemory();
+    });
+    socket.uncork();
   }
 
   #runSentCallbacks(): void {
