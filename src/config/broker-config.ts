@@ -3,6 +3,7 @@
 
 import type { AccessRule, ListenerSecurity } from '../../protocols/port/index.ts';
 import type { MappingConfig } from './mappings.ts';
+import type { AuthenticationConfig } from './users.ts';
 
 export interface BrokerConfig {
   readonly dataDirectory: string;
@@ -10,6 +11,7 @@ export interface BrokerConfig {
   readonly rack?: string;
   /** In file order. Names are unique. */
   readonly listeners: readonly ListenerConfig[];
+  readonly authentication: AuthenticationConfig;
   readonly storage: StorageConfig;
   readonly topics: TopicDefaults;
   /** Created or updated at startup and on reload; never deleted. */

@@ -37,7 +37,13 @@ function* valuesUnder(tree: RawConfig, node: SchemaNode, path: Path): Generator<
       if (value === undefined) return;
       const source: Source = raw === undefined ? { kind: 'default' } : sourceOf(tree, path);
       const key = dottedKey(tree.values, path);
-      yield { path, key, value: source.kind === 'secret' ? undefined : value, source, restart: node.restart };
+      yield {
+        path,
+        key,
+        value: node.secret || source.kind === 'secret' ? undefined : value,
+        source,
+        restart: node.restart,
+      };
       return;
     }
     default:

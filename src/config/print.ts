@@ -24,7 +24,7 @@ function printBlock(values: readonly EffectiveValue[]): string {
   const title = section.length === 2 ? `[[${section[0]}]]` : `[${section[0]}]`;
   const lines = values.map(({ path, value, source }) => {
     const key = path.slice(section.length).map(formatKey).join('.');
-    const formatted = source.kind === 'secret' ? '"(a secret)"' : JSON.stringify(value);
+    const formatted = value === undefined ? '"(a secret)"' : JSON.stringify(value);
     return { text: `${key} = ${formatted}`, source: formatSource(source) };
   });
   const width = lines.reduce((widest, { text }) => Math.max(widest, Math.min(text.length, 48)), 0);

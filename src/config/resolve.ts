@@ -7,6 +7,7 @@ import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
+import { resolveAuthentication } from './users.ts';
 
 export interface LogConfig {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
@@ -29,6 +30,7 @@ export function resolveBroker(
     ...(server.rack === undefined ? {} : { rack: server.rack }),
     listeners: config.listener.map((listener) => resolveListener(listener, workingDirectory)),
     ...(config.access.length === 0 ? {} : { access: config.access.map(resolveAccess) }),
+    authentication: resolveAuthentication(config.user, config.security, workingDirectory),
     storage: {
       flushTimeoutMs: storage.flush_timeout,
       diskReserveBytes: storage.disk_reserve_size,

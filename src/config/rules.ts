@@ -18,6 +18,7 @@ import {
 } from './schema.ts';
 import type { Path } from './schema-tree.ts';
 import type { RawTable } from './sources.ts';
+import { authenticationRules } from './users.ts';
 import { NO_JIT } from './value-kinds.ts';
 
 interface ValidSections {
@@ -36,6 +37,7 @@ export function findRuleViolations(
   return [
     ...(isEmbedded ? [] : missingListener(values)),
     ...listenerRules(sections.listeners),
+    ...authenticationRules(values),
     ...duplicateNames('topic', sections.declaredTopics),
     ...topicNameRules(sections.declaredTopics),
     ...topicRules(sections),

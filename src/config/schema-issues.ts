@@ -1,7 +1,7 @@
 // Converts zod issues to messages that name the key, its source, and the expected and actual values.
 import type * as z from 'zod';
 import { nearest } from './nearest.ts';
-import { nodeAt, type Path, type SchemaNode, schemaValues, type ValueNode } from './schema-tree.ts';
+import { isSecret, nodeAt, type Path, type SchemaNode, schemaValues, type ValueNode } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, type RawConfig, sourceOf, valueAt } from './sources.ts';
 import { DURATION_EXAMPLES, SIZE_EXAMPLES } from './units.ts';
 
@@ -43,6 +43,7 @@ function toIssue(tree: RawConfig, schema: SchemaNode, path: Path, issue: z.core.
   const location = { source: sourceOf(tree, path), key: dottedKey(tree.values, path) };
   const node = nodeAt(schema, path);
   if (value === undefined) return { ...location, message: 'is missing', hint: formHint(node) };
+  if (isSecret(node) && issue.code !== 'custom') return { ...location, message: 'must be a quoted string' };
   switch (issue.code) {
     case 'invalid_value': {
       const choices = issue.values.map(String);

@@ -28,15 +28,17 @@ export interface ValueNode {
   readonly description: string;
   /** Whether a change requires a restart. */
   readonly restart: boolean;
+  /** Whether the value must never be displayed. */
+  readonly secret: boolean;
 }
 
 export type Path = readonly (string | number)[];
 
 /** @throws TypeError if the schema uses an unsupported zod type */
 export function schemaTree(schema: z.ZodType): SchemaNode {
-  const { inner, required, fallback, description, form, restart } = unwrap(schema);
+  const { inner, required, fallback, description, form, restart, secret } = unwrap(schema);
   const definition = inner.def;
-  const common = { kind: 'value', default: fallback, required, description, restart } as const;
+  const common = { kind: 'value', default: fallback, required, description, restart, secret } as const;
   switch (definition.type) {
     case 'object': {
       const keys = new Map<string, SchemaNode>();
@@ -81,11 +83,13 @@ function unwrap(schema: z.ZodType) {
   let description: string | undefined;
   let form: string | undefined;
   let restart = false;
+  let secret = false;
   for (;;) {
     const meta = inner.meta();
     description ??= meta?.description;
     form ??= meta?.form;
     restart ||= meta?.restart === true;
+    secret ||= meta?.secret === true;
     const definition = inner.def;
     // Casts: `def.type` decides which definition it is, but zod's types do not discriminate on it.
     if (definition.type === 'prefault') {
@@ -99,7 +103,7 @@ function unwrap(schema: z.ZodType) {
     } else if (definition.type === 'pipe') {
       inner = (definition as z.core.$ZodPipeDef).in as z.ZodType;
     } else {
-      return { inner, required, fallback, description: description ?? '', form, restart };
+      return { inner, required, fallback, description: description ?? '', form, restart, secret };
     }
   }
 }
@@ -112,6 +116,10 @@ export function nodeAt(root: SchemaNode, path: Path): SchemaNode | undefined {
     else return undefined;
   }
   return node;
+}
+
+export function isSecret(node: SchemaNode | undefined): boolean {
+  return node?.kind === 'value' && node.secret;
 }
 
 /** Yields every value node with its path, in schema order. `*` stands for any array element. */

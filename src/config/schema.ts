@@ -8,6 +8,7 @@ import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
 import { mqttSchema } from './mqtt-schema.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from './units.ts';
+import { securitySchema, usersSchema } from './users.ts';
 import { address, DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
@@ -285,6 +286,10 @@ export const configSchema = z.strictObject({
   mapping: z.array(mappingSchema).max(1000).prefault([]),
 
   access: accessListSchema,
+
+  security: securitySchema,
+
+  user: usersSchema,
 
   kafka: kafkaSchema,
 

@@ -17,6 +17,8 @@ declare module 'zod' {
     form?: string;
     /** Set if a change requires a restart. */
     restart?: true;
+    /** Set if the value must never be displayed. */
+    secret?: true;
   }
 }
 

@@ -31,6 +31,11 @@ export const METRICS = {
     'listener',
   ),
 
+  logins_total: counter('Logins that were accepted, rejected or not verified (busy)', 'mechanism', 'result'),
+  logins_pending: gauge('Logins that are queued, being verified or delayed by backoff'),
+  users: gauge('Users from the configuration and created at run time'),
+  jwks_refresh_failures_total: counter('Failed reads of the JSON Web Key Set'),
+
   records_appended_total: counter('Records written by clients', 'source'),
   bytes_appended_total: counter('Record bytes received from clients', 'source'),
   records_delivered_total: counter('Records delivered to clients, counted once per delivery', 'sink'),

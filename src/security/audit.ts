@@ -3,9 +3,13 @@ import type { Logger, Origin, Principal } from '../../protocols/port/index.ts';
 
 /** Names come from clients, so their length in the log is limited. */
 const TEXT_LENGTH_MAX = 256;
+const LOGIN_WINDOW_MS = 60_000;
+const RECENT_LOGINS_MAX = 10_000;
 
 export class Audit {
   readonly #log: Logger;
+  readonly #recentLogins = new Set<string>();
+  #windowEndsAtMs = 0;
 
   constructor(log: Logger) {
     this.#log = log;
@@ -25,7 +29,15 @@ export class Audit {
     });
   }
 
-  loggedIn(principal: Principal, mechanism: string): void {
+  /** HTTP clients log in with every request, so identical logins are recorded once per window. */
+  loggedIn(principal: Principal, mechanism: string, nowMs: number): void {
+    if (nowMs >= this.#windowEndsAtMs || this.#recentLogins.size >= RECENT_LOGINS_MAX) {
+      this.#recentLogins.clear();
+      this.#windowEndsAtMs = nowMs + LOGIN_WINDOW_MS;
+    }
+    const key = `${mechanism} ${principal.listener} ${principal.remoteAddress} ${principal.name}`;
+    if (this.#recentLogins.has(key)) return;
+    this.#recentLogins.add(key);
     this.#log.info('audit-login', { ...principalFields(principal), mechanism });
   }
 

@@ -47,7 +47,7 @@ export async function startHub(directory: string, extraToml = ''): Promise<TestH
   };
 }
 
-function recordingLogger(logged: string[]): Logger {
+export function recordingLogger(logged: string[]): Logger {
   const atLevel =
     (level: string) =>
     (event: string, fields: object = {}): void =>

@@ -1,7 +1,23 @@
-import type { Authenticator, UserAdmin } from '../../../protocols/port/index.ts';
+// Assembles users and authentication, and applies their configuration at startup and on reload.
+import type { Authenticator, Logger, UserAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
-import { SECURITY_DISABLED } from '../disabled.ts';
-import type { Roles, SecurityContext, SecurityService } from '../service.ts';
+import type { DeclaredUser } from '../../config/users.ts';
+import {
+  type Roles,
+  SecurityConfigError,
+  type SecurityContext,
+  type SecurityService,
+  USERS_PREFIX,
+} from '../service.ts';
+import { StoredMap } from '../stored-map.ts';
+import { HubAuthenticator } from './authenticator.ts';
+import { CredentialFactory, loadSaltKey } from './credentials.ts';
+import { UserDirectory } from './directory.ts';
+import { JwtKeys } from './jwt-keys.ts';
+import { hashingThreads, LoginQueue } from './login-queue.ts';
+import { USERS_MAX } from './names.ts';
+import { type StoredUser, storedUserSchema } from './stored-user.ts';
+import { HubUserAdmin } from './user-admin.ts';
 
 export interface UserService extends SecurityService {
   readonly authenticator: Authenticator;
@@ -9,8 +25,92 @@ export interface UserService extends SecurityService {
   readonly roles: Roles;
 }
 
-export async function openUsers(_context: SecurityContext, _config: BrokerConfig): Promise<UserService> {
-  const { authenticator, users } = SECURITY_DISABLED;
-  const roles = { roleOf: () => undefined, onRoleChange: () => {} };
-  return { authenticator, users, roles, prepare: () => () => {}, close: () => {} };
+/** @throws SecurityConfigError or StorageError */
+export async function openUsers(context: SecurityContext, config: BrokerConfig): Promise<UserService> {
+  const { metaStore, clock, log } = context;
+  const { iterations, backoffMaxMs } = config.authentication;
+  const factory = new CredentialFactory(await loadSaltKey(metaStore), iterations);
+  const parse = (value: unknown) => storedUserSchema.parse(value);
+  const stored = await StoredMap.open({ metaStore, prefix: USERS_PREFIX, entriesMax: USERS_MAX, parse });
+  const revocationListeners = new Set<() => void>();
+  const revoke = (): void => {
+    for (const listener of revocationListeners) listener();
+  };
+  const directory = new UserDirectory(stored, factory, revoke);
+  const jwtKeys = new JwtKeys(context, revoke);
+  const queue = new LoginQueue(clock, hashingThreads(), backoffMaxMs);
+  const authenticator = new HubAuthenticator({
+    ...context,
+    directory,
+    factory,
+    queue,
+    jwtKeys,
+    revocationListeners,
+  });
+  const service: UserService = {
+    authenticator,
+    users: new HubUserAdmin({ ...context, stored, directory, queue, iterations }),
+    roles: directory,
+    prepare: async (next) => {
+      const { users, jwt } = next.authentication;
+      const applyJwt = await jwtKeys.prepare(jwt);
+      requireDistinctNames(users, stored);
+      return () => {
+        queue.backoffMaxMs = next.authentication.backoffMaxMs;
+        directory.declare(users);
+        applyJwt();
+        warnAboutMissingJwt(next, log);
+        void removeOrphanedTokens(users, stored, log);
+      };
+    },
+    collect: (sink) => {
+      authenticator.collect(sink);
+      sink.add('users', directory.users.size);
+      sink.add('jwks_refresh_failures_total', jwtKeys.refreshFailures);
+    },
+    close: () => {
+      queue.close();
+      jwtKeys.close();
+      stored.close();
+    },
+  };
+  try {
+    const apply = await service.prepare(config);
+    apply();
+    return service;
+  } catch (error) {
+    service.close();
+    throw error;
+  }
+}
+
+/** A hidden run-time user would return, with its old password, when the declaration is removed. */
+function requireDistinctNames(users: readonly DeclaredUser[], stored: StoredMap<StoredUser>): void {
+  const clash = users.find(({ name }) => stored.entries.get(name)?.source === 'runtime');
+  if (clash === undefined) return;
+  throw new SecurityConfigError(
+    `[[user]] "${clash.name}": a user with this name was created at run time. Choose another name, or delete that user before declaring it.`,
+  );
+}
+
+function warnAboutMissingJwt({ listeners, authentication }: BrokerConfig, log: Logger): void {
+  const names = listeners.filter(({ auth }) => auth?.includes('jwt')).map(({ name }) => name);
+  if (authentication.jwt === undefined && names.length > 0)
+    log.warn('jwt-not-configured', { listeners: names });
+}
+
+/** Deletes the tokens of users removed from the file, so that a later user of the same name does not inherit them. */
+async function removeOrphanedTokens(
+  users: readonly DeclaredUser[],
+  stored: StoredMap<StoredUser>,
+  log: Logger,
+): Promise<void> {
+  const declared = new Set(users.map(({ name }) => name));
+  const error = await stored.update(() => {
+    const orphans = [...stored.entries].filter(
+      ([name, { source }]) => source === 'file' && !declared.has(name),
+    );
+    return new Map(orphans.map(([name]) => [name, undefined]));
+  });
+  if (error !== undefined) log.error('tokens-not-removed', { reason: error.message });
 }

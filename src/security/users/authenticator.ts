@@ -1,0 +1,231 @@
+// Implements the port's `Authenticator`. Every login ends in `#accept`, `#reject` or `#busy`, which count and audit it.
+import { createHmac, randomBytes } from 'node:crypto';
+import type {
+  Authenticator,
+  AuthMechanism,
+  Login,
+  LoginFailure,
+  MetricSink,
+  Origin,
+  ScramExchange,
+  ScramMechanism,
+} from '../../../protocols/port/index.ts';
+import type { SecurityContext } from '../service.ts';
+import { type Credential, type CredentialFactory, isScram } from './credentials.ts';
+import type { UserDirectory } from './directory.ts';
+import type { ScramHash } from './hash-format.ts';
+import { hashToken, verifyPassword } from './hashing.ts';
+import { findSigningKeys, verifyJwt } from './jwt.ts';
+import type { JwtKeys } from './jwt-keys.ts';
+import type { LoginQueue } from './login-queue.ts';
+import { isValidPassword, userNameProblem } from './names.ts';
+import { type Challenge, createChallenge, parseClientFirst, verifyClientFinal } from './scram.ts';
+
+const NONCE_BYTES = 24;
+const JWTS_PENDING_MAX = 10_000;
+
+type Mechanism = AuthMechanism | 'token';
+type Counts = Record<'accepted' | 'rejected' | 'busy', number>;
+
+interface AuthenticatorParts extends SecurityContext {
+  readonly directory: UserDirectory;
+  readonly factory: CredentialFactory;
+  readonly queue: LoginQueue;
+  readonly jwtKeys: JwtKeys;
+  readonly revocationListeners: Set<() => void>;
+}
+
+interface ScramState {
+  readonly challenge: Challenge;
+  readonly credential: Credential<ScramHash>;
+}
+
+export class HubAuthenticator implements Authenticator {
+  readonly #parts: AuthenticatorParts;
+  readonly #counts = new Map<Mechanism, Counts>();
+  readonly #fingerprintKey = randomBytes(32);
+  #jwtsPending = 0;
+
+  constructor(parts: AuthenticatorParts) {
+    this.#parts = parts;
+  }
+
+  async password(
+    origin: Origin,
+    user: string,
+    password: Buffer,
+    signal?: AbortSignal,
+  ): Promise<Login | LoginFailure> {
+    if (userNameProblem(user) !== undefined || !isValidPassword(password))
+      return this.#reject(origin, 'plain', 'malformed');
+    // The caller's buffer may be reused while the attempt is queued.
+    const candidate = Buffer.from(password);
+    const matched = await this.#parts.queue.attempt({
+      address: origin.remoteAddress,
+      user,
+      signal,
+      fingerprint: () => createHmac('sha256', this.#fingerprintKey).update(candidate).digest('base64'),
+      verify: async () => {
+        const credential = this.#credentialsOf(user)[0] ?? this.#parts.factory.decoy(user, 'scram-sha-256');
+        return (await verifyPassword(candidate, await credential.hash())) ? credential : undefined;
+      },
+    });
+    if (matched === 'busy') return this.#busy('plain');
+    if (matched === undefined) return this.#rejectPassword(origin, 'plain', user);
+    return this.#accept(origin, 'plain', user, () => this.#credentialsOf(user).includes(matched));
+  }
+
+  scram(origin: Origin, mechanism: ScramMechanism): ScramExchange {
+    let steps = 0;
+    let state: ScramState | undefined;
+    return {
+      step: async (message) => {
+        if (++steps === 1) state = this.#startScram(mechanism, message);
+        if (state === undefined || steps > 2) return this.#reject(origin, mechanism, 'malformed');
+        if (steps === 1) return { reply: Buffer.from(state.challenge.serverFirst) };
+        return this.#finishScram(origin, state, Buffer.from(message));
+      },
+    };
+  }
+
+  async jwt(origin: Origin, token: string): Promise<Login | LoginFailure> {
+    const { jwtKeys, queue, clock } = this.#parts;
+    if (jwtKeys.config === undefined) return this.#reject(origin, 'jwt', 'not-configured');
+    if (this.#jwtsPending >= JWTS_PENDING_MAX) return this.#busy('jwt');
+    this.#jwtsPending++;
+    try {
+      const keys = await findSigningKeys(token, jwtKeys);
+      if (keys === undefined) return this.#reject(origin, 'jwt', 'malformed');
+      if (jwtKeys.keys.size === 0) return this.#busy('jwt');
+      // Web Crypto verifies signatures on the thread pool.
+      const result = await queue.hash(origin.remoteAddress, () =>
+        verifyJwt(token, keys, jwtKeys, clock.now()),
+      );
+      if (typeof result === 'string') return this.#reject(origin, 'jwt', result);
+      const isNotDeleted = this.#untilDeleted(result.user);
+      return this.#accept(
+        origin,
+        'jwt',
+        result.user,
+        () => result.isTrusted() && isNotDeleted(),
+        result.expiresAtMs,
+      );
+    } finally {
+      this.#jwtsPending--;
+    }
+  }
+
+  async apiToken(origin: Origin, token: string): Promise<Login | LoginFailure> {
+    const { directory } = this.#parts;
+    const hash = hashToken(token);
+    const found = directory.findToken(hash);
+    if (found === undefined) return this.#reject(origin, 'token', 'unknown-token');
+    return this.#accept(
+      origin,
+      'token',
+      found.user,
+      () => directory.findToken(hash) !== undefined,
+      found.expiresAtMs,
+    );
+  }
+
+  certificate(origin: Origin, name: string): Login | LoginFailure {
+    return this.#accept(origin, 'mtls', name, this.#untilDeleted(name));
+  }
+
+  onRevocation(listener: () => void): () => void {
+    this.#parts.revocationListeners.add(listener);
+    return () => void this.#parts.revocationListeners.delete(listener);
+  }
+
+  collect(sink: MetricSink): void {
+    for (const [mechanism, counts] of this.#counts) {
+      for (const [result, count] of Object.entries(counts))
+        sink.add('logins_total', count, { mechanism, result });
+    }
+    sink.add('logins_pending', this.#parts.queue.pending + this.#jwtsPending);
+  }
+
+  #startScram(mechanism: ScramMechanism, message: Buffer): ScramState | undefined {
+    const first = parseClientFirst(message);
+    if (first === undefined || userNameProblem(first.user) !== undefined) return undefined;
+    // Computed for known users too, so that the reply takes the same time.
+    const decoy = this.#parts.factory.decoy(first.user, mechanism);
+    const known = this.#credentialsOf(first.user).filter(isScram);
+    const credential = known.find(({ parameters }) => parameters.kind === mechanism) ?? decoy;
+    const nonce = randomBytes(NONCE_BYTES).toString('hex');
+    return { credential, challenge: createChallenge(first, credential.parameters, nonce) };
+  }
+
+  async #finishScram(
+    origin: Origin,
+    { challenge, credential }: ScramState,
+    message: Buffer,
+  ): ReturnType<ScramExchange['step']> {
+    const { user } = challenge;
+    const mechanism = credential.parameters.kind;
+    const reply = await this.#parts.queue.attempt({
+      address: origin.remoteAddress,
+      user,
+      verify: async () => verifyClientFinal(message, challenge, await credential.hash()),
+    });
+    if (reply === 'busy') return this.#busy(mechanism);
+    if (reply === undefined) return this.#rejectPassword(origin, mechanism, user);
+    const login = this.#accept(origin, mechanism, user, () => this.#credentialsOf(user).includes(credential));
+    return login.failed === undefined ? { reply, login } : login;
+  }
+
+  #credentialsOf(user: string): readonly Credential[] {
+    return this.#parts.directory.users.get(user)?.credentials ?? [];
+  }
+
+  /** A JWT or certificate needs no user entry, but deleting an entry ends the logins that were made under it. */
+  #untilDeleted(name: string): () => boolean {
+    const { users } = this.#parts.directory;
+    return users.has(name) ? () => users.has(name) : () => true;
+  }
+
+  #accept(
+    origin: Origin,
+    mechanism: Mechanism,
+    name: string,
+    isCurrent: () => boolean,
+    expiresAtMs?: number,
+  ): Login | LoginFailure {
+    const { clock, audit } = this.#parts;
+    const isExpired = (): boolean => expiresAtMs !== undefined && clock.now() >= expiresAtMs;
+    if (userNameProblem(name) !== undefined) return this.#reject(origin, mechanism, 'invalid-name');
+    if (isExpired()) return this.#reject(origin, mechanism, 'expired', name);
+    // The credential may have changed during the verification.
+    if (!isCurrent()) return this.#reject(origin, mechanism, 'revoked', name);
+    const principal = { name, listener: origin.listener, remoteAddress: origin.remoteAddress };
+    this.#count(mechanism, 'accepted');
+    audit.loggedIn(principal, mechanism, clock.monotonic());
+    return { principal, expiresAtMs, isValid: () => !isExpired() && isCurrent() };
+  }
+
+  #rejectPassword(origin: Origin, mechanism: Mechanism, user: string): LoginFailure {
+    if (!this.#parts.directory.users.has(user)) return this.#reject(origin, mechanism, 'unknown-user');
+    const hasCredential = this.#credentialsOf(user).some(
+      ({ parameters }) => mechanism === 'plain' || parameters.kind === mechanism,
+    );
+    return this.#reject(origin, mechanism, hasCredential ? 'wrong-password' : 'no-credential', user);
+  }
+
+  #reject(origin: Origin, mechanism: Mechanism, reason: string, user?: string): LoginFailure {
+    this.#count(mechanism, 'rejected');
+    this.#parts.audit.loginFailed(origin, mechanism, reason, user);
+    return { failed: 'credentials' };
+  }
+
+  #busy(mechanism: Mechanism): LoginFailure {
+    this.#count(mechanism, 'busy');
+    return { failed: 'busy' };
+  }
+
+  #count(mechanism: Mechanism, result: keyof Counts): void {
+    const counts = this.#counts.get(mechanism) ?? { accepted: 0, rejected: 0, busy: 0 };
+    counts[result]++;
+    this.#counts.set(mechanism, counts);
+  }
+}

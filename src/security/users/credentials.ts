@@ -1,0 +1,79 @@
+// Gives stored hashes, plaintext passwords from the configuration and unknown users one interface, so that a login
+// takes the same steps for all three.
+import { createHmac, randomBytes } from 'node:crypto';
+import type { ScramMechanism } from '../../../protocols/port/index.ts';
+import { type MetaStore, StorageError } from '../../../storage/index.ts';
+import {
+  type PasswordHash,
+  parseHashes,
+  SCRAM_DIGESTS,
+  SCRAM_MECHANISMS,
+  type ScramHash,
+} from './hash-format.ts';
+import { deriveScramHash, SALT_BYTES, type ScramParameters } from './hashing.ts';
+
+const SALT_KEY_ENTRY = 'security/salt-key';
+
+export interface Credential<Hash extends PasswordHash = PasswordHash> {
+  readonly parameters: Pick<Hash, 'kind' | 'salt' | 'iterations'>;
+  /** The hash or password that it was made from, for detecting changes. */
+  readonly source: PasswordHash | string;
+  hash(): Hash | Promise<Hash>;
+}
+
+export function isScram(credential: Credential): credential is Credential<ScramHash> {
+  return credential.parameters.kind !== 'mosquitto';
+}
+
+export class CredentialFactory {
+  readonly #saltKey: string;
+  readonly #iterations: number;
+
+  constructor(saltKey: string, iterations: number) {
+    this.#saltKey = saltKey;
+    this.#iterations = iterations;
+  }
+
+  fromHashes(text: string): Credential[] {
+    return (parseHashes(text) ?? []).map((hash) => ({ parameters: hash, source: hash, hash: () => hash }));
+  }
+
+  /** Hashes on first use, so that thousands of `[[user]]` passwords do not delay the start. */
+  fromPassword(user: string, password: string): Credential[] {
+    return SCRAM_MECHANISMS.map((kind) => {
+      const parameters = this.#parameters(user, kind);
+      let derived: Promise<ScramHash> | undefined;
+      return {
+        parameters,
+        source: password,
+        hash: () => (derived ??= deriveScramHash(password, parameters)),
+      };
+    });
+  }
+
+  /** Matches no password. Its salt is stable across attempts and restarts, like that of a real user. */
+  decoy(user: string, kind: ScramMechanism): Credential<ScramHash> {
+    const key = randomBytes(SCRAM_DIGESTS[kind].bytes);
+    const hash = { ...this.#parameters(user, kind), storedKey: key, serverKey: key };
+    return { parameters: hash, source: hash, hash: () => hash };
+  }
+
+  #parameters(user: string, kind: ScramMechanism): ScramParameters {
+    const salt = createHmac('sha256', this.#saltKey)
+      .update(`${kind}:${user}`)
+      .digest()
+      .subarray(0, SALT_BYTES);
+    return { kind, salt, iterations: this.#iterations };
+  }
+}
+
+/** Returns the random key from which stable salts are derived, creating it on first use. */
+export async function loadSaltKey(metaStore: MetaStore): Promise<string> {
+  const key = SALT_KEY_ENTRY;
+  const put = [{ key, value: randomBytes(32).toString('base64') }];
+  const result = await metaStore.transact({ if: [{ key, absent: true }], put });
+  if (result.outcome === 'unknown') throw result.cause;
+  const value = (await metaStore.get(key))?.value;
+  if (typeof value !== 'string') throw new StorageError('format', `meta entry ${key} is malformed`);
+  return value;
+}

@@ -1,0 +1,96 @@
+// The current users: those declared in the configuration, merged with the stored ones.
+import { isDeepStrictEqual } from 'node:util';
+import type { Role } from '../../../protocols/port/index.ts';
+import type { DeclaredUser } from '../../config/users.ts';
+import type { Roles } from '../service.ts';
+import type { StoredMap } from '../stored-map.ts';
+import type { Credential, CredentialFactory } from './credentials.ts';
+import type { StoredToken, StoredUser } from './stored-user.ts';
+
+export interface User {
+  readonly name: string;
+  readonly source: 'file' | 'runtime';
+  readonly role: Role | undefined;
+  /** An unchanged credential keeps its identity, and a login is valid while its credential is in this list. */
+  readonly credentials: readonly Credential[];
+  readonly tokens: readonly StoredToken[];
+}
+
+export class UserDirectory implements Roles {
+  readonly #stored: StoredMap<StoredUser>;
+  readonly #factory: CredentialFactory;
+  readonly #onRevocation: () => void;
+  readonly #users = new Map<string, User>();
+  readonly #tokensByHash = new Map<string, StoredToken & { readonly user: string }>();
+  readonly #roleListeners: (() => void)[] = [];
+  #declared: ReadonlyMap<string, DeclaredUser> = new Map();
+
+  constructor(stored: StoredMap<StoredUser>, factory: CredentialFactory, onRevocation: () => void) {
+    this.#stored = stored;
+    this.#factory = factory;
+    this.#onRevocation = onRevocation;
+    this.#refresh(stored.entries.keys());
+    stored.onChange((names) => this.#refresh(names));
+  }
+
+  get users(): ReadonlyMap<string, User> {
+    return this.#users;
+  }
+
+  findToken(hash: string): (StoredToken & { readonly user: string }) | undefined {
+    return this.#tokensByHash.get(hash);
+  }
+
+  roleOf(user: string): Role | undefined {
+    return this.#users.get(user)?.role;
+  }
+
+  onRoleChange(listener: () => void): void {
+    this.#roleListeners.push(listener);
+  }
+
+  /** Replaces the users from the configuration. */
+  declare(users: readonly DeclaredUser[]): void {
+    const before = this.#declared;
+    const after = new Map(users.map((user) => [user.name, user]));
+    this.#declared = after;
+    const names = [...new Set([...before.keys(), ...after.keys()])];
+    this.#refresh(names.filter((name) => !isDeepStrictEqual(before.get(name), after.get(name))));
+  }
+
+  #refresh(names: Iterable<string>): void {
+    let hasRoleChanged = false;
+    let mayRevoke = false;
+    for (const name of names) {
+      const before = this.#users.get(name);
+      const after = this.#build(name, before?.credentials ?? []);
+      for (const { hash } of before?.tokens ?? []) this.#tokensByHash.delete(hash);
+      for (const token of after?.tokens ?? []) this.#tokensByHash.set(token.hash, { ...token, user: name });
+      if (after === undefined) this.#users.delete(name);
+      else this.#users.set(name, after);
+      hasRoleChanged ||= before?.role !== after?.role;
+      mayRevoke ||= before !== undefined;
+    }
+    if (mayRevoke) this.#onRevocation();
+    if (hasRoleChanged) for (const listener of this.#roleListeners) listener();
+  }
+
+  #build(name: string, previous: readonly Credential[]): User | undefined {
+    const declared = this.#declared.get(name);
+    const source = declared === undefined ? 'runtime' : 'file';
+    const entry = this.#stored.entries.get(name);
+    const stored = entry?.source === source ? entry : undefined;
+    const definition = declared ?? stored;
+    if (definition === undefined) return undefined;
+    const current =
+      declared?.password === undefined
+        ? this.#factory.fromHashes(definition.passwordHash ?? '')
+        : this.#factory.fromPassword(name, declared.password);
+    const credentials = current.map((next) => previous.find((old) => isSameCredential(old, next)) ?? next);
+    return { name, source, role: definition.role, credentials, tokens: stored?.tokens ?? [] };
+  }
+}
+
+function isSameCredential(left: Credential, right: Credential): boolean {
+  return left.parameters.kind === right.parameters.kind && isDeepStrictEqual(left.source, right.source);
+}

@@ -1,0 +1,64 @@
+// Computes and verifies password hashes. PBKDF2 runs on the thread pool.
+import { createHash, createHmac, pbkdf2, randomBytes, timingSafeEqual } from 'node:crypto';
+import { promisify } from 'node:util';
+import type { SaltedPassword, ScramMechanism } from '../../../protocols/port/index.ts';
+import {
+  formatScramHashes,
+  type PasswordHash,
+  SCRAM_DIGESTS,
+  SCRAM_ITERATIONS_MIN,
+  SCRAM_MECHANISMS,
+  type ScramHash,
+} from './hash-format.ts';
+
+export const SALT_BYTES = 16;
+
+export type ScramParameters = Pick<ScramHash, 'kind' | 'salt' | 'iterations'>;
+
+const deriveKey = promisify(pbkdf2);
+
+/** Returns a `password_hash` value that serves password logins and both SCRAM mechanisms. */
+export async function hashPassword(password: string, iterations = SCRAM_ITERATIONS_MIN): Promise<string> {
+  const hashes: ScramHash[] = [];
+  for (const kind of SCRAM_MECHANISMS) {
+    hashes.push(await deriveScramHash(password, { kind, iterations, salt: randomBytes(SALT_BYTES) }));
+  }
+  return formatScramHashes(hashes);
+}
+
+/** As in Kafka, the password's UTF-8 bytes are used without SASLprep. */
+export async function deriveScramHash(
+  password: string | Buffer,
+  { kind, salt, iterations }: ScramParameters,
+): Promise<ScramHash> {
+  const { algorithm, bytes } = SCRAM_DIGESTS[kind];
+  const saltedPassword = await deriveKey(password, salt, iterations, bytes, algorithm);
+  return scramHashOf(kind, { salt, iterations, saltedPassword });
+}
+
+/** RFC 5802 §3. */
+export function scramHashOf(
+  kind: ScramMechanism,
+  { salt, iterations, saltedPassword }: SaltedPassword,
+): ScramHash {
+  const { algorithm } = SCRAM_DIGESTS[kind];
+  const clientKey = createHmac(algorithm, saltedPassword).update('Client Key').digest();
+  const serverKey = createHmac(algorithm, saltedPassword).update('Server Key').digest();
+  return { kind, salt, iterations, storedKey: createHash(algorithm).update(clientKey).digest(), serverKey };
+}
+
+export async function verifyPassword(password: Buffer, hash: PasswordHash): Promise<boolean> {
+  if (hash.kind !== 'mosquitto') {
+    return timingSafeEqual((await deriveScramHash(password, hash)).storedKey, hash.storedKey);
+  }
+  const digest =
+    hash.iterations === undefined
+      ? createHash('sha512').update(password).update(hash.salt).digest()
+      : await deriveKey(password, hash.salt, hash.iterations, hash.digest.length, 'sha512');
+  return timingSafeEqual(digest, hash.digest);
+}
+
+/** API tokens contain 256 random bits, so they need neither a salt nor stretching. */
+export function hashToken(token: string): string {
+  return createHash('sha256').update(token).digest('base64');
+}

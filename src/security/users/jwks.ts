@@ -1,0 +1,65 @@
+// Reads and validates a JSON Web Key Set (RFC 7517) from a file or URL. Errors never quote its content.
+import { createPublicKey } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import type { JWK } from 'jose';
+import type { JwtConfig } from '../../config/users.ts';
+
+const BYTES_MAX = 1024 ** 2;
+const KEYS_MAX = 100;
+const FETCH_TIMEOUT_MS = 5000;
+
+export async function readJwks(source: JwtConfig['jwks'], signal: AbortSignal): Promise<JWK[]> {
+  if ('file' in source) return parseJwks(await readText(createReadStream(source.file, { signal })));
+  const timeout = new AbortController();
+  const timer = setTimeout(
+    () => timeout.abort(new Error(`no response in ${FETCH_TIMEOUT_MS} ms`)),
+    FETCH_TIMEOUT_MS,
+  );
+  try {
+    // A redirect could lead from HTTPS to HTTP.
+    const response = await fetch(source.url, {
+      redirect: 'manual',
+      signal: AbortSignal.any([signal, timeout.signal]),
+    });
+    if (response.status === 200 && response.body !== null) return parseJwks(await readText(response.body));
+    await response.body?.cancel();
+    throw new Error(`HTTP status ${response.status}`);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Keys of unknown types are ignored (RFC 7517 §5). */
+function parseJwks(text: string): JWK[] {
+  let keys: unknown;
+  try {
+    keys = JSON.parse(text).keys;
+  } catch {
+    throw new Error('the key set is not a JSON object');
+  }
+  if (!Array.isArray(keys) || keys.length > KEYS_MAX)
+    throw new Error(`"keys" must be an array of at most ${KEYS_MAX} keys`);
+  const usable = keys.filter(isPublicKey);
+  if (usable.length === 0) throw new Error('the key set contains no public key');
+  return usable;
+}
+
+function isPublicKey(key: JWK): boolean {
+  try {
+    createPublicKey({ key: { ...key }, format: 'jwk' });
+    return key.d === undefined;
+  } catch {
+    return false;
+  }
+}
+
+async function readText(stream: AsyncIterable<Uint8Array>): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of stream) {
+    bytes += chunk.length;
+    if (bytes > BYTES_MAX) throw new Error(`the key set is larger than ${BYTES_MAX} bytes`);
+    chunks.push(chunk);
+  }
+  return new TextDecoder().decode(Buffer.concat(chunks));
+}

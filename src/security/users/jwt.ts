@@ -1,0 +1,77 @@
+// Verifies JSON Web Tokens (RFC 7519) against the configured issuer, audience and keys.
+import type { JwtConfig } from '../../config/users.ts';
+import type { JwtKeys, SigningKey } from './jwt-keys.ts';
+
+const TOKEN_LENGTH_MAX = 16 * 1024;
+/** Asymmetric only, so that a public key can never serve as an HMAC secret. */
+const ALGORITHMS = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA Ed25519'.split(' ');
+
+export interface VerifiedJwt {
+  readonly user: string;
+  readonly expiresAtMs: number;
+  /** False once the signing key is withdrawn or the accepted claims change. */
+  isTrusted(): boolean;
+}
+
+/** Returns the keys that may have signed the token, or undefined if it is malformed. */
+export async function findSigningKeys(
+  token: string,
+  keySet: JwtKeys,
+): Promise<[string, SigningKey][] | undefined> {
+  if (token.length > TOKEN_LENGTH_MAX) return undefined;
+  const { decodeProtectedHeader } = await import('jose');
+  let kid: string | undefined;
+  try {
+    kid = decodeProtectedHeader(token).kid;
+  } catch {
+    return undefined;
+  }
+  const matching = () => [...keySet.keys].filter(([, key]) => kid === undefined || key.kid === kid);
+  if (matching().length === 0) await keySet.refreshOnDemand();
+  return matching();
+}
+
+/** Returns a reason for the audit log if the token is rejected. */
+export async function verifyJwt(
+  token: string,
+  candidates: readonly [string, SigningKey][],
+  keySet: JwtKeys,
+  nowMs: number,
+): Promise<VerifiedJwt | string> {
+  const { jwtVerify, errors } = await import('jose');
+  const { config } = keySet;
+  if (config === undefined) return 'not-configured';
+  for (const [id, key] of candidates) {
+    try {
+      const { payload } = await jwtVerify(token, key.resolve, {
+        algorithms: ALGORITHMS,
+        issuer: config.issuer,
+        audience: config.audience,
+        requiredClaims: ['exp'],
+        currentDate: new Date(nowMs),
+        clockTolerance: config.clockToleranceMs / 1000,
+      });
+      const user = payload[config.userClaim];
+      if (typeof user !== 'string') return `claim-${config.userClaim}`;
+      // The tolerance is for `nbf` only: a login must not outlive its token.
+      const expiresAtMs = Math.min(Math.floor(payload.exp! * 1000), Number.MAX_SAFE_INTEGER);
+      return {
+        user,
+        expiresAtMs,
+        isTrusted: () => keySet.keys.has(id) && acceptsSameClaims(config, keySet.config),
+      };
+    } catch (error) {
+      if (error instanceof errors.JWTExpired) return 'expired';
+      if (error instanceof errors.JWTClaimValidationFailed) return `claim-${error.claim}`;
+    }
+  }
+  return candidates.length === 0 ? 'unknown-key' : 'signature';
+}
+
+function acceptsSameClaims(before: JwtConfig, after: JwtConfig | undefined): boolean {
+  return (
+    before.issuer === after?.issuer &&
+    before.audience === after.audience &&
+    before.userClaim === after.userClaim
+  );
+}

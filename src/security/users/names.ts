@@ -1,0 +1,23 @@
+// Limits on user names and passwords, shared by the configuration, the admin API and logins.
+import { ANONYMOUS } from '../../../protocols/principals.ts';
+
+/** Leaves room to percent-encode every byte in a MetaStore key. */
+export const USER_NAME_BYTES_MAX = 160;
+export const PASSWORD_BYTES_MAX = 1024;
+export const USERS_MAX = 100_000;
+export const ROLES = ['admin', 'operator', 'viewer'] as const;
+
+/** Returns the rule that the name breaks, as a phrase such as "must not be empty". */
+export function userNameProblem(name: string): string | undefined {
+  if (name === '') return 'must not be empty';
+  if (Buffer.byteLength(name) > USER_NAME_BYTES_MAX) return `must be at most ${USER_NAME_BYTES_MAX} bytes`;
+  // "." and ".." cannot be addressed in a URL path.
+  if ([ANONYMOUS, '*', '.', '..'].includes(name)) return `must not be "${name}", which is reserved`;
+  if (/[\p{Cc}\p{Cs}\u2028\u2029\uFFFD]/u.test(name))
+    return 'must be valid Unicode without control characters';
+  return undefined;
+}
+
+export function isValidPassword(password: string | Buffer): boolean {
+  return password.length > 0 && Buffer.byteLength(password) <= PASSWORD_BYTES_MAX;
+}

@@ -1,0 +1,186 @@
+// Implements the port's `UserAdmin`: run-time users and API tokens.
+import { randomBytes } from 'node:crypto';
+import type {
+  Principal,
+  SecurityError,
+  TokenView,
+  UserAdmin,
+  UserChange,
+  UserView,
+} from '../../../protocols/port/index.ts';
+import type { SecurityContext } from '../service.ts';
+import type { StoredMap } from '../stored-map.ts';
+import { isScram } from './credentials.ts';
+import type { User, UserDirectory } from './directory.ts';
+import { hashPassword, hashToken } from './hashing.ts';
+import type { LoginQueue } from './login-queue.ts';
+import type { StoredToken, StoredUser } from './stored-user.ts';
+import { changeProblem, mergeScram } from './user-change.ts';
+
+const TOKENS_PER_USER_MAX = 100;
+const LABEL_LENGTH_MAX = 256;
+/** Lets secret scanners recognize a token. */
+const TOKEN_PREFIX = 'polylog_';
+
+interface UserAdminParts extends SecurityContext {
+  readonly stored: StoredMap<StoredUser>;
+  readonly directory: UserDirectory;
+  readonly queue: LoginQueue;
+  readonly iterations: number;
+}
+
+export class HubUserAdmin implements UserAdmin {
+  readonly #parts: UserAdminParts;
+
+  constructor(parts: UserAdminParts) {
+    this.#parts = parts;
+  }
+
+  list(): readonly UserView[] {
+    return [...this.#parts.directory.users.values()]
+      .map(userView)
+      .sort((left, right) => (left.name < right.name ? -1 : 1));
+  }
+
+  get(name: string): UserView | undefined {
+    const user = this.#parts.directory.users.get(name);
+    return user && userView(user);
+  }
+
+  async put(
+    actor: Principal,
+    name: string,
+    change: UserChange,
+    mode: 'create' | 'update' | 'upsert',
+  ): Promise<UserView | SecurityError> {
+    const { queue, iterations, audit } = this.#parts;
+    const problem = changeProblem(name, change);
+    if (problem !== undefined) return { error: 'invalid', message: problem };
+    const { password, scram } = change;
+    const newHash =
+      password === undefined
+        ? change.passwordHash
+        : await queue.hash(actor.remoteAddress, () => hashPassword(password, iterations));
+    let action = 'user-created';
+    const error = await this.#update(name, (before) => {
+      if (before?.source === 'file') return declared(name);
+      if (before === undefined && mode === 'update') return notFound(name);
+      if (before !== undefined && mode === 'create')
+        return { error: 'exists', message: `User "${name}" already exists.` };
+      if (before !== undefined) action = 'user-changed';
+      return withChange(before, change, newHash);
+    });
+    if (error !== undefined) return error;
+    audit.changed(actor, action, {
+      name,
+      role: change.role,
+      passwordChanged: (newHash ?? scram) !== undefined,
+    });
+    return this.get(name) ?? notFound(name);
+  }
+
+  async remove(actor: Principal, name: string): Promise<SecurityError | undefined> {
+    const error = await this.#update(name, (before) => {
+      if (before === undefined) return notFound(name);
+      return before.source === 'file' ? declared(name) : undefined;
+    });
+    if (error === undefined) this.#parts.audit.changed(actor, 'user-removed', { name });
+    return error;
+  }
+
+  async createToken(
+    actor: Principal,
+    name: string,
+    { label, expiresAtMs }: Pick<TokenView, 'label' | 'expiresAtMs'>,
+  ): Promise<(TokenView & { readonly token: string }) | SecurityError> {
+    const createdAtMs = this.#parts.clock.now();
+    if (label.length > LABEL_LENGTH_MAX) {
+      return { error: 'invalid', message: `The label must be at most ${LABEL_LENGTH_MAX} characters.` };
+    }
+    if (expiresAtMs !== undefined && !(new Date(expiresAtMs).getTime() > createdAtMs)) {
+      return { error: 'invalid', message: 'The expiry must be a time in the future.' };
+    }
+    const token = TOKEN_PREFIX + randomBytes(32).toString('base64url');
+    const view = { id: randomBytes(8).toString('hex'), label, createdAtMs, expiresAtMs };
+    const error = await this.#update(name, (before) => {
+      if (before === undefined) return notFound(name);
+      const unexpired = before.tokens.filter(
+        (old) => old.expiresAtMs === undefined || old.expiresAtMs > createdAtMs,
+      );
+      if (unexpired.length >= TOKENS_PER_USER_MAX) {
+        return {
+          error: 'limit',
+          message: `User "${name}" has ${TOKENS_PER_USER_MAX} tokens, which is the limit. Remove one first.`,
+        };
+      }
+      return { ...before, tokens: [...unexpired, { ...view, hash: hashToken(token) }] };
+    });
+    if (error !== undefined) return error;
+    this.#parts.audit.changed(actor, 'token-created', { name, id: view.id, label, expiresAtMs });
+    return { ...view, token };
+  }
+
+  async removeToken(actor: Principal, name: string, id: string): Promise<SecurityError | undefined> {
+    const error = await this.#update(name, (before) => {
+      if (before === undefined) return notFound(name);
+      const tokens = before.tokens.filter((token) => token.id !== id);
+      if (tokens.length < before.tokens.length) return { ...before, tokens };
+      // The ID is not quoted, because the token itself is easily passed in its place.
+      return { error: 'not-found', message: `User "${name}" has no token with this ID.` };
+    });
+    if (error === undefined) this.#parts.audit.changed(actor, 'token-removed', { name, id });
+    return error;
+  }
+
+  /** `change` receives undefined for an unknown user, and returns undefined to delete the entry. */
+  #update(
+    name: string,
+    change: (before: StoredUser | undefined) => StoredUser | SecurityError | undefined,
+  ): Promise<SecurityError | undefined> {
+    const { stored, directory } = this.#parts;
+    return stored.update(() => {
+      const user = directory.users.get(name);
+      const after = change(
+        user?.source === 'file'
+          ? { source: 'file', tokens: [...user.tokens] }
+          : user && stored.entries.get(name),
+      );
+      return after !== undefined && 'error' in after ? after : new Map([[name, after]]);
+    });
+  }
+}
+
+function withChange(
+  before: StoredUser | undefined,
+  { role, scram }: UserChange,
+  newHash: string | undefined,
+): StoredUser {
+  return {
+    source: 'runtime',
+    role: role === null ? undefined : (role ?? before?.role),
+    passwordHash: newHash ?? mergeScram(before?.passwordHash, scram ?? {}),
+    tokens: before?.tokens ?? [],
+  };
+}
+
+function userView({ name, role, source, credentials, tokens }: User): UserView {
+  const scram = credentials
+    .filter(isScram)
+    .map(({ parameters }) => ({ mechanism: parameters.kind, iterations: parameters.iterations }));
+  return { name, role, source, hasPassword: credentials.length > 0, scram, tokens: tokens.map(tokenView) };
+}
+
+function tokenView({ id, label, createdAtMs, expiresAtMs }: StoredToken): TokenView {
+  return { id, label, createdAtMs, expiresAtMs };
+}
+
+function notFound(name: string): SecurityError {
+  return { error: 'not-found', message: `User "${name}" does not exist.` };
+}
+
+function declared(name: string): SecurityError {
+  return {
+    error: 'declared',
+    message: `User "${name}" is declared in the configuration file. Change it there and reload.`,
+  };
+}
