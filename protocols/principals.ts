@@ -7,3 +7,8 @@ export const ANONYMOUS = 'ANONYMOUS';
 export function anonymousPrincipal(listener: string, remoteAddress: string): Principal {
   return { name: ANONYMOUS, listener, remoteAddress };
 }
+
+/** The principal of calls from the embedding process, which no rule restricts. */
+export function inProcessPrincipal(listener: string): Principal {
+  return { name: ANONYMOUS, listener, remoteAddress: '', inProcess: true };
+}

@@ -1,5 +1,5 @@
 // The packet handlers' view of a connection, and the context that all connections share.
-import type { Hub, Principal, TopicError } from '../port/index.ts';
+import type { Hub, TopicError } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { RecordReader } from './delivery/record-reader.ts';
@@ -13,6 +13,7 @@ import type { Sessions } from './persistence/sessions.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, Route, Routes } from './publish/routes.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
+import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { SharedGroups } from './share/share-groups.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
@@ -50,6 +51,7 @@ export interface Client {
   /** Set if the listener has already decided to reject CONNECT. */
   readonly rejection: ConnectRejection | undefined;
   readonly output: Output;
+  readonly authentication: Authentication;
   /** Undefined until CONNECT has been accepted. */
   readonly session: Session | undefined;
   /** Arrival time of the bytes being handled, in epoch milliseconds. */
@@ -102,12 +104,6 @@ export interface PacketHandler {
   readonly type: number;
   readonly name: string;
   handle(client: ConnectedClient, firstByte: number, bytes: Buffer, start: number, end: number): Handled;
-}
-
-export function principalOf(listener: string, remoteAddress: string, name = 'ANONYMOUS'): Principal {
-  // The CONNECT user name is unverified, so it is ignored. The default name is Kafka's, so that one access rule covers
-  // every protocol.
-  return { name, listener, remoteAddress };
 }
 
 export function hookClientOf({ session, listener, remoteAddress }: ConnectedClient): HookClient {

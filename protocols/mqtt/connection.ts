@@ -9,6 +9,7 @@ import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
 import { KeepAlive } from './keep-alive.ts';
 import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts';
+import { type AuthPacket, readAuth } from './packets/auth.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
 import { FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
@@ -17,6 +18,7 @@ import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
 import { createPublishRateLimiter, type PublishRateLimiter } from './publish/rate-limit.ts';
 import type { ClientRoutes, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
+import { type AuthChannel, Authentication, type TransportSecurity } from './security/authentication.ts';
 import type { Session } from './session/session.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
 
@@ -27,6 +29,7 @@ interface ConnectionOptions {
   readonly listener: string;
   readonly remoteAddress: string;
   readonly rejection: ConnectRejection | undefined;
+  readonly security: TransportSecurity;
   readonly context: Context;
   readonly buffers: OutputBuffers;
   readonly flushQueue: FlushQueue;
@@ -36,15 +39,25 @@ const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ len
   HANDLERS.find((handler) => handler.type === type),
 );
 
+/** Replaces the CONNECT deadline during a password check, which may be queued behind those of a whole fleet. */
+const VERIFICATION_TIMEOUT_MS = 60_000;
+
+/** Receives the AUTH packet that a login is waiting for. */
+interface AuthReceiver {
+  resolve(packet: AuthPacket): void;
+  reject(error: unknown): void;
+}
+
 /** In the `ending` state, the final packet is being sent and input is discarded. */
 type State = 'awaiting-connect' | 'connected' | 'draining' | 'ending' | 'closed';
 
-export class Connection implements Client {
+export class Connection implements Client, AuthChannel {
   readonly context: Context;
   readonly listener: string;
   readonly remoteAddress: string;
   readonly rejection: ConnectRejection | undefined;
   readonly output: Output;
+  readonly authentication: Authentication;
   readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
   readonly clientRoutes: ClientRoutes = new Map();
   readonly aliases = new Map<number, Route>();
@@ -73,6 +86,8 @@ export class Connection implements Client {
   #keepAlive: KeepAlive | undefined;
   /** The CONNECT timeout or the close timeout. */
   #timer: Timer | undefined;
+  #authReceiver: AuthReceiver | undefined;
+  #verification: AbortController | undefined;
 
   constructor(options: ConnectionOptions) {
     const { stream: socket, context } = options;
@@ -80,6 +95,7 @@ export class Connection implements Client {
     this.listener = options.listener;
     this.remoteAddress = options.remoteAddress;
     this.rejection = options.rejection;
+    this.authentication = new Authentication(context.hub, this, options.security);
     this.#rateLimiter = createPublishRateLimiter(context, this.#proceed);
     this.output = new Output(socket, options.buffers, options.flushQueue);
     this.#socket = socket;
@@ -87,10 +103,7 @@ export class Connection implements Client {
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
     });
-    this.#setTimer(context.options.connectTimeoutMs, () => {
-      context.counters.connectTimeouts++;
-      this.#closeSilently('timed out waiting for CONNECT');
-    });
+    this.#setConnectDeadline(context.options.connectTimeoutMs);
     socket.on('data', (chunk) => this.#receive(chunk));
     // Buffered packets must still be handled after the client closes its side.
     socket.allowHalfOpen = true;
@@ -117,9 +130,42 @@ export class Connection implements Client {
     return this.#accepted?.sessionExpiryRequested ?? false;
   }
 
+  #setConnectDeadline(delayMs: number): void {
+    this.#timer?.cancel();
+    this.#setTimer(delayMs, () => {
+      this.context.counters.connectTimeouts++;
+      this.#closeSilently('timed out waiting for CONNECT');
+    });
+  }
+
+  beginVerification(): AbortSignal {
+    if (!this.isAwaitingConnect) return AbortSignal.abort();
+    this.#setConnectDeadline(VERIFICATION_TIMEOUT_MS);
+    this.#verification = new AbortController();
+    return this.#verification.signal;
+  }
+
+  sendAuth(packet: Buffer): void {
+    this.context.counters.sent[PACKET_TYPE.AUTH]!++;
+    this.output.write(packet);
+  }
+
+  receiveAuth(): Promise<AuthPacket> {
+    return new Promise((resolve, reject) => {
+      this.#authReceiver = { resolve, reject };
+      this.#waiting = false;
+      this.#read();
+    });
+  }
+
+  discardWill(): void {
+    this.#will = undefined;
+  }
+
   accept(accepted: Accepted): void {
     this.#state = 'connected';
     this.#accepted = accepted;
+    this.#verification = undefined;
     this.#will = accepted.will;
     this.context.clients.set(accepted.session.clientId, this);
     countConnection(this.context.counters, 'accepted', this.#isWebSocket);
@@ -139,6 +185,7 @@ export class Connection implements Client {
   }
 
   reject(connack: Buffer | undefined, reason: string): void {
+    if (this.#state === 'ending' || this.#state === 'closed') return;
     countConnection(this.context.counters, 'refused', this.#isWebSocket);
     this.context.hub.log.warn('mqtt-connect-refused', { ...this.#logFields(), reason });
     this.#end(connack);
@@ -201,6 +248,16 @@ export class Connection implements Client {
     if (this.#socket.readableEnded && this.#isReading()) this.#end(undefined);
     else if (this.#isReading() || this.#state === 'ending') this.#resume();
     else if (this.#state === 'connected') this.#pause();
+    else if (this.#state === 'awaiting-connect') this.#watchPendingConnect();
+  }
+
+  /** Keeps reading while CONNECT is processed, to notice a client that gives up, but bounds the buffered input. */
+  #watchPendingConnect(): void {
+    const { length } = this.#input;
+    if (length > this.context.options.connectBytesMax) this.#socket.pause();
+    else if (length === 0 && this.#socket.readableEnded && this.#verification !== undefined) {
+      this.#closeSilently('the client closed the connection during authentication');
+    }
   }
 
   #resume(): void {
@@ -232,7 +289,7 @@ export class Connection implements Client {
     const firstByte = bytes[start]!;
     const isConnected = this.#state === 'connected';
     // [MQTT-3.1.0-1]. The peer may not speak MQTT, so it gets no response.
-    if (!isConnected && firstByte >> 4 !== PACKET_TYPE.CONNECT) {
+    if (!isConnected && this.#authReceiver === undefined && firstByte >> 4 !== PACKET_TYPE.CONNECT) {
       this.#closeSilently('the first packet is not CONNECT');
       return false;
     }
@@ -259,10 +316,8 @@ export class Connection implements Client {
     this.context.counters.received[firstByte >> 4]!++;
     const { bodyStart, bodyEnd } = this.#bounds;
     if (!isConnected) {
-      const accepting = handleConnect(this, this.#publishCallbacks, firstByte, bytes, bodyStart, bodyEnd);
       input.start = bodyEnd;
-      if (accepting !== undefined) this.#wait(accepting);
-      return accepting === undefined;
+      return this.#handleBeforeConnack(firstByte, bytes, bodyStart, bodyEnd);
     }
     const handled = this.#handle(firstByte, bytes, bodyStart, bodyEnd);
     if (handled !== undefined) {
@@ -272,6 +327,27 @@ export class Connection implements Client {
     input.start = bodyEnd;
     this.#rateLimiter?.next();
     return true;
+  }
+
+  /** Handles CONNECT, or the response to an authentication challenge. Returns false if reading must wait. */
+  #handleBeforeConnack(firstByte: number, bytes: Buffer, start: number, end: number): boolean {
+    const receiver = this.#authReceiver;
+    if (receiver === undefined) {
+      const accepting = handleConnect(this, this.#publishCallbacks, firstByte, bytes, start, end);
+      if (accepting !== undefined) this.#wait(accepting);
+      return accepting === undefined;
+    }
+    this.#authReceiver = undefined;
+    // The pending CONNECT resumes reading when it settles.
+    this.#waiting = true;
+    try {
+      if (firstByte === PACKET_TYPE.AUTH << 4) receiver.resolve(readAuth(bytes, start, end));
+      else if (firstByte === PACKET_TYPE.DISCONNECT << 4) this.#closeSilently('authentication was cancelled');
+      else throw protocolError('Only AUTH and DISCONNECT may precede CONNACK [MQTT-3.1.2-30]');
+    } catch (error) {
+      receiver.reject(error);
+    }
+    return false;
   }
 
   #handle(firstByte: number, bytes: Buffer, start: number, end: number): Handled {
@@ -366,6 +442,8 @@ export class Connection implements Client {
 
   /** Unregisters the session. Its pending publishes are still written to the log. */
   #endSession(): void {
+    this.authentication.close();
+    this.#verification?.abort();
     const session = this.session;
     if (session === undefined) return;
     const { clients, dispatchers, sessions, wills } = this.context;

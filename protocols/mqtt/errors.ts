@@ -22,3 +22,7 @@ export function malformed(message: string): MqttError {
 export function protocolError(message: string): MqttError {
   return new MqttError('protocol-error', REASON.PROTOCOL_ERROR, message);
 }
+
+export function notAuthorized(message: string): MqttError {
+  return new MqttError('not-authorized', REASON.NOT_AUTHORIZED, message);
+}

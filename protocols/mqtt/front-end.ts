@@ -86,6 +86,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #removedListenerBytesSent = 0;
   readonly #connections = new Set<Connection>();
   #wills: Wills | undefined;
+  #stopListening: (() => void) | undefined;
 
   constructor(hub: Hub, options: MqttOptions, hooks: Hooks) {
     this.#hub = hub;
@@ -102,6 +103,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#opening ??= this.#openContext(this.#hub, this.#options);
     const context = await this.#opening;
     this.#context = context;
+    this.#stopListening ??= this.#hub.authenticator.onRevocation(() => this.#revalidateLogins());
     this.#messaging ??= createMqttAdmin(context, this.#localSubscriber(context));
     return context;
   }
@@ -134,6 +136,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#listeners.find(({ tcp }) => tcp.name === options.name)?.change(options);
   }
 
+  #revalidateLogins(): void {
+    for (const { authentication } of this.#connections) authentication.revalidate();
+  }
+
   async closeListener(name: string): Promise<void> {
     const listener = this.#listeners.find(({ tcp }) => tcp.name === name);
     if (listener === undefined) return;
@@ -145,15 +151,17 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#removedListenerBytesSent += listener.tcp.bytesSent;
   }
 
-  /** Subscribers inside the process are trusted and send no PINGREQ, so hooks and the keep-alive limit do not apply. */
+  /** Subscribers inside the process do not log in or send PINGREQ, so hooks and the keep-alive limit do not apply. */
   #localSubscriber(context: Context): MessagingDirectory['subscribe'] {
-    return ({ listener, remoteAddress }, filter, from) => {
+    return (principal, filter, from) => {
+      const { listener, remoteAddress } = principal;
       const local = { ...context, hooks: ALLOW_ALL, options: { ...context.options, keepaliveMaxSeconds: 0 } };
       const origin: Omit<Incoming, 'stream'> = {
         listener,
         remoteAddress,
         isWebSocket: false,
         rejection: undefined,
+        security: { settings: {}, localPrincipal: principal },
       };
       return subscribeLocally((stream) => this.#serve(local, { ...origin, stream }), filter, from);
     };
@@ -195,6 +203,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   async close(): Promise<void> {
     await this.#stop((connection) => connection.destroy());
     this.#listeners.length = 0;
+    this.#stopListening?.();
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
     context?.sys.close();
@@ -272,6 +281,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       mappings,
       reader: catchUpReader,
       records: sessions.groups,
+      ownerOf: (clientId) => sessions.ownerOf(clientId),
       queueLimits,
       followBytesMax,
       get groupsMax() {

@@ -14,13 +14,15 @@ export interface HookClient {
   readonly clientId: string;
   readonly listener: string;
   readonly remoteAddress: string;
+  /** In `authenticate` only: the user that the listener's `auth` has verified. */
+  readonly user?: string;
 }
 
 /** An MQTT 5 reason code (0x80 or above) to deny, or undefined to allow. */
 export type Verdict = number | undefined;
 
 export interface Identity {
-  /** The principal whose access rules apply to the client. */
+  /** The principal whose access rules apply to the client. Ignored on a listener with `auth`. */
   readonly principal?: string;
   readonly refusal?: Verdict;
 }

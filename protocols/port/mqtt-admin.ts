@@ -11,11 +11,11 @@ export interface MessagingDirectory {
   readonly publisher: MessagePublisher;
   readonly mappings: MqttMappingAdmin;
   /**
-   * Subscribes from inside the process; hooks do not apply. Resolves once the subscription is active.
+   * Subscribes from inside the process; access rules apply, hooks do not. Resolves once the subscription is active.
    * @param from where a replay of stored messages starts; undefined for retained and live messages
    */
   subscribe(
-    origin: Pick<Principal, 'listener' | 'remoteAddress'>,
+    principal: Principal,
     filter: string,
     from: 'earliest' | Date | undefined,
   ): Promise<LocalSubscription | SubscriptionRejected>;

@@ -4,10 +4,10 @@ import type {
   LocalSubscription,
   MessageNotPublished,
   MessagingDirectory,
-  Principal,
   ReceivedMessage,
   TopicView,
 } from '../../protocols/port/index.ts';
+import { inProcessPrincipal } from '../../protocols/principals.ts';
 import type { RecordInput } from '../admin/records/input.ts';
 import {
   bytesSchema,
@@ -27,7 +27,7 @@ const PENDING_BYTES_MAX = 128 * 1024 * 1024;
 /** The estimated heap cost of a pending record, in addition to its bytes. */
 const RECORD_OVERHEAD_BYTES = 512;
 
-const PRINCIPAL: Principal = { name: 'ANONYMOUS', listener: '$embedded', remoteAddress: '' };
+const PRINCIPAL = inProcessPrincipal('$embedded');
 
 const MQTT_ERROR_CODES: Readonly<Record<MessageNotPublished['refused'], PolylogErrorCode>> = {
   invalid: 'invalid_request',

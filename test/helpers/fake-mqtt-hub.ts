@@ -23,6 +23,7 @@ import type {
   TopicView,
 } from '../../protocols/port/index.ts';
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
+import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
@@ -232,6 +233,16 @@ export class FakeHub implements Hub {
   readonly log = new TestLog();
   readonly topics: FakeTopics;
   readonly access: Access;
+  readonly authenticator = SECURITY_DISABLED.authenticator;
+  readonly users = SECURITY_DISABLED.users;
+  readonly rules: Hub['rules'] = {
+    ...SECURITY_DISABLED.rules,
+    explain: (_principal, operation, kind, name) => {
+      if (!this.denied.has(`${operation} ${name}`)) return { allowed: true, reason: '' };
+      const rule = { id: '', source: 'file', user: '*', effect: 'deny', prefixed: false } as const;
+      return { allowed: false, reason: '', rule: { ...rule, operations: [operation], kind, name } };
+    },
+  };
   readonly random;
   /** Whether publishes are flushed automatically in a microtask, or manually by the test. */
   flushMode: 'immediate' | 'manual' = 'immediate';
@@ -242,7 +253,16 @@ export class FakeHub implements Hub {
 
   constructor() {
     this.topics = new FakeTopics(this);
+    const { denied } = this;
     this.access = {
+      ...SECURITY_DISABLED.access,
+      get enforced() {
+        return denied.size > 0;
+      },
+      get version() {
+        return denied.size;
+      },
+      allowsMqtt: (_principal, operation, _mqttTopic, name) => !denied.has(`${operation} ${name}`),
       allows: (_principal, operation, _kind, name) => !this.denied.has(`${operation} ${name}`),
     };
     this.random = { uuid: () => `uuid-${++this.#uuids}`, below: () => 0 };

@@ -199,7 +199,8 @@ export class CatchUp implements Lag {
     try {
       const match = reader.match(source);
       const delivery = this.#deliveryOf(match, source, reader.offset);
-      if (!delivery || !this.#session.mayRead(source.partition.topic) || !reader.read(match)) return true;
+      if (!delivery || !this.#session.mayRead(match.topic, source.partition.topic) || !reader.read(match))
+        return true;
       // QoS 0 messages are not queued for offline clients.
       if (Math.min(reader.message.qos, delivery.qos) === 0 && this.#isMissed(source, reader.offset)) {
         this.#options.counters.droppedOffline++;

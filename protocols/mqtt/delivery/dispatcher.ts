@@ -218,13 +218,14 @@ export class Dispatcher implements LogSource {
     const deliveries = offset < this.#unsettledEnd ? this.#deliveriesAt(match, offset) : match.deliveries;
     if (deliveries.length === 0 || !reader.read(match)) return 0;
     reader.message.isShared = deliveries.length > 1;
-    for (let index = 0; index < deliveries.length; index++) this.#sendTo(deliveries[index]!, offset);
+    for (let index = 0; index < deliveries.length; index++)
+      this.#sendTo(deliveries[index]!, match.topic, offset);
     return deliveries.length;
   }
 
-  #sendTo(delivery: Delivery<Session>, offset: number): void {
+  #sendTo(delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
-    if (session.lag?.covers(this) || !session.mayRead(this.partition.topic)) return;
+    if (session.lag?.covers(this) || !session.mayRead(topic, this.partition.topic)) return;
     if (!this.#reader.deliver(session, delivery)) session.lag?.begin(this, offset);
   }
 

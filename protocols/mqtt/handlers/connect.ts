@@ -1,9 +1,9 @@
 // CONNECT (section 3.1) and CONNACK. If a persistent session is involved, CONNACK waits until its state is on disk.
 
 import type { Accepted, Client, Context } from '../client.ts';
-import { principalOf, retainedContextOf } from '../client.ts';
+import { retainedContextOf } from '../client.ts';
 import { CatchUp } from '../delivery/catch-up.ts';
-import { MqttError, malformed } from '../errors.ts';
+import { MqttError, malformed, notAuthorized } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
@@ -15,6 +15,9 @@ import { type PublishCallbacks, PublishFlow } from '../publish/publish-flow.ts';
 import { CONNACK_3, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
+import { type Identified, identify } from '../security/identify.ts';
+import { checkOwner, ownerToStore } from '../security/session-owner.ts';
+import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
@@ -41,31 +44,15 @@ export function handleConnect(
     if (!hasValidFlags(firstByte, packet.version))
       throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
-    const { hooks } = client.context;
-    if (hooks.preConnect !== undefined || hooks.authenticate !== undefined) {
-      return runConnectHooks(client, packet)
-        .then((principal) =>
-          client.isAwaitingConnect ? accept(client, callbacks, packet, principal) : undefined,
-        )
-        .catch(reject);
-    }
-    return accept(client, callbacks, packet, undefined)?.catch(reject);
+    const identified = identify(client, packet);
+    if (!(identified instanceof Promise)) return accept(client, callbacks, packet, identified)?.catch(reject);
+    return identified
+      .then((result) => (client.isAwaitingConnect ? accept(client, callbacks, packet, result) : undefined))
+      .catch(reject);
   } catch (error) {
     reject(error);
     return undefined;
   }
-}
-
-/** Runs the `preConnect` and `authenticate` hooks. Returns the principal name, if they provide one. */
-async function runConnectHooks(client: Client, packet: ConnectPacket): Promise<string | undefined> {
-  const { hooks, counters } = client.context;
-  const { listener, remoteAddress } = client;
-  const hookClient = { clientId: packet.clientId, listener, remoteAddress };
-  const refusal = await hooks.preConnect?.(hookClient, packet);
-  const identity = refusal === undefined ? await hooks.authenticate?.(hookClient, packet) : { refusal };
-  if (identity?.refusal === undefined) return identity?.principal;
-  counters.hookRefusals++;
-  throw new MqttError('policy', identity.refusal, "Connection denied by the server's access policy");
 }
 
 /** Encodes the CONNACK for an error. Returns undefined if there is none: MQTT 3 has no return code for most errors. */
@@ -104,13 +91,6 @@ function checkPacket({ context, rejection }: Client, packet: ConnectPacket): voi
   if (Buffer.byteLength(clientId) > context.options.clientIdBytesMax) {
     throw badClientId(`Client ID exceeds ${context.options.clientIdBytesMax} bytes`);
   }
-  if (packet.authenticationMethod !== undefined) {
-    throw new MqttError(
-      'authentication',
-      REASON.BAD_AUTHENTICATION_METHOD,
-      'Enhanced authentication is not supported',
-    );
-  }
   if (will === undefined) return;
   if (isReservedTopic(will.topic)) {
     throw new MqttError('topic-name', REASON.TOPIC_NAME_INVALID, 'Will topic is reserved');
@@ -144,7 +124,7 @@ function accept(
   client: Client,
   callbacks: PublishCallbacks,
   packet: ConnectPacket,
-  principal: string | undefined,
+  { principal, authenticationData }: Identified,
 ): undefined | Promise<void> {
   const { context } = client;
   const clientId = packet.clientId === '' ? `auto-${context.hub.random.uuid()}` : packet.clientId;
@@ -153,40 +133,57 @@ function accept(
     callbacks,
     packet,
     clientId,
-    principal,
+    principal: { ...principal, clientId },
+    authenticationData,
     expirySeconds: expiryOf(packet, context.options),
   };
+  checkWillAccess(connect);
   if (connect.expirySeconds === 0 && context.sessions.isUnknown(clientId)) {
-    // [MQTT-3.1.4-3]
-    context.clients.get(clientId)?.takeOver();
+    takeOver(connect);
     if (checkConnack(connect)) completeConnect(connect, undefined, false);
     return undefined;
   }
   return context.sessions.exclusively(clientId, () => acceptPersistent(connect));
 }
 
-interface ConnectAttempt {
+interface ConnectAttempt extends Identified {
   readonly client: Client;
   readonly callbacks: PublishCallbacks;
   readonly packet: ConnectPacket;
   readonly clientId: string;
-  /** Undefined for an anonymous client. */
-  readonly principal: string | undefined;
   readonly expirySeconds: number;
+}
+
+/** The will is authorized again when it is published. */
+function checkWillAccess({ client, packet: { will }, principal }: ConnectAttempt): void {
+  const { hub, routes } = client.context;
+  if (will === undefined || !hub.access.enforced) return;
+  const topic = Buffer.from(will.topic);
+  if (!authorizePublish(hub, principal, routes.find(topic, 0, topic.length))) {
+    throw notAuthorized('Not authorized to publish to the will topic');
+  }
+}
+
+/** Disconnects the same user's previous connection with this client ID [MQTT-3.1.4-3]. */
+function takeOver({ client: { context }, clientId, principal }: ConnectAttempt): void {
+  const previous = context.clients.get(clientId);
+  checkOwner(context.hub.access, principal, previous?.session?.principal);
+  previous?.takeOver();
 }
 
 /** Accepts a client that has or requests a persistent session. */
 async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
-  const { client, packet, clientId, expirySeconds } = connect;
-  const { clients, sessions } = client.context;
+  const { client, packet, clientId, principal, expirySeconds } = connect;
+  const { hub, sessions } = client.context;
   if (!sessions.isServing(clientId)) throw unavailable('Session state is unavailable');
-  clients.get(clientId)?.takeOver();
+  takeOver(connect);
   await sessions.detached(clientId);
   // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
   if (!client.isAwaitingConnect || !checkConnack(connect)) return;
   const refused = packet.clean ? undefined : await sessions.qos2Recovery.applyRecovered(clientId);
   if (refused !== undefined) throw unavailable(refused.message);
   const previous = await sessions.load(clientId);
+  checkOwner(hub.access, principal, previous?.session.owner);
   const resumed = packet.clean ? undefined : previous;
   if (previous !== undefined && resumed === undefined && (await sessions.end(clientId)) !== undefined) {
     throw unavailable('The previous session could not be discarded');
@@ -199,7 +196,12 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   if (previous === undefined && sessions.isFull) {
     throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
-  const records = await sessions.begin(clientId, { expirySeconds, will: storedWillOf(connect) }, resumed);
+  const owner = ownerToStore(hub.access, principal, resumed?.session);
+  const records = await sessions.begin(
+    clientId,
+    { expirySeconds, will: storedWillOf(connect), owner },
+    resumed,
+  );
   if ('refused' in records) throw unavailable(records.message);
   if (client.isAwaitingConnect) completeConnect(connect, records, resumed !== undefined);
   else await sessions.abortConnect(clientId, records);
@@ -209,7 +211,7 @@ function unavailable(message: string): MqttError {
   return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
 }
 
-function storedWillOf({ client, packet, principal }: ConnectAttempt): StoredWill | undefined {
+function storedWillOf({ packet, principal }: ConnectAttempt): StoredWill | undefined {
   const { will } = packet;
   if (will === undefined) return undefined;
   const { topic, payload, qos, retain, bytes } = will;
@@ -220,16 +222,21 @@ function storedWillOf({ client, packet, principal }: ConnectAttempt): StoredWill
     retain,
     properties: bytes,
     delaySeconds: Math.max(will.properties.willDelaySeconds, 0),
-    principal: principalOf(client.listener, client.remoteAddress, principal),
+    principal,
   };
 }
 
 /** MQTT 3.1 has no Session Present flag. */
 function encodeAccepted(
-  { client, packet, clientId, expirySeconds }: ConnectAttempt,
+  { client, packet, clientId, expirySeconds, authenticationData }: ConnectAttempt,
   isPresent: boolean,
 ): Buffer {
-  const properties = capabilities(client.context, packet, clientId, expirySeconds);
+  const { authenticationMethod } = packet;
+  const properties = {
+    ...capabilities(client.context, packet, clientId, expirySeconds),
+    // [MQTT-4.12.0-5]
+    ...(authenticationMethod && authenticationData ? { authenticationMethod, authenticationData } : {}),
+  };
   return encodeConnack(packet.version, REASON.SUCCESS, isPresent && packet.version > 3, properties);
 }
 
@@ -305,7 +312,7 @@ function newSession({ client, callbacks, packet, clientId, principal }: ConnectA
   const session = new Session({
     clientId,
     version: packet.version,
-    principal: principalOf(listener, remoteAddress, principal),
+    principal,
     connectInfo: { atMs: hub.clock.now(), keepAliveSeconds, clean: packet.clean },
     access: hub.access,
     log: hub.log,

@@ -16,6 +16,7 @@ import type { Route } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { RecordFill } from '../records/record-fill.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
+import { authorizeAutoCreate } from '../security/topic-access.ts';
 
 /** Limits of the per-client cache of encoded attributes. */
 const CACHED_TOPICS_MAX = 256;
@@ -60,7 +61,7 @@ export const publishHandler: PacketHandler = {
     bounds.retain = bounds.retain && !route.ignoresRetain;
     let stored: Promise<Published | AppendRejected>;
     if (bounds.retain) {
-      const topic = route.key.toString('utf8');
+      const topic = route.mqttTopic;
       const { retained } = client.context;
       const retainedLength = payloadLength + bounds.propertiesEnd - bounds.propertiesStart;
       const retainRejection = retained.checkLimits(topic, retainedLength, payloadLength === 0);
@@ -113,7 +114,7 @@ function callPublishedHook(
 }
 
 function hookPublishOf(route: Route): HookPublish {
-  return { topic: route.key.toString('utf8'), qos: bounds.qos, retain: bounds.retain };
+  return { topic: route.mqttTopic, qos: bounds.qos, retain: bounds.retain };
 }
 
 function routeOf({ context, session, clientRoutes }: ConnectedClient, bytes: Buffer): Route {
@@ -155,7 +156,9 @@ function isDuplicate({ session, publishes, context }: ConnectedClient): boolean 
 }
 
 function mayWrite({ session, context }: ConnectedClient, route: Route): boolean {
-  return context.hub.access.allows(session.principal, 'write', 'topic', route.kafkaTopic);
+  if (session.writeAccess.allows(route.mqttTopic, route.kafkaTopic)) return true;
+  context.hub.access.denied(session.principal, 'write', 'mqtt', route.mqttTopic);
+  return false;
 }
 
 function reject(client: ConnectedClient, reasonCode: number, message: string): undefined {
@@ -168,7 +171,7 @@ function awaitTopic(client: ConnectedClient, route: Route): Handled {
   const error = client.topicError;
   client.topicError = undefined;
   if (error !== undefined) return reject(client, REASON_BY_ERROR[error.error], error.message);
-  if (!hub.access.allows(client.session.principal, 'create', 'topic', route.kafkaTopic)) {
+  if (!authorizeAutoCreate(hub, client.session.principal, route)) {
     return reject(client, REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
   return hub.topics.ensure(route.kafkaTopic).then((result) => {

@@ -16,7 +16,7 @@ import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts
 import { retainedDeliveryOf } from '../retained/retained-delivery.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
-import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
+import { checkTopicFilter, isShared, levelCount, sharedFilterOf, wildcardCount } from '../topic-filter.ts';
 
 export const subscribeHandler: PacketHandler = {
   type: PACKET_TYPE.SUBSCRIBE,
@@ -78,6 +78,7 @@ function prepare(client: ConnectedClient, { requests }: Packet): undefined | Pro
   const starts = new Map<string, ReplayStart>();
   const groups: Promise<readonly [string, AppendRejected | undefined]>[] = [];
   for (const { filter, from } of requests) {
+    if (!maySubscribe(client, filter)) continue;
     const isGroup = isShared(filter) && from === undefined && !shared.isFull(filter);
     const stored = isGroup ? shared.prepare(filter, client.session) : undefined;
     if (stored !== undefined) groups.push(stored.then((refused) => [filter, refused] as const));
@@ -134,6 +135,7 @@ function checkRequest({ filter, noLocal }: SubscriptionRequest): void {
 /** The code that SUBACK gives for one filter [MQTT-3.8.4-5]. */
 function codeOf(client: ConnectedClient, request: Request, added: Added): number {
   const reasonCode =
+    checkAccess(client, request) ||
     checkGroup(client, request) ||
     checkReplay(client, request) ||
     checkLimits(client, request, added) ||
@@ -141,6 +143,19 @@ function codeOf(client: ConnectedClient, request: Request, added: Added): number
   if (!isFailure(reasonCode)) return request.qos;
   client.context.counters.subscriptionsRefused++;
   return client.session.version === 5 ? reasonCode : SUBACK_FAILURE_3;
+}
+
+function maySubscribe({ session, context }: ConnectedClient, filter: string): boolean {
+  const { access } = context.hub;
+  // `checkLimits` rejects an oversized filter, so it is never matched against the rules.
+  if (!access.enforced || exceedsLimits(filter, context.options)) return true;
+  return access.allowsSubscription(session.principal, isShared(filter) ? sharedFilterOf(filter) : filter);
+}
+
+function checkAccess(client: ConnectedClient, { filter }: Request): number {
+  if (maySubscribe(client, filter)) return REASON.SUCCESS;
+  client.context.hub.access.denied(client.session.principal, 'read', 'mqtt', filter);
+  return REASON.NOT_AUTHORIZED;
 }
 
 function checkGroup(client: ConnectedClient, { filter }: Request): number {

@@ -1,5 +1,5 @@
-// Encodes infrequent packets with mqtt-packet: CONNACK, SUBACK, UNSUBACK and DISCONNECT (sections 3.2, 3.9, 3.11,
-// 3.14).
+// Encodes infrequent packets with mqtt-packet: CONNACK, SUBACK, UNSUBACK, DISCONNECT and AUTH (sections 3.2, 3.9,
+// 3.11, 3.14, 3.15).
 import mqttPacket from 'mqtt-packet';
 import type { Version } from './publish.ts';
 
@@ -18,6 +18,8 @@ export interface ConnackProperties {
   readonly sharedSubscriptionAvailable?: boolean;
   readonly serverKeepAlive?: number;
   readonly responseInformation?: string;
+  readonly authenticationMethod?: string;
+  readonly authenticationData?: Buffer;
 }
 
 /** @param code an MQTT 5 reason code or an MQTT 3 return code. */
@@ -73,6 +75,15 @@ export function encodePublishRejection(
 export function encodeDisconnect(reasonCode: number, reasonString?: string): Buffer {
   const properties = reasonString === undefined ? {} : { reasonString };
   return mqttPacket.generate({ cmd: 'disconnect', reasonCode, properties }, { protocolVersion: 5 });
+}
+
+export function encodeAuth(
+  reasonCode: number,
+  authenticationMethod: string,
+  authenticationData: Buffer,
+): Buffer {
+  const properties = { authenticationMethod, authenticationData };
+  return mqttPacket.generate({ cmd: 'auth', reasonCode, properties }, { protocolVersion: 5 });
 }
 
 /** Section 3.13. */

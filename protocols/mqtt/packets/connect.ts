@@ -28,6 +28,7 @@ export interface ConnectPacket {
   readonly wantsProblemInformation: boolean;
   readonly wantsResponseInformation: boolean;
   readonly authenticationMethod: string | undefined;
+  readonly authenticationData?: Buffer | undefined;
 }
 
 /** A will, copied out of the input buffer. Positions in `properties` refer to `bytes`. */
@@ -128,11 +129,11 @@ function readConnectProperties(reader: PacketReader, version: Version) {
     wantsProblemInformation: true,
     wantsResponseInformation: false,
     authenticationMethod: undefined as string | undefined,
+    authenticationData: undefined as Buffer | undefined,
   };
   if (version < 5) return values;
   const end = reader.propertiesEnd();
   const cursor = new PropertyCursor();
-  let withAuthenticationData = false;
   cursor.open(reader.bytes, reader.at, end, PROPERTY_SCOPE.CONNECT);
   while (cursor.next()) {
     if (cursor.id === PROPERTY.SESSION_EXPIRY_INTERVAL) values.sessionExpirySeconds = cursor.number;
@@ -143,13 +144,14 @@ function readConnectProperties(reader: PacketReader, version: Version) {
       values.wantsProblemInformation = cursor.number === 1;
     } else if (cursor.id === PROPERTY.REQUEST_RESPONSE_INFORMATION) {
       values.wantsResponseInformation = cursor.number === 1;
-    } else if (cursor.id === PROPERTY.AUTHENTICATION_DATA) withAuthenticationData = true;
-    else if (cursor.id === PROPERTY.AUTHENTICATION_METHOD) {
+    } else if (cursor.id === PROPERTY.AUTHENTICATION_DATA) {
+      values.authenticationData = Buffer.from(reader.bytes.subarray(cursor.valueStart, cursor.valueEnd));
+    } else if (cursor.id === PROPERTY.AUTHENTICATION_METHOD) {
       values.authenticationMethod = reader.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd);
     }
   }
   // Section 3.1.2.11.10.
-  if (withAuthenticationData && values.authenticationMethod === undefined) {
+  if (values.authenticationData !== undefined && values.authenticationMethod === undefined) {
     throw protocolError('Authentication Data requires an Authentication Method');
   }
   reader.at = end;

@@ -1,6 +1,6 @@
 // Persists a connected session. It tracks state changes and holds back packets, in order, until the state they depend
 // on is on disk. Changes are batched, with one write in flight at a time.
-import type { AppendRejected, Partition } from '../../port/index.ts';
+import type { AppendRejected, Partition, Principal } from '../../port/index.ts';
 import type { SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
@@ -29,6 +29,7 @@ interface DurableSessionOptions {
   readonly sessionNumber: number;
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
+  readonly owner: Principal | undefined;
   readonly received: ReceivedPublishes;
   readonly cursors: CursorChanges;
   readonly subscriptions: SubscriptionChunks;
@@ -212,7 +213,7 @@ export class DurableSession implements SessionPersistence {
     const { sessionNumber, expirySeconds, will } = this;
     this.#writeAllCursors = true;
     return {
-      session: { sessionNumber, expirySeconds, disconnectedAtMs, will },
+      session: { sessionNumber, expirySeconds, disconnectedAtMs, will, owner: this.#options.owner },
       ...this.#takeSubscriptions(),
       ...this.#takeDelivery(),
     };

@@ -96,8 +96,14 @@ export class QueueLimits {
       if (range.refused !== undefined || range.nextOffset <= offset) break;
       reader.open(range);
       while (reader.next(offset) && reader.offset < end) {
-        const delivery = deliveryOf(reader.match(source), session);
-        if (delivery === undefined || delivery.qos === 0) continue;
+        const match = reader.match(source);
+        const delivery = deliveryOf(match, session);
+        if (
+          delivery === undefined ||
+          delivery.qos === 0 ||
+          !session.mayRead(match.topic, source.partition.topic)
+        )
+          continue;
         queued.push({ source, offset: reader.offset, timestampMs: reader.timestampMs });
       }
       range.release?.();

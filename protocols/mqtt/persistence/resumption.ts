@@ -53,13 +53,15 @@ async function resendPublish(
     return;
   }
   reader.open(range);
-  if (!reader.next(offset) || reader.offset !== offset || !session.mayRead(source.partition.topic)) {
+  if (!reader.next(offset) || reader.offset !== offset) {
     dropLost(session, entry, counters, hub);
   } else {
     const match = reader.match(source);
-    const delivery = deliveryOf(match, session) ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
-    const message = reader.readForResend(match, session.version === 5);
-    session.redeliver(message, packetId, entry.retain, delivery);
+    if (session.mayRead(match.topic, source.partition.topic)) {
+      const delivery = deliveryOf(match, session) ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
+      const message = reader.readForResend(match, session.version === 5);
+      session.redeliver(message, packetId, entry.retain, delivery);
+    } else session.abandon(packetId);
   }
   range.release?.();
 }

@@ -1,4 +1,6 @@
 // In-memory index of persistent sessions: record offsets, deadlines and counts. The records are read on demand.
+
+import type { Principal } from '../../port/index.ts';
 import { countInFlight } from '../state-records/delivery-record.ts';
 import { decodeSession, NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
@@ -14,6 +16,7 @@ export interface IndexEntry {
   disconnectedAtMs: number;
   /** −1 if no will is pending. */
   willDelaySeconds: number;
+  owner: Principal | undefined;
   /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount: number;
   /** Subscription records, as flattened triples of chunk number, offset and subscription count. */
@@ -120,6 +123,7 @@ export class SessionIndex {
     entry.disconnectedAtMs = session.disconnectedAtMs;
     entry.inlineSubscriptionCount = subscriptions?.length ?? 0;
     entry.willDelaySeconds = session.will?.delaySeconds ?? -1;
+    entry.owner = session.owner && { ...session.owner, clientId };
   }
 
   applyDelivery(clientId: string, value: Buffer | null, offset: number): void {
@@ -162,6 +166,7 @@ export class SessionIndex {
       expirySeconds: 0,
       disconnectedAtMs: -1,
       willDelaySeconds: -1,
+      owner: undefined,
       inlineSubscriptionCount: 0,
       chunks: [],
       inFlightCount: 0,

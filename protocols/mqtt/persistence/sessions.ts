@@ -1,6 +1,6 @@
 // The lifecycle of persistent sessions: create, resume, detach and expire. Operations on one client ID are serialised,
 // so a takeover sees the final state of the previous connection.
-import type { AppendRejected, Clock, Hub, Logger } from '../../port/index.ts';
+import type { AppendRejected, Clock, Hub, Logger, Principal } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
@@ -42,6 +42,7 @@ interface SessionsOptions {
 interface SessionSettings {
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
+  readonly owner: Principal | undefined;
 }
 
 interface SessionContents {
@@ -108,6 +109,10 @@ export class Sessions {
 
   clientIds(): Iterable<string> {
     return this.#store.index.clientIds();
+  }
+
+  ownerOf(clientId: string): Principal | undefined {
+    return this.#store.index.get(clientId)?.owner;
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {
@@ -237,6 +242,7 @@ export class Sessions {
       expirySeconds: settings.expirySeconds,
       disconnectedAtMs: -1,
       will: settings.will,
+      owner: settings.owner,
     };
     const failure = await this.#store.write(clientId, {
       session,
@@ -265,6 +271,7 @@ export class Sessions {
       sessionNumber: stored.session.sessionNumber,
       expirySeconds: stored.session.expirySeconds,
       will: stored.session.will,
+      owner: stored.session.owner,
       received: new ReceivedPublishes(received),
       cursors: new CursorChanges(dispatchers.cursorsFor(session), stored.base, stored.overrides),
       subscriptions: new SubscriptionChunks(stored.chunkOf),

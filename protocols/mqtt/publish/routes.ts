@@ -20,6 +20,8 @@ export class Route {
   /** The MQTT topic name. */
   readonly key: Buffer;
   readonly seed = 0;
+  /** `key` as a string. */
+  readonly mqttTopic: string;
   readonly kafkaTopic: string;
   /** The reason code for rejecting publishes to this topic; 0 if they are allowed. */
   readonly rejection: number;
@@ -37,12 +39,13 @@ export class Route {
     this.#hub = hub;
     this.#mapped = mapped;
     this.key = key;
+    this.mqttTopic = key.toString('utf8');
     this.kafkaTopic = mapped.kafkaTopic ?? '';
     this.rejection = rejection;
     this.usesClientId = clientId === undefined && mapped.rule?.keyUsesClientId === true;
     this.ignoresRetain = mapped.rule?.rule.retain === 'ignore';
     const recordKey = mapped.keyOf(clientId ?? '');
-    this.recordKey = recordKey === key.toString('utf8') ? key : Buffer.from(recordKey);
+    this.recordKey = recordKey === this.mqttTopic ? key : Buffer.from(recordKey);
   }
 
   /** Returns this route with the record key for one client. */

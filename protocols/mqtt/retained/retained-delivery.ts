@@ -234,7 +234,7 @@ export class RetainedDelivery implements RetainedSender {
     const { topic } = stored;
     const kafkaTopic =
       topics.getById(entry.source.topicId)?.name ?? routes.find(topic, 0, topic.length).kafkaTopic;
-    if (!session.mayRead(kafkaTopic)) return true;
+    if (!session.mayRead(topic.toString('utf8'), kafkaTopic)) return true;
     const message = this.#message;
     message.readStored(encodedTopicOf(topic), stored.message, clock.now());
     if (message.remainingMs <= 0) {

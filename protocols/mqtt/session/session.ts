@@ -19,6 +19,7 @@ import {
 } from '../packets/publish-writer.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
+import { TopicAccess } from '../security/topic-access.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
@@ -126,8 +127,9 @@ export class Session {
   readonly perClient: PerClientState;
   /** Whether acknowledgements may include reason strings [MQTT-3.1.2-29]. */
   readonly wantsReasons: boolean;
+  readonly writeAccess: TopicAccess;
 
-  readonly #access: Access;
+  readonly #readAccess: TopicAccess;
   readonly #log: Logger;
   readonly #output: Output;
   readonly #mayForward: ((topic: string) => boolean) | undefined;
@@ -148,7 +150,8 @@ export class Session {
     this.version = options.version;
     this.principal = options.principal;
     this.connectInfo = options.connectInfo;
-    this.#access = options.access;
+    this.writeAccess = new TopicAccess(options.access, options.principal, 'write');
+    this.#readAccess = new TopicAccess(options.access, options.principal, 'read');
     this.#log = options.log;
     this.#output = options.output;
     this.#mayForward = options.mayForward;
@@ -179,8 +182,9 @@ export class Session {
     return new Promise((resolve) => this.#capacityWaiters.push(resolve));
   }
 
-  mayRead(kafkaTopic: string): boolean {
-    return this.#access.allows(this.principal, 'read', 'topic', kafkaTopic);
+  /** Must be called directly before every delivery. `kafkaTopic` is undefined for `$SYS`. */
+  mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
+    return this.#readAccess.allows(mqttTopic, kafkaTopic);
   }
 
   /** Records that a partition's cursor advanced without a delivery. */
@@ -307,7 +311,7 @@ export class Session {
     this.acknowledge(ACKNOWLEDGEMENT.PUBREL, packetId, REASON.SUCCESS);
   }
 
-  /** Frees the packet ID of a message whose record no longer exists. */
+  /** Frees the packet ID of a message that cannot be resent. */
   abandon(packetId: number): void {
     this.#free(packetId);
   }

@@ -25,6 +25,8 @@ interface SharedGroupOptions {
   readonly reader: RecordReader;
   /** Messages that previous members did not acknowledge. */
   readonly unacknowledged: readonly LogPosition[];
+  /** Whether a member with a persistent session that is not among `connected` may read the topic. */
+  hasOfflineReader(connected: readonly Session[], mqttTopic: string, kafkaTopic: string | undefined): boolean;
   /** Called when the group's cursors or unacknowledged messages change. */
   onDirty(group: SharedGroup): void;
 }
@@ -44,7 +46,9 @@ export class SharedGroup extends Session implements LeaseOwner {
   /** Unacknowledged messages of departed members. */
   readonly #redeliveries: LogPosition[];
   #isRedelivering = false;
-  #kafkaTopic = '';
+  /** The topics of the message being delivered, set by {@link mayRead}. */
+  #mqttTopic = '';
+  #kafkaTopic: string | undefined;
 
   constructor(options: SharedGroupOptions) {
     super(options.session);
@@ -115,10 +119,16 @@ export class SharedGroup extends Session implements LeaseOwner {
     this.#options.onDirty(this);
   }
 
-  /** Only records the topic; access is checked per member on delivery. */
-  override mayRead(kafkaTopic: string): boolean {
+  /**
+   * Whether any member may read the message; if none may, the group skips it. Offline members count, so that an
+   * unauthorized member cannot move the cursor past their messages.
+   */
+  override mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
+    this.#mqttTopic = mqttTopic;
     this.#kafkaTopic = kafkaTopic;
-    return true;
+    if (!this.#options.hub.access.enforced) return true;
+    for (const { session } of this.#members) if (session.mayRead(mqttTopic, kafkaTopic)) return true;
+    return this.#options.hasOfflineReader(this.members(), mqttTopic, kafkaTopic);
   }
 
   /** Returns false if no member can accept the message now. */
@@ -144,7 +154,11 @@ export class SharedGroup extends Session implements LeaseOwner {
   ): boolean {
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     // Skip blocked members even at QoS 0. If all are blocked, the message waits in the log.
-    if (session.closed || !session.mayRead(this.#kafkaTopic) || (qos === 0 && !session.hasCapacity))
+    if (
+      session.closed ||
+      !session.mayRead(this.#mqttTopic, this.#kafkaTopic) ||
+      (qos === 0 && !session.hasCapacity)
+    )
       return false;
     const before = session.inFlight.lastPacketId;
     // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
@@ -195,7 +209,7 @@ export class SharedGroup extends Session implements LeaseOwner {
     reader.open(range);
     if (!reader.next(position.offset) || reader.offset !== position.offset) return true;
     const match = reader.match(source);
-    this.mayRead(source.partition.topic);
+    if (!this.mayRead(match.topic, source.partition.topic)) return true;
     return !reader.read(match) || reader.deliver(this, { ...MAX_QOS_DELIVERY, subscriber: this });
   }
 }

@@ -1,6 +1,7 @@
 // Manages shared subscriptions (section 4.8.2). A group is active while a member is connected; otherwise only its
 // cursors are kept. It is deleted when its last member unsubscribes or that member's session ends.
-import type { AppendRejected, Hub, Partition, Timer } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Principal, Timer } from '../../port/index.ts';
+import { anonymousPrincipal } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { LagLimits } from '../delivery/catch-up.ts';
 import { CatchUp } from '../delivery/catch-up.ts';
@@ -39,6 +40,8 @@ interface SharedGroupsOptions {
   readonly followBytesMax: number;
   readonly groupsMax: number;
   readonly queueLimits: LagLimits;
+  /** The owner of a persistent session, if it has one. */
+  ownerOf(clientId: string): Principal | undefined;
 }
 
 interface GroupState {
@@ -62,9 +65,14 @@ export class SharedGroups {
   readonly #writes = new Set<Promise<unknown>>();
   readonly #dirty = new Set<string>();
   #timer: Timer | undefined;
+  readonly #stopListening: () => void;
 
   constructor(options: SharedGroupsOptions) {
     this.#options = options;
+    // A rule change can release a message that no connected member could read.
+    this.#stopListening = options.hub.access.onChange(() => {
+      for (const group of this.#groups.values()) group.onMemberCapacity();
+    });
     for (const [filter, { group, cursors: base }] of options.records.take()) {
       // Compaction can leave a cursor record without its group record.
       if (group === undefined) continue;
@@ -132,11 +140,14 @@ export class SharedGroups {
       if (!state.memberIds.delete(clientId)) continue;
       this.#releaseIfIdle(filter);
       if (this.#states.has(filter)) this.#write(filter);
+      // The group may be waiting at a message that only this member could read.
+      this.#groups.get(filter)?.onMemberCapacity();
     }
   }
 
   /** Flushes pending changes and closes the groups. */
   async close(): Promise<void> {
+    this.#stopListening();
     this.#timer?.cancel();
     this.#flushDirty();
     while (this.#writes.size > 0) await Promise.all(this.#writes);
@@ -180,7 +191,7 @@ export class SharedGroups {
       session: {
         clientId: filter,
         version: 5,
-        principal: { name: 'ANONYMOUS', listener: '', remoteAddress: '' },
+        principal: anonymousPrincipal('', ''),
         access: hub.access,
         log: hub.log,
         output: new Output(NULL_SINK, NO_BUFFERS, NO_QUEUE),
@@ -194,6 +205,7 @@ export class SharedGroups {
       dispatchers,
       reader,
       unacknowledged: state.unacknowledged,
+      hasOfflineReader: (...message) => this.#hasOfflineReader(state, ...message),
       onDirty: () => this.#markDirty(filter),
     });
     const { queueLimits: limits } = this.#options;
@@ -217,6 +229,22 @@ export class SharedGroups {
     // `CatchUp` applies the queue limits before it sends anything.
     group.lag.start();
     return group;
+  }
+
+  #hasOfflineReader(
+    { memberIds }: GroupState,
+    connected: readonly Session[],
+    mqttTopic: string,
+    kafkaTopic: string | undefined,
+  ): boolean {
+    const { hub, ownerOf } = this.#options;
+    for (const clientId of memberIds) {
+      const owner = ownerOf(clientId);
+      // The rights of an unowned session are unknown until a user adopts it.
+      const mayRead = owner === undefined || hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic);
+      if (mayRead && !connected.some((session) => session.clientId === clientId)) return true;
+    }
+    return false;
   }
 
   /** Deactivates a group with no connected members, and deletes one with no members at all. */

@@ -1,19 +1,21 @@
 // Record formats of `__mqtt_sessions`. A key is a kind byte followed by the UTF-8 client ID; a value starts with its
 // version. A client's records share one partition, so related changes are written as one atomic batch.
 //
-//   s  session: number, expiry interval, disconnect time, will
+//   s  session: number, expiry interval, disconnect time, will, owner
 //   u  a chunk of subscriptions (subscription-record.ts)
 //   b  base cursors (delivery-record.ts)
 //   c  cursor overrides and in-flight messages (delivery-record.ts)
 //   r  inbound QoS 2 publishes awaiting PUBREL, and the offsets up to which that list is complete
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
+
+import { pack, unpack } from 'msgpackr/pack';
 import type { Principal } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { LogPosition } from './log-positions.ts';
 import { openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import type { RecordParser } from './record-bytes.ts';
-import { RecordWriter } from './record-bytes.ts';
+import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 import type { StoredSubscription } from './subscription-record.ts';
 import { qosOf, readSubscription } from './subscription-record.ts';
 
@@ -33,6 +35,8 @@ export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 
 /** Version 1 embeds the subscriptions and has no will principal. */
 const SESSION_VERSION = 2;
+/** Appends the owner. Only owned sessions use it, and a release that would ignore the owner refuses them. */
+const OWNED_SESSION_VERSION = 3;
 const RECEIVED_VERSION = 1;
 /** Session Expiry Interval of a session that never expires (section 3.1.2.11.2). */
 export const NEVER_EXPIRES = 0xffff_ffff;
@@ -44,6 +48,8 @@ export interface StoredSession {
   /** Milliseconds since the epoch; −1 while its client is connected. */
   readonly disconnectedAtMs: number;
   readonly will: StoredWill | undefined;
+  /** The owning user, as last connected. Absent if the session was stored while security was disabled. */
+  readonly owner?: Principal | undefined;
 }
 
 export interface StoredWill {
@@ -82,14 +88,15 @@ export function idOfKey(key: Buffer): string {
 const FLAG = { WILL: 1, CONNECTED: 2 } as const;
 
 export function encodeSession(session: StoredSession): Buffer {
-  const { will, disconnectedAtMs } = session;
+  const { will, owner, disconnectedAtMs } = session;
   const writer = new RecordWriter();
-  writer.byte(SESSION_VERSION);
+  writer.byte(owner ? OWNED_SESSION_VERSION : SESSION_VERSION);
   writer.byte((will ? FLAG.WILL : 0) | (disconnectedAtMs < 0 ? FLAG.CONNECTED : 0));
   writer.integer(session.sessionNumber);
   writer.integer(session.expirySeconds);
   writer.integer(Math.max(0, disconnectedAtMs));
   if (will) writeWill(writer, will);
+  if (owner) writer.bytes(pack([owner.name, owner.listener, owner.remoteAddress]));
   return writer.finish();
 }
 
@@ -102,12 +109,24 @@ export function decodeSession(value: Buffer): {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[] | undefined;
 } {
-  const { version, parser } = openRecord(value, SESSION_VERSION);
+  const { version, parser } = openRecord(value, OWNED_SESSION_VERSION);
   const { hasWill, ...head } = readHead(parser);
   const will = hasWill ? readWill(parser, version) : undefined;
-  const session = { ...head, will };
+  const session = { ...head, will, ...(version === OWNED_SESSION_VERSION && { owner: readOwner(parser) }) };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
+}
+
+function readOwner(parser: RecordParser): Principal {
+  try {
+    const [name, listener, remoteAddress] = unpack(parser.bytes()) as unknown[];
+    if (typeof name === 'string' && typeof listener === 'string' && typeof remoteAddress === 'string') {
+      return { name, listener, remoteAddress };
+    }
+  } catch {
+    // Invalid MessagePack is reported like an invalid field.
+  }
+  throw new RecordUnreadable('Session record has an invalid owner');
 }
 
 function readHead(parser: RecordParser): SessionHead {

@@ -6,6 +6,7 @@ import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { RecordFill } from '../records/record-fill.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
+import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
 
 export interface DirectTarget {
   readonly hub: Hub;
@@ -50,10 +51,10 @@ export function publishDirectly(
   const route = routeOf(target, author, message.topic);
   if (route.rejection !== 0)
     return rejection(route.rejection, `Publishing to "${message.topic}" is not allowed`);
-  if (!hub.access.allows(author.principal, 'write', 'topic', route.kafkaTopic)) {
+  if (!authorizePublish(hub, author.principal, route)) {
     return rejection(
       REASON.NOT_AUTHORIZED,
-      `${author.principal.name} is not authorized to write to topic "${route.kafkaTopic}"`,
+      `${author.principal.name} is not authorized to publish to "${message.topic}"`,
     );
   }
   const partition = route.partition();
@@ -97,7 +98,7 @@ function routeOf({ routes }: DirectTarget, { clientId }: Author, name: string): 
 }
 
 async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Partition | DirectRejection> {
-  if (!hub.access.allows(author.principal, 'create', 'topic', route.kafkaTopic)) {
+  if (!authorizeAutoCreate(hub, author.principal, route)) {
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
   const result = await hub.topics.ensure(route.kafkaTopic);

@@ -56,7 +56,7 @@ export class SysTopics {
       if (!filter.startsWith('$SYS/')) continue;
       const identifiers = identifier > 0 ? [identifier] : [];
       for (const [topic, value] of this.#values) {
-        if (!matchesFilter(filter, topic)) continue;
+        if (!matchesFilter(filter, topic) || !session.mayRead(topic, undefined)) continue;
         this.#compose(topic, String(value()), true);
         const options = { qos: 0, retainAsPublished: true, identifiers, own: undefined } as const;
         session.deliver(this.#message, { subscriber: session, ...options });
@@ -87,7 +87,10 @@ export class SysTopics {
       if (deliveries.length === 0) continue;
       this.#compose(topic, value, true);
       // A slow client may miss an update at QoS 0. Later updates supersede it.
-      for (const delivery of deliveries) delivery.subscriber.deliver(this.#message, { ...delivery, qos: 0 });
+      for (const delivery of deliveries) {
+        const { subscriber } = delivery;
+        if (subscriber.mayRead(topic, undefined)) subscriber.deliver(this.#message, { ...delivery, qos: 0 });
+      }
     }
   }
 

@@ -1,6 +1,6 @@
 // Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
 // its delay elapses or its session ends (section 3.1.3.2.2); persistence/sessions.ts schedules those.
-import type { Principal } from '../../port/index.ts';
+import { anonymousPrincipal } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
 import type { WillPacket } from '../packets/connect.ts';
@@ -17,12 +17,13 @@ interface WillTarget extends DirectTarget {
   readonly hooks: Hooks;
 }
 
-export function storedWillAuthor(clientId: string, { principal = ANONYMOUS }: StoredWill): Author {
-  return { clientId, principal };
+/** Version 1 session records store no principal, so their wills are anonymous. */
+export function storedWillAuthor(
+  clientId: string,
+  { principal = anonymousPrincipal('', '') }: StoredWill,
+): Author {
+  return { clientId, principal: { ...principal, clientId } };
 }
-
-/** The principal for version 1 session records, which store none. */
-const ANONYMOUS: Principal = { name: 'ANONYMOUS', listener: '', remoteAddress: '' };
 
 export function willPacketOf({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
   const properties = new MessageProperties();

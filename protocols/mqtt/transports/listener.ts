@@ -7,6 +7,7 @@ import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
 import type { Clock, ListenerOptions, Logger, Timer } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
+import type { TransportSecurity } from '../security/authentication.ts';
 import type { ConnectRejection } from './rejection.ts';
 import { type WebSocketUpgrade, webSocketUpgrade } from './websocket-server.ts';
 import { WebSocketStream } from './websocket-stream.ts';
@@ -24,6 +25,7 @@ export interface Incoming {
   readonly remoteAddress: string;
   /** If set, the CONNECT is rejected for this reason. */
   readonly rejection: ConnectRejection | undefined;
+  readonly security: TransportSecurity;
 }
 
 interface ConnectState {
@@ -66,9 +68,10 @@ export class MqttListener {
     this.optionsChanged();
   }
 
-  /** Applies limits and origins to new connections. The address and transport cannot change. */
+  /** Applies limits, origins and security to new connections. The address and transport cannot change. */
   change(options: ListenerOptions): void {
-    this.#options = { ...this.#options, origins: options.origins ?? [] };
+    const { origins = [], auth = [], anonymous = false } = options;
+    this.#options = { ...this.#options, origins, auth, anonymous };
     this.tcp.change(options);
     this.optionsChanged();
   }
@@ -126,7 +129,7 @@ export class MqttListener {
 
   #serve(
     stream: Duplex,
-    { remoteAddress, exceededLimit }: Peer,
+    { remoteAddress, exceededLimit, certificateName }: Peer,
     isWebSocket: boolean,
   ): ConnectState | undefined {
     const listener = this.tcp.name;
@@ -136,6 +139,7 @@ export class MqttListener {
       listener,
       remoteAddress,
       rejection: exceededLimit,
+      security: { settings: this.#options, certificateName },
     });
     if (connection === undefined) stream.destroy();
     return connection;

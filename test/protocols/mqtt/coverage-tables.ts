@@ -36,7 +36,7 @@ export const PACKETS: Record<string, { from: 'client' | 'hub' | 'both'; notes: s
     from: 'both',
     notes: 'Only in MQTT 5: the hub sends it, and a client can change its session expiry or request its will',
   },
-  AUTH: { from: 'client', notes: 'MQTT 5 only. Rejected, as section 4.12 allows' },
+  AUTH: { from: 'both', notes: 'MQTT 5 only. SCRAM authentication and re-authentication' },
 };
 
 const PROPERTIES: Record<keyof typeof PROPERTY, Description> = {
@@ -61,8 +61,8 @@ const PROPERTIES: Record<keyof typeof PROPERTY, Description> = {
     notes: '`auto-` and a random suffix, if the client sent no identifier',
   },
   SERVER_KEEP_ALIVE: { sentIn: 'CONNACK', notes: '`mqtt.keepalive_max`, if the client requested more or 0' },
-  AUTHENTICATION_METHOD: { notes: 'Rejected with 0x8C' },
-  AUTHENTICATION_DATA: { notes: 'A protocol error without a method' },
+  AUTHENTICATION_METHOD: { notes: "`SCRAM-SHA-256` or `SCRAM-SHA-512`, if in the listener's `auth`" },
+  AUTHENTICATION_DATA: { notes: 'The SCRAM messages' },
   REQUEST_PROBLEM_INFORMATION: { notes: '0 restricts Reason String to CONNACK and DISCONNECT' },
   WILL_DELAY_INTERVAL: { notes: 'Honoured across restarts' },
   REQUEST_RESPONSE_INFORMATION: { notes: '1 adds Response Information to CONNACK' },
@@ -123,17 +123,18 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     sentIn: 'CONNACK',
     notes: 'Longer than 1,024 bytes; in MQTT 3, also empty with Clean Session 0',
   },
-  BAD_USER_NAME_OR_PASSWORD: { sentIn: 'CONNACK', notes: HOOK_ONLY },
+  BAD_USER_NAME_OR_PASSWORD: { sentIn: 'CONNACK', notes: 'Unknown user, wrong password or invalid token' },
   NOT_AUTHORIZED: {
-    sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK',
-    notes: 'The topic does not exist and cannot be auto-created, or a hook denied the operation',
+    sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK, DISCONNECT',
+    notes:
+      'Credentials are missing, expired or revoked, the client ID belongs to another user, or a rule or hook denied the operation',
   },
   SERVER_UNAVAILABLE: { sentIn: 'CONNACK', notes: 'Session state cannot be read or written' },
-  SERVER_BUSY: { sentIn: 'CONNACK', notes: HOOK_ONLY },
+  SERVER_BUSY: { sentIn: 'CONNACK, DISCONNECT', notes: 'Too many pending or failed logins' },
   SERVER_SHUTTING_DOWN: { sentIn: 'DISCONNECT', notes: 'The hub is stopping or the listener was removed' },
   BAD_AUTHENTICATION_METHOD: {
     sentIn: 'CONNACK, DISCONNECT',
-    notes: 'Enhanced authentication was requested',
+    notes: 'The listener or connection does not use this method',
   },
   KEEP_ALIVE_TIMEOUT: { sentIn: 'DISCONNECT', notes: 'No packet for 1.5 times the keep alive' },
   SESSION_TAKEN_OVER: { sentIn: 'DISCONNECT', notes: 'Another connection has the same client identifier' },

@@ -239,7 +239,9 @@ describe('what mqtt-packet writes is read as it was said:', () => {
     fc.assert(
       fc.property(fc.constantFrom(0x18, 0x19), said, (reasonCode, properties) => {
         const packet = { cmd: 'auth', reasonCode, properties: given(properties) } as Packet; // as above
-        expect(readFrom(packet, 5, (bytes, start, end) => readAuth(bytes, start, end))).toBe(reasonCode);
+        expect(readFrom(packet, 5, (bytes, start, end) => readAuth(bytes, start, end).reasonCode)).toBe(
+          reasonCode,
+        );
       }),
       { numRuns: 100 },
     );

@@ -266,9 +266,9 @@ describe('records', () => {
   it('of a later version are refused in words', () => {
     const value = encodeSession({ sessionNumber: 1, expirySeconds: 2, disconnectedAtMs: 3, will: undefined });
     expect(value[0]).toBe(2);
-    value[0] = 3;
+    value[0] = 4;
     expect(() => decodeSession(value)).toThrow(RecordUnreadable);
-    expect(() => decodeSession(value)).toThrow('State record has version 3; supported versions are 1 to 2');
+    expect(() => decodeSession(value)).toThrow('State record has version 4; supported versions are 1 to 3');
   });
 
   it('of a group: version 2, and both layouts that version 1 has had', () => {

@@ -213,12 +213,12 @@ it('of a client that is away, a will is still its own after a start: published a
   const asked: Principal[] = [];
   const { access } = hub.hub;
   Object.assign(access, {
-    allows: (principal: Principal) => {
+    allowsMqtt: (principal: Principal) => {
       asked.push(principal);
       return true;
     },
   });
   await hub.pass(10);
   expect(hub.published).toBe(1);
-  expect(asked).toEqual([{ name: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1' }]);
+  expect(asked).toMatchObject([{ name: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1' }]);
 });

@@ -1,0 +1,228 @@
+// The authentication state of one connection: login at CONNECT, re-authentication (section 4.12), expiry and revocation.
+import type {
+  AuthMechanism,
+  Hub,
+  ListenerSecurity,
+  Login,
+  LoginFailure,
+  Principal,
+  ScramExchange,
+  Timer,
+} from '../../port/index.ts';
+import { MqttError, notAuthorized, protocolError } from '../errors.ts';
+import { AUTH_REASON, type AuthPacket } from '../packets/auth.ts';
+import { encodeAuth } from '../packets/cold-packets.ts';
+import type { ConnectPacket } from '../packets/connect.ts';
+import { REASON } from '../reason-codes.ts';
+import { isScram, selectMechanism } from './mechanism.ts';
+
+/** Node's timers overflow after 24.8 days, so a distant expiry is approached in steps. */
+const EXPIRY_STEP_MS_MAX = 24 * 60 * 60 * 1000;
+const EMPTY = Buffer.alloc(0);
+
+/** The security properties of a connection that are known before CONNECT. */
+export interface TransportSecurity {
+  /** The listener closes its connections when a reload makes these stricter. */
+  readonly settings: ListenerSecurity;
+  /** The name in a verified client certificate. */
+  readonly certificateName?: string | undefined;
+  /** Set for a subscriber inside the process, which does not log in. */
+  readonly localPrincipal?: Principal;
+}
+
+/** The connection as authentication uses it. */
+export interface AuthChannel {
+  readonly listener: string;
+  readonly remoteAddress: string;
+  sendAuth(packet: Buffer): void;
+  /** Reads the next AUTH packet before CONNACK. Never settles if the connection closes first. */
+  receiveAuth(): Promise<AuthPacket>;
+  /** Extends the CONNECT deadline for a queued password check. The signal aborts when the connection ends. */
+  beginVerification(): AbortSignal;
+  discardWill(): void;
+  fail(error: unknown): void;
+}
+
+export class Authentication {
+  readonly #hub: Hub;
+  readonly #channel: AuthChannel;
+  readonly #transport: TransportSecurity;
+  /** Undefined for an anonymous client. */
+  #mechanism: AuthMechanism | undefined;
+  /** The Authentication Method of CONNECT. */
+  #method = '';
+  #packetBytesMax = 0;
+  #login: Login | undefined;
+  #reauthentication: ScramExchange | 'verifying' | undefined;
+  #expiry: Timer | undefined;
+  #closed = false;
+
+  constructor(hub: Hub, channel: AuthChannel, transport: TransportSecurity) {
+    this.#hub = hub;
+    this.#channel = channel;
+    this.#transport = transport;
+  }
+
+  /** Undefined for an anonymous client. */
+  get principal(): Principal | undefined {
+    return this.#login?.principal ?? this.#transport.localPrincipal;
+  }
+
+  get listenerHasAuth(): boolean {
+    return (this.#transport.settings.auth?.length ?? 0) > 0;
+  }
+
+  /**
+   * Selects the mechanism. Returns false for an anonymous client, which needs no {@link logIn}.
+   * @throws MqttError if the listener accepts nothing that the client presented.
+   */
+  select(packet: ConnectPacket): boolean {
+    const hasCertificate = this.#transport.certificateName !== undefined;
+    this.#mechanism = selectMechanism(this.#transport.settings, packet, hasCertificate);
+    this.#method = packet.authenticationMethod ?? '';
+    this.#packetBytesMax = packet.packetBytesMax;
+    return this.#mechanism !== undefined;
+  }
+
+  /** Verifies the credentials. Resolves with the Authentication Data for CONNACK, if any, or rejects with MqttError. */
+  async logIn({
+    userName = '',
+    password = EMPTY,
+    authenticationData = EMPTY,
+  }: ConnectPacket): Promise<Buffer | undefined> {
+    const { authenticator } = this.#hub;
+    const origin = this.#origin();
+    const mechanism = this.#mechanism;
+    if (isScram(mechanism)) return this.#exchange(authenticator.scram(origin, mechanism), authenticationData);
+    if (mechanism === 'plain') {
+      this.#setLogin(
+        await authenticator.password(origin, userName, password, this.#channel.beginVerification()),
+      );
+    } else if (mechanism === 'jwt') {
+      this.#setLogin(await authenticator.jwt(origin, password.toString('utf8')));
+    } else if (mechanism === 'mtls') {
+      this.#setLogin(authenticator.certificate(origin, this.#transport.certificateName ?? ''));
+    }
+    return undefined;
+  }
+
+  async #exchange(exchange: ScramExchange, message: Buffer): Promise<Buffer> {
+    const step = await exchange.step(message);
+    if (step.failed !== undefined) throw loginError(step);
+    if (step.login !== undefined) {
+      this.#setLogin(step.login);
+      return step.reply;
+    }
+    this.#send(AUTH_REASON.CONTINUE, step.reply);
+    const response = await this.#channel.receiveAuth();
+    this.#checkAuth(response, AUTH_REASON.CONTINUE);
+    return this.#exchange(exchange, response.data ?? EMPTY);
+  }
+
+  /** Handles AUTH from a connected client. Other packets keep flowing during the exchange (section 4.12.1). */
+  reauthenticate(packet: AuthPacket): void {
+    const mechanism = this.#mechanism;
+    if (!isScram(mechanism)) {
+      const isRequest = packet.reasonCode === AUTH_REASON.RE_AUTHENTICATE;
+      throw new MqttError(
+        'authentication',
+        isRequest ? REASON.BAD_AUTHENTICATION_METHOD : REASON.PROTOCOL_ERROR,
+        'AUTH without an authentication method in CONNECT [MQTT-4.12.0-7]',
+      );
+    }
+    const pending = this.#reauthentication;
+    if (pending === 'verifying') throw protocolError('AUTH before the response to the previous AUTH');
+    this.#checkAuth(packet, pending === undefined ? AUTH_REASON.RE_AUTHENTICATE : AUTH_REASON.CONTINUE);
+    const exchange = pending ?? this.#hub.authenticator.scram(this.#origin(), mechanism);
+    this.#reauthenticationStep(exchange, packet.data ?? EMPTY).catch((error: unknown) =>
+      this.#channel.fail(error),
+    );
+  }
+
+  async #reauthenticationStep(exchange: ScramExchange, message: Buffer): Promise<void> {
+    this.#reauthentication = 'verifying';
+    const step = await exchange.step(message);
+    if (step.failed === 'busy') throw loginError(step);
+    // [MQTT-4.12.1-2]. DISCONNECT cannot carry 0x86.
+    if (step.failed !== undefined) throw notAuthorized('Re-authentication failed');
+    if (step.login === undefined) {
+      this.#reauthentication = exchange;
+      this.#send(AUTH_REASON.CONTINUE, step.reply);
+      return;
+    }
+    if (step.login.principal.name !== this.principal?.name || !step.login.isValid()) {
+      throw notAuthorized('Re-authentication requires valid credentials of the same user');
+    }
+    this.#reauthentication = undefined;
+    this.#setLogin(step.login);
+    this.#send(AUTH_REASON.SUCCESS, step.reply);
+  }
+
+  /** Disconnects the client if its login has expired or has been revoked. */
+  revalidate(): void {
+    if (this.#login === undefined || this.#closed) return;
+    if (this.#hub.clock.now() >= (this.#login.expiresAtMs ?? Number.POSITIVE_INFINITY)) {
+      this.#channel.fail(notAuthorized('The credentials have expired'));
+    } else if (!this.#login.isValid()) {
+      // The will would be one more publish with the revoked credentials.
+      this.#channel.discardWill();
+      this.#channel.fail(notAuthorized('Access has been revoked'));
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#expiry?.cancel();
+  }
+
+  #setLogin(result: Login | LoginFailure): void {
+    if (result.failed !== undefined) throw loginError(result);
+    // A revocation during the verification found no login to check.
+    if (!result.isValid()) throw loginError({ failed: 'credentials' });
+    this.#login = result;
+    this.#scheduleExpiry();
+  }
+
+  #scheduleExpiry(): void {
+    this.#expiry?.cancel();
+    const expiresAtMs = this.#login?.expiresAtMs;
+    if (expiresAtMs === undefined || this.#closed) return;
+    const { clock } = this.#hub;
+    this.#expiry = clock.setTimer(
+      Math.min(Math.max(expiresAtMs - clock.now(), 0), EXPIRY_STEP_MS_MAX),
+      () => {
+        this.revalidate();
+        this.#scheduleExpiry();
+      },
+    );
+  }
+
+  /** [MQTT-4.12.0-3] [MQTT-4.12.0-5] [MQTT-4.12.1-1] */
+  #checkAuth({ reasonCode, method }: AuthPacket, expected: number): void {
+    if (reasonCode !== expected) throw protocolError(`Expected AUTH reason code 0x${expected.toString(16)}`);
+    if (method !== this.#method) throw protocolError('AUTH must use the authentication method of CONNECT');
+  }
+
+  #send(reasonCode: number, data: Buffer): void {
+    if (this.#closed) return;
+    const packet = encodeAuth(reasonCode, this.#method, data);
+    if (packet.length > this.#packetBytesMax) {
+      throw new MqttError(
+        'too-large',
+        REASON.PACKET_TOO_LARGE,
+        "AUTH exceeds the client's Maximum Packet Size",
+      );
+    }
+    this.#channel.sendAuth(packet);
+  }
+
+  #origin(): Pick<Principal, 'listener' | 'remoteAddress'> {
+    return { listener: this.#channel.listener, remoteAddress: this.#channel.remoteAddress };
+  }
+}
+
+function loginError({ failed }: LoginFailure): MqttError {
+  return failed === 'busy'
+    ? new MqttError('authentication', REASON.SERVER_BUSY, 'Too many login attempts; try again later')
+    : new MqttError('authentication', REASON.BAD_USER_NAME_OR_PASSWORD, 'Invalid credentials');
+}
