@@ -1,5 +1,6 @@
 // Holds the configuration of a running hub and reloads it. An invalid file changes nothing.
 import type { Logger } from '../../protocols/port/index.ts';
+import { modeChangeProblem } from '../security/mode.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { diffConfigs } from './changes.ts';
 import { type EffectiveValue, effectiveValues } from './effective.ts';
@@ -78,11 +79,17 @@ export class Configuration {
 
   /**
    * Performs a dry run of a reload with `text`. Variables that the current file does not reference are treated as
-   * unset, so that the caller cannot read the rest of the environment.
+   * unset, so that the caller cannot read the rest of the environment. Variables that hold a password are set only for
+   * secret keys, because errors quote the values of other keys.
    */
   check(text: string): ReloadResult {
     const environment = this.#environmentInUse();
-    const result = readConfig(text, { ...this.#reloadOptions(), environment });
+    const publicEnvironment = Object.fromEntries(
+      [...this.#loaded.raw.variables].map((name) => [name, environment[name]]),
+    );
+    const result = this.#requireSameSecurityMode(
+      readConfig(text, { ...this.#reloadOptions(), environment, publicEnvironment }),
+    );
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     return listsOf(diffConfigs(this.#loaded.validated, result.config.validated));
   }
@@ -93,8 +100,15 @@ export class Configuration {
     return { ...this.#options, requiresListener };
   }
 
+  /** The broker checks this too, but does not see a listener whose change waits for a restart. */
+  #requireSameSecurityMode(result: ConfigResult): ConfigResult {
+    const message = result.config && modeChangeProblem(this.#loaded.broker, result.config.broker);
+    if (message === undefined) return result;
+    return { issues: [{ source: { kind: 'file', file: this.file, line: undefined }, key: '', message }] };
+  }
+
   async #reload(): Promise<ReloadResult> {
-    const result: ConfigResult = await loadConfig(this.#reloadOptions());
+    const result = this.#requireSameSecurityMode(await loadConfig(this.#reloadOptions()));
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     const next = result.config;
     const changes = diffConfigs(this.#loaded.validated, next.validated);
@@ -149,7 +163,7 @@ export class Configuration {
   }
 
   #environmentInUse(): Environment {
-    const referenced = this.#loaded.raw.variables;
+    const referenced = new Set([...this.#loaded.raw.variables, ...this.#loaded.raw.secretVariables]);
     const variables = Object.entries(this.#options.environment);
     return Object.fromEntries(
       variables.filter(([name]) => name.startsWith('POLYLOG__') || referenced.has(name)),

@@ -1,12 +1,17 @@
 // Substitutes `${NAME}`, `${NAME:default}` and `${NAME:-default}` from the environment. Substitution runs after
 // parsing, so a variable cannot inject a key or a table.
-import { nodeAt, type Path, type SchemaNode } from './schema-tree.ts';
+import { isSecret, nodeAt, type Path, type SchemaNode } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, isTable, type RawConfig, type RawTable, sourceOf } from './sources.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Substitutes in place and converts each changed value to the type of its key. */
-export function interpolate(tree: RawConfig, schema: SchemaNode, environment: Environment): ConfigIssue[] {
+export function interpolate(
+  tree: RawConfig,
+  schema: SchemaNode,
+  environment: Environment,
+  publicEnvironment = environment,
+): ConfigIssue[] {
   const issues: ConfigIssue[] = [];
   const visit = (value: unknown, path: Path): unknown => {
     if (typeof value === 'string') return replace(value, path);
@@ -17,7 +22,9 @@ export function interpolate(tree: RawConfig, schema: SchemaNode, environment: En
   const replace = (text: string, path: Path): unknown => {
     // In a retention, `${NAME:-1}` defaults to -1 (unlimited). The shell's reading, 1 ms or 1 byte, would delete the data.
     const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
-    const result = substitute(text, environment, tree.variables, { keepDash });
+    const result = isSecret(nodeAt(schema, path))
+      ? substitute(text, environment, tree.secretVariables, { keepDash })
+      : substitute(text, publicEnvironment, tree.variables, { keepDash });
     for (const problem of result.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
     }

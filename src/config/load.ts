@@ -45,6 +45,8 @@ export interface LoadOptions {
   /** Shown verbatim in messages and resolved against `workingDirectory`. */
   readonly file: string;
   readonly environment: Environment;
+  /** The variables that keys other than secrets may reference. Defaults to `environment`. */
+  readonly publicEnvironment?: Environment;
   /** `section.key=value`, from flags. */
   readonly settings: readonly string[];
   /** The base for relative paths. */
@@ -80,7 +82,7 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   const { tree, issues } = normalizeKeys(document, schema);
   if (options.isEmbedded !== true && options.requiresListener !== true) addDefaultListeners(tree);
   const dataDirTemplate = valueAt(tree.values, DATA_DIR_PATH);
-  issues.push(...interpolate(tree, schema, options.environment));
+  issues.push(...interpolate(tree, schema, options.environment, options.publicEnvironment));
   issues.push(...overrideFromEnvironment(tree, schema, options.environment));
   issues.push(...overrideFromFlags(tree, schema, options.settings));
   normalizeValues(tree.values, schema);
@@ -184,6 +186,7 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConf
       lines: isEmbedded === true ? new Map() : locateKeys(text),
       overridden: new Map(),
       variables: new Set(),
+      secretVariables: new Set(),
     };
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;

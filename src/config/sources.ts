@@ -25,8 +25,9 @@ export interface RawConfig {
   readonly values: RawTable;
   readonly lines: KeyLines;
   readonly overridden: Map<string, Source>;
-  /** The environment variables that the file references. */
+  /** The environment variables that the file references, outside and inside secret keys. */
   readonly variables: Set<string>;
+  readonly secretVariables: Set<string>;
 }
 
 export type RawTable = { [key: string]: unknown };

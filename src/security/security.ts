@@ -4,6 +4,7 @@ import type { Security } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { Audit } from './audit.ts';
 import { SECURITY_DISABLED } from './disabled.ts';
+import { isSecured, modeChangeProblem } from './mode.ts';
 import {
   RULES_PREFIX,
   SecurityConfigError,
@@ -14,10 +15,6 @@ import {
 
 export interface RunningSecurity extends Required<SecurityService> {
   readonly port: Security;
-}
-
-export function isSecured({ listeners }: Pick<BrokerConfig, 'listeners'>): boolean {
-  return listeners.some(({ auth }) => auth !== undefined && auth.length > 0);
 }
 
 /** @throws SecurityConfigError or StorageError, after closing everything it opened */
@@ -41,7 +38,8 @@ export async function openSecurity(
         for (const service of services) service.collect?.(sink);
       },
       prepare: async (next) => {
-        requireSameMode(config, next);
+        const problem = modeChangeProblem(config, next);
+        if (problem !== undefined) throw new SecurityConfigError(problem);
         const steps = await Promise.all(services.map(async (service) => service.prepare(next)));
         return () => {
           for (const apply of steps) apply();
@@ -76,13 +74,4 @@ async function openDisabled({ metaStore, log }: SecurityContext): Promise<Securi
   const rules = (await metaStore.list(RULES_PREFIX)).length;
   if (users + rules > 0) log.warn('security-not-enforced', { users, rules });
   return SECURITY_DISABLED;
-}
-
-/** Open connections were admitted under the running mode, so only a restart may change it. */
-export function requireSameMode(running: BrokerConfig, next: BrokerConfig): void {
-  if (isSecured(running) === isSecured(next)) return;
-  const change = isSecured(next) ? 'on (a listener now has "auth")' : 'off (no listener has "auth")';
-  throw new SecurityConfigError(
-    `A reload cannot turn security ${change}. Restart the hub to apply this configuration.`,
-  );
 }

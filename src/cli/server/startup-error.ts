@@ -20,6 +20,7 @@ const EXPECTED = new Set([
   'protocol',
   'topic-config',
   'declared-topic',
+  'security-config',
   'locked',
   'data-directory',
   'format',

@@ -1,0 +1,13 @@
+// Whether a configuration turns security on.
+import type { BrokerConfig } from '../config/broker-config.ts';
+
+export function isSecured({ listeners }: Pick<BrokerConfig, 'listeners'>): boolean {
+  return listeners.some(({ auth }) => auth !== undefined && auth.length > 0);
+}
+
+/** Open connections were admitted under the running mode, so only a restart may change it. */
+export function modeChangeProblem(running: BrokerConfig, next: BrokerConfig): string | undefined {
+  if (isSecured(running) === isSecured(next)) return undefined;
+  const change = isSecured(next) ? 'on (a listener now has "auth")' : 'off (no listener has "auth")';
+  return `A reload cannot turn security ${change}. Restart the hub to apply this configuration.`;
+}
