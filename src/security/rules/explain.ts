@@ -45,9 +45,11 @@ function explainMqtt(policy: Policy, query: Query, name: string): AccessDecision
   if (operation === 'write' || !isTopicFilter(name)) {
     return { allowed: false, reason: `Invalid MQTT ${operation === 'write' ? 'topic name' : 'filter'}.` };
   }
-  return policy.allowsSubscription(principal, name)
-    ? { allowed: true, reason: 'The subscription is accepted, and each message is checked by its topic.' }
-    : { allowed: false, reason: 'The user may read no topic that this filter matches.' };
+  const verdict = policy.subscription(principal, name);
+  return decisionOf(
+    verdict,
+    isAllowed(verdict) ? ' Each delivered message is also checked by its topic.' : '',
+  );
 }
 
 function decisionOf(verdict: Verdict, detail: string): AccessDecision {

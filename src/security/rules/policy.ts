@@ -12,7 +12,6 @@ import type {
   Role,
 } from '../../../protocols/port/index.ts';
 import { isReservedTopicName } from '../../hub/topics/names.ts';
-import { isWildcardRule } from './rule.ts';
 import { type Query, RuleSet } from './rule-set.ts';
 
 /** The rule or role that decides a request. Undefined means denial by default. */
@@ -73,45 +72,42 @@ export class Policy {
     return this.#rules.overlappingDeny(query, kafkaTopic);
   }
 
-  allowsAny(query: Query, kind: ResourceKind): boolean {
-    return this.#allowsSome(query, kind, () => true);
+  /** Finds a role, wildcard, prefix or relevant literal name that is allowed and not overridden by a deny rule. */
+  anyResource(query: Query, kind: ResourceKind, isRelevant = (_name: string) => true): Verdict {
+    const unlisted = this.#byName(query, kind, UNLISTED);
+    if (unlisted !== undefined) return unlisted;
+    const allows = (name: string) => isAllowed(this.#byName(query, kind, name));
+    return this.#rules.scan(query, 'allow', kind, (name, { prefixed }) =>
+      prefixed ? allows(name + UNLISTED) : isRelevant(name) && allows(name),
+    );
   }
 
   /** May allow a filter whose topics are all denied by a combination of rules. Deliveries are checked separately. */
-  allowsSubscription(principal: Principal, filter: string): boolean {
+  subscription(principal: Principal, filter: string): Verdict {
     const role = this.roleOf(principal);
-    if (role === 'admin') return true;
+    if (role === 'admin') return role;
     const query: Query = { principal, operation: 'read' };
     const pattern = filterPattern(filter);
-    const escapesDenials = (part: Pattern | undefined) =>
-      part !== undefined &&
-      !this.#rules.byFilter(query, 'deny', filterOf(part), (name) => covers(filterPattern(name), part));
-    if (!escapesDenials(pattern)) return false;
-    const hasMqttRule = () =>
-      this.#rules.byFilter(query, 'allow', filter, (name) =>
-        escapesDenials(intersection(filterPattern(name), pattern)),
-      ) !== undefined;
-    if (filter.startsWith('$')) return role !== undefined || hasMqttRule();
+    const denial = this.#coveringDeny(query, pattern);
+    if (denial !== undefined) return denial;
+    const mqttRule = this.#rules.byFilter(query, 'allow', filter, (name) => {
+      const part = intersection(filterPattern(name), pattern);
+      return part !== undefined && this.#coveringDeny(query, part) === undefined;
+    });
+    if (filter.startsWith('$')) return mqttRule ?? role;
 
-    const verdicts = kafkaTopicsOf(pattern, this.mappings.rules)?.map((name) =>
-      this.#byName(query, 'topic', name),
-    );
-    if (verdicts !== undefined)
-      return verdicts.some(isAllowed) || (verdicts.includes(undefined) && hasMqttRule());
-    return (
-      hasMqttRule() ||
-      this.#allowsSome(query, 'topic', (name) => mayStore(name, pattern, this.mappings.rules))
-    );
+    const { rules } = this.mappings;
+    const topics = kafkaTopicsOf(pattern, rules);
+    if (topics === undefined)
+      return mqttRule ?? this.anyResource(query, 'topic', (name) => mayStore(name, pattern, rules));
+    const verdicts = topics.map((name) => this.#byName(query, 'topic', name) ?? mqttRule);
+    return verdicts.find(isAllowed) ?? verdicts[0];
   }
 
-  /** Whether a role, wildcard, prefix or relevant literal name is allowed and not overridden by a deny rule. */
-  #allowsSome(query: Query, kind: ResourceKind, isRelevant: (name: string) => boolean): boolean {
-    const allows = (name: string) => isAllowed(this.#byName(query, kind, name));
-    if (allows(UNLISTED)) return true;
-    const found = this.#rules.scan(query, 'allow', kind, (name, rule) =>
-      rule.prefixed ? allows(name + UNLISTED) : !isWildcardRule(rule) && isRelevant(name) && allows(name),
+  #coveringDeny(query: Query, pattern: Pattern): AccessRuleView | undefined {
+    return this.#rules.byFilter(query, 'deny', filterOf(pattern), (name) =>
+      covers(filterPattern(name), pattern),
     );
-    return found !== undefined;
   }
 
   /** Decides without regard to `mqtt` rules. */

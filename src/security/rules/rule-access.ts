@@ -71,7 +71,7 @@ export class RuleAccess implements Access {
   }
 
   allowsAny(principal: Principal, operation: Operation, kind: ResourceKind): boolean {
-    return this.policy.allowsAny({ principal, operation }, kind);
+    return isAllowed(this.policy.anyResource({ principal, operation }, kind));
   }
 
   allowsMqtt(
@@ -89,7 +89,7 @@ export class RuleAccess implements Access {
   }
 
   allowsSubscription(principal: Principal, filter: string): boolean {
-    return this.policy.allowsSubscription(principal, isShared(filter) ? sharedFilterOf(filter) : filter);
+    return isAllowed(this.policy.subscription(principal, isShared(filter) ? sharedFilterOf(filter) : filter));
   }
 
   recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined {
