@@ -8,6 +8,7 @@ import type { GroupCoordinator } from './groups/coordinator.ts';
 import type { GroupOffsets } from './groups/offsets.ts';
 import type { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import type { KafkaCounters, RequestTimings } from './metrics.ts';
+import type { Throttle } from './quotas/throttle.ts';
 import { CLUSTER_NAME } from './security/acls.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { KafkaSettings } from './settings.ts';
@@ -40,6 +41,7 @@ export interface Call {
   readonly clientId: string | null;
   readonly principal: Principal;
   readonly authentication: Pick<Authentication, 'mechanisms' | 'handshake' | 'step'>;
+  readonly throttle: Throttle;
   /** Local address of the connection. Advertised when the listener has no advertised address. */
   readonly localEndpoint: { readonly host: string; readonly port: number };
   /**

@@ -15,6 +15,7 @@ import type { WillPacket } from './packets/connect.ts';
 import { FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
 import { InputBuffer } from './packets/input-buffer.ts';
 import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
+import { PublishQuota } from './publish/quota.ts';
 import { createPublishRateLimiter, type PublishRateLimiter } from './publish/rate-limit.ts';
 import type { ClientRoutes, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
@@ -76,12 +77,14 @@ export class Connection implements Client, AuthChannel {
   #will: WillPacket | undefined;
   /** A handler has deferred the current packet. */
   #waiting = false;
-  /** The next PUBLISH is blocked by pending log writes or by the rate limit. */
+  /** The next PUBLISH is blocked by pending log writes, the rate limit or a quota. */
   #throttled = false;
   /** Reading is paused until the client reads its pending output. */
   #awaitingDrain = false;
   #reading = false;
   readonly #rateLimiter: PublishRateLimiter | undefined;
+  /** Created by the first publish while any quota exists. */
+  #quota: PublishQuota | undefined;
   /** Undefined before CONNECT is accepted, or if Keep Alive is 0. */
   #keepAlive: KeepAlive | undefined;
   /** The CONNECT timeout or the close timeout. */
@@ -310,7 +313,8 @@ export class Connection implements Client, AuthChannel {
     }
     // Only PUBLISH is throttled. Delivery to a subscriber depends on reading its acknowledgements.
     if (firstByte >> 4 === PACKET_TYPE.PUBLISH) {
-      this.#throttled = this.publishes?.isFull === true || this.#rateLimiter?.isThrottled === true;
+      this.#throttled =
+        this.publishes?.isFull === true || this.#rateLimiter?.isThrottled === true || this.#isOverQuota();
     }
     if (this.#throttled) return false;
     this.context.counters.received[firstByte >> 4]!++;
@@ -326,6 +330,7 @@ export class Connection implements Client, AuthChannel {
     }
     input.start = bodyEnd;
     this.#rateLimiter?.next();
+    this.#quota?.next();
     return true;
   }
 
@@ -348,6 +353,14 @@ export class Connection implements Client, AuthChannel {
       receiver.reject(error);
     }
     return false;
+  }
+
+  #isOverQuota(): boolean {
+    if (this.#quota === undefined) {
+      if (!this.context.hub.quotas.active || this.#accepted === undefined) return false;
+      this.#quota = new PublishQuota(this as ConnectedClient, this.#accepted.keepAliveMs, this.#proceed);
+    }
+    return this.#quota.mustWait(this.#bounds.bodyEnd - this.#input.start);
   }
 
   #handle(firstByte: number, bytes: Buffer, start: number, end: number): Handled {
@@ -455,6 +468,7 @@ export class Connection implements Client, AuthChannel {
     if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.removeSession(session);
     this.publishes?.close();
+    this.#quota?.close();
   }
 
   #closed(): void {

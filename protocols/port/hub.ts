@@ -6,6 +6,7 @@ import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
 import type { Histogram } from './metrics.ts';
 import type { AppendRejected, Partition, Published, ReadRejection, TailerHandle } from './partition.ts';
+import type { Quotas } from './quotas.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
@@ -34,6 +35,7 @@ export interface Security {
   readonly authenticator: Authenticator;
   readonly users: UserAdmin;
   readonly rules: RuleAdmin;
+  readonly quotas: Quotas;
 }
 
 export interface Hub extends Security {

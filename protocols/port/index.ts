@@ -21,6 +21,7 @@ export type * from './kafka-admin.ts';
 export type * from './metrics.ts';
 export type * from './mqtt-admin.ts';
 export type * from './partition.ts';
+export type * from './quotas.ts';
 export type * from './records.ts';
 export type * from './security.ts';
 export type * from './state.ts';

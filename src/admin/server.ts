@@ -38,6 +38,7 @@ import { openApiRoute } from './openapi/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
+import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
 import { tailRoute } from './tail/routes.ts';
@@ -113,6 +114,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   authRoutes(server, target, auth);
   userRoutes(server, target);
   ruleRoutes(server, target);
+  quotaRoutes(server, target);
   infoRoutes(server, target, version);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);
@@ -244,7 +246,7 @@ function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: 
     log.error('admin-request-failed', { method: request.method, route: request.routeOptions?.url, error });
   }
   const adminError = known ?? new AdminError('internal', "internal error; see the hub's log");
-  if (adminError.code === 'too_many_requests') reply.header('retry-after', '1');
+  if (adminError.status === 429) reply.header('retry-after', adminError.retryAfterSeconds);
   return reply
     .code(adminError.status)
     .type('application/json; charset=utf-8')

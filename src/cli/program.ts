@@ -5,6 +5,7 @@ import { addClientCommands } from './admin/clients.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
 import { addMappingCommands } from './admin/mapping.ts';
+import { addQuotaCommands } from './admin/quotas.ts';
 import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
 import { addSessionCommands } from './admin/sessions.ts';
@@ -140,6 +141,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addMqttClientCommands(cli);
   addLogCommands(cli);
   addTransactionCommands(cli);
+  addQuotaCommands(cli);
   addBenchCommands(cli);
   addCompletionCommand(cli);
   program

@@ -1,7 +1,7 @@
 // The resolved broker configuration: durations and sizes are numbers, and paths are absolute. Code below src/broker.ts
 // never reads the file, the environment or flags. The schema files describe each setting.
 
-import type { AccessRule, ListenerSecurity } from '../../protocols/port/index.ts';
+import type { AccessRule, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
 import type { MappingConfig } from './mappings.ts';
 import type { AuthenticationConfig } from './users.ts';
 
@@ -16,6 +16,7 @@ export interface BrokerConfig {
   readonly topics: TopicDefaults;
   /** Created or updated at startup and on reload; never deleted. */
   readonly declaredTopics: readonly DeclaredTopic[];
+  readonly quotas?: readonly Quota[];
   readonly kafka: KafkaConfig;
   readonly mqtt: MqttConfig;
   readonly access?: readonly AccessRule[];

@@ -5,6 +5,7 @@ import { resolveAccess } from './access.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
+import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
 import { resolveAuthentication } from './users.ts';
@@ -55,6 +56,7 @@ export function resolveBroker(
       ...resolveTopic(topic),
       ...(locate === undefined ? {} : { origin: originOf(topic, index, locate) }),
     })),
+    quotas: config.quota.map(resolveQuota),
     detailedTopics: config.metrics.detailed_topics,
     kafka: {
       requestBytesMax: kafka.request_size_max,

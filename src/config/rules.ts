@@ -7,6 +7,7 @@ import { accessRules, accessSchema } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
 import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
+import { quotaRules, quotaSchema } from './quotas.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 import {
   configSchema,
@@ -45,6 +46,10 @@ export function findRuleViolations(
     ...accessRules(
       validElements(values['access'], (value) => accessSchema.safeParse(value, NO_JIT).data),
       values['listener'],
+    ),
+    ...quotaRules(
+      validElements(values['quota'], (value) => quotaSchema.safeParse(value, NO_JIT).data),
+      sections.listeners.some(({ value }) => value.auth !== undefined),
     ),
     ...mappingRules(sections.mappings),
   ];

@@ -7,6 +7,7 @@ import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
 import { mqttSchema } from './mqtt-schema.ts';
+import { quotasSchema } from './quotas.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from './units.ts';
 import { securitySchema, usersSchema } from './users.ts';
 import { address, DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
@@ -290,6 +291,8 @@ export const configSchema = z.strictObject({
   security: securitySchema,
 
   user: usersSchema,
+
+  quota: quotasSchema,
 
   kafka: kafkaSchema,
 

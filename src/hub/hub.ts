@@ -131,6 +131,7 @@ export class LocalHub implements Hub {
   readonly authenticator: Security['authenticator'];
   readonly users: Security['users'];
   readonly rules: Security['rules'];
+  readonly quotas: Security['quotas'];
 
   readonly clock: Clock;
   readonly random: Random;
@@ -161,6 +162,7 @@ export class LocalHub implements Hub {
     this.authenticator = options.security.authenticator;
     this.users = options.security.users;
     this.rules = options.security.rules;
+    this.quotas = options.security.quotas;
     this.#declared = options.declared;
     this.#live = options.live;
     this.#store = options.store;

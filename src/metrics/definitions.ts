@@ -85,6 +85,14 @@ export const METRICS = {
 
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 
+  quota_throttles_total: counter('Requests and publishes that a quota delayed or rejected', 'quota'),
+  quota_throttle_seconds_total: counter('Delay imposed by quotas', 'quota'),
+  quota_budgets: gauge('Users and client IDs whose usage is tracked', 'quota'),
+  quota_budget_overflows_total: counter(
+    'Clients given a shared budget because too many were tracked',
+    'quota',
+  ),
+
   config_reload_total: counter('Configuration reloads', 'result'),
 } as const satisfies Readonly<Record<string, MetricDefinition>>;
 

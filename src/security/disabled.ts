@@ -1,6 +1,7 @@
 // Security services for a hub whose listeners have no `auth`. Everything is allowed, and users and rules cannot be
 // stored, because they would not be enforced.
 import type { LoginFailure, Security, SecurityError } from '../../protocols/port/index.ts';
+import { UNLIMITED } from './quotas/meter.ts';
 
 const DISABLED: SecurityError = {
   error: 'disabled',
@@ -46,4 +47,6 @@ export const SECURITY_DISABLED: Security = {
     remove: rejectChange,
     explain: () => ({ allowed: true, reason: DISABLED.message }),
   },
+  // Quotas do not need `auth`, so openSecurity always replaces these.
+  quotas: { active: false, meter: () => UNLIMITED, list: () => [], alter: rejectChange },
 };

@@ -5,6 +5,7 @@ import type { BrokerConfig } from '../config/broker-config.ts';
 import { Audit } from './audit.ts';
 import { SECURITY_DISABLED } from './disabled.ts';
 import { isSecured, modeChangeProblem } from './mode.ts';
+import { QuotaService } from './quotas/quota-service.ts';
 import {
   RULES_PREFIX,
   SecurityConfigError,
@@ -31,8 +32,10 @@ export async function openSecurity(
     const port = isSecured(config)
       ? await openEnforced(context, config, services)
       : await openDisabled(context);
+    const quotas = await QuotaService.open(context, config, isSecured(config));
+    services.push(quotas);
     return {
-      port,
+      port: { ...port, quotas },
       close,
       collect: (sink) => {
         for (const service of services) service.collect?.(sink);
@@ -57,7 +60,7 @@ async function openEnforced(
   context: SecurityContext,
   config: BrokerConfig,
   services: SecurityService[],
-): Promise<Security> {
+): Promise<Omit<Security, 'quotas'>> {
   const { openUsers } = await import('./users/user-service.ts');
   const userService = await openUsers(context, config);
   services.push(userService);

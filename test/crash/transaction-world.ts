@@ -4,6 +4,7 @@ import type { Api, KafkaContext } from '../../protocols/kafka/api.ts';
 import { APIS } from '../../protocols/kafka/apis.ts';
 import { openKafkaContext } from '../../protocols/kafka/front-end.ts';
 import { ApiIndex } from '../../protocols/kafka/network/api-index.ts';
+import { Throttle } from '../../protocols/kafka/quotas/throttle.ts';
 import { readRequestHeader, writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import { WireReader } from '../../protocols/kafka/wire/reader.ts';
 import type { Fields, StructInput, StructValue } from '../../protocols/kafka/wire/schema.ts';
@@ -155,6 +156,7 @@ export class TransactionWorld {
       version,
       clientId: 'test',
       authentication: { mechanisms: [], handshake: () => 0, step: async () => undefined },
+      throttle: new Throttle(kafka.hub, () => {}),
       localEndpoint: { host: 'localhost', port: 1 },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },
       onCancel: () => () => {},

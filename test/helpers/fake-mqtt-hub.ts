@@ -235,6 +235,7 @@ export class FakeHub implements Hub {
   readonly access: Access;
   readonly authenticator = SECURITY_DISABLED.authenticator;
   readonly users = SECURITY_DISABLED.users;
+  readonly quotas = SECURITY_DISABLED.quotas;
   readonly rules: Hub['rules'] = {
     ...SECURITY_DISABLED.rules,
     explain: (_principal, operation, kind, name) => {

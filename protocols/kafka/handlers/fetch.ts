@@ -74,7 +74,8 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     return { errorCode: ERROR_CODES.INVALID_REQUEST, responses: [] };
   const context = call.kafka.fetchSessions.begin(request, usesTopicIds(call), call.principal.name);
   if (context.kind === 'refused') return { errorCode: context.errorCode, responses: [] };
-  const bytesMax = Math.max(0, Math.min(request.maxBytes, call.kafka.settings.fetchBytesMax));
+  const allowedBytes = call.throttle.limitFetch(call, call.kafka.settings.fetchBytesMax);
+  const bytesMax = Math.max(0, Math.min(request.maxBytes, allowedBytes));
   const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
   const fetched = context.kind === 'full' ? context.fetched : context.session.due(upTo);
   const items = itemsOf(fetched, request, call);
@@ -249,7 +250,8 @@ function respond(fetch: Fetch): FetchResponse {
     responses.at(-1)?.partitions.push(result);
   }
   const nodeEndpoints = hasLeader ? brokers(call) : [];
-  return { sessionId: session?.id ?? 0, responses, nodeEndpoints };
+  const throttleTimeMs = call.throttle.fetched(call, encodedBytes);
+  return { throttleTimeMs, sessionId: session?.id ?? 0, responses, nodeEndpoints };
 }
 
 function haveRulesChanged({ call, accessVersion }: Fetch): boolean {

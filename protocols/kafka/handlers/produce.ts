@@ -106,6 +106,8 @@ interface Produce {
   /** With acks=1, these resolve when the records become visible to consumers. */
   readonly settling: Promise<unknown>[];
   appendedBytes: number;
+  appendedRecords: number;
+  throttleTimeMs: number;
 }
 
 export const produce = defineApi({
@@ -129,7 +131,17 @@ function handleProduce(
     for (const data of partitionData) items.push(itemOf(topic, data));
   }
   const acks = ACKS.get(request.acks);
-  const work: Produce = { request, call, items, acks, acknowledgements: [], settling: [], appendedBytes: 0 };
+  const work: Produce = {
+    request,
+    call,
+    items,
+    acks,
+    acknowledgements: [],
+    settling: [],
+    appendedBytes: 0,
+    appendedRecords: 0,
+    throttleTimeMs: 0,
+  };
   const added = call.version >= PRODUCE_VERSIONS.implicitAddSince ? addToTransaction(work) : undefined;
   const processed = added === undefined ? processItems(work, 0) : added.then(() => processItems(work, 0));
   return processed === undefined ? outcomeOf(work) : processed.then(() => outcomeOf(work));
@@ -305,6 +317,7 @@ function append(checked: CheckedItem, section: Buffer): void {
   const { counters } = work.call.kafka;
   work.appendedBytes += section.length;
   if (appended.duplicate !== true) {
+    work.appendedRecords += batch.recordCount;
     counters.recordsAppended += batch.recordCount;
     counters.bytesAppended += item.data.records?.length ?? 0;
   }
@@ -344,8 +357,15 @@ async function awaitAcknowledgements(work: Produce): Promise<void> {
   work.appendedBytes = 0;
 }
 
+/** Charges the bytes as sent, including rejected batches, and returns the throttle time. */
+function chargeQuota({ call, items, appendedRecords }: Produce): number {
+  const bytes = items.reduce((sum, { data }) => sum + (data.records?.length ?? 0), 0);
+  return call.throttle.produced(call, bytes, appendedRecords);
+}
+
 /** Reuses a lone acknowledgement promise, so that requests sharing a flush are also responded to together. */
 function outcomeOf(work: Produce): Outcome<ProduceResponse> {
+  if (work.call.kafka.hub.quotas.active) work.throttleTimeMs = chargeQuota(work);
   const { acknowledgements, settling, appendedBytes } = work;
   const [first] = acknowledgements;
   if (first === undefined) return respond(work, []);
@@ -367,7 +387,7 @@ function respond(work: Produce, acknowledgements: readonly Acknowledgement[]): P
     responses.push({ name, topicId, partitionResponses: results.slice(next, next + partitionData.length) });
     next += partitionData.length;
   }
-  return { responses };
+  return { responses, throttleTimeMs: work.throttleTimeMs };
 }
 
 function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): PartitionResult {

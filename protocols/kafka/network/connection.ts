@@ -19,6 +19,7 @@ import {
   type WriteResponse,
 } from '../api.ts';
 import { rawSaslToken } from '../handlers/sasl-authenticate.ts';
+import { Throttle } from '../quotas/throttle.ts';
 import { Authentication, LOGIN_BYTES_MAX } from '../security/authentication.ts';
 import { WireError } from '../wire/errors.ts';
 import { FrameReader } from '../wire/framing.ts';
@@ -87,6 +88,7 @@ export class Connection {
   readonly #hub: Hub;
   readonly #frames: FrameReader;
   readonly #authentication: Authentication;
+  readonly #throttle: Throttle;
   readonly #localEndpoint: { readonly host: string; readonly port: number };
   readonly #slots: ResponseSlot[] = [];
   /** Number of unsettled deferred responses per API. */
@@ -121,6 +123,10 @@ export class Connection {
       security,
       onDeadline: (reason) => this.abort(reason),
     });
+    this.#throttle = new Throttle(kafka.hub, () => {
+      this.#lastActivityMs = this.#hub.clock.monotonic();
+      this.#pump();
+    });
     this.#localEndpoint = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
     this.#lastActivityMs = kafka.hub.clock.monotonic();
     socket.on('data', (chunk: Buffer) => {
@@ -139,9 +145,11 @@ export class Connection {
     socket.on('close', () => this.#onClose());
   }
 
-  /** Time of the last activity; undefined while a request is in flight. */
+  /** Time of the last activity; undefined while a request is in flight or the connection is muted. */
   get idleSinceMs(): number | undefined {
-    return this.#slots.length > 0 || this.#isBusy ? undefined : this.#lastActivityMs;
+    return this.#slots.length > 0 || this.#isBusy || this.#throttle.isMuted
+      ? undefined
+      : this.#lastActivityMs;
   }
 
   /** Responds to all fully received requests, then closes. */
@@ -149,6 +157,7 @@ export class Connection {
     if (this.#isDraining || this.#isClosed) return;
     this.#isDraining = true;
     this.#socket.pause();
+    this.#throttle.close();
     this.#cancelWaits('stopping');
     this.#pump();
   }
@@ -192,6 +201,7 @@ export class Connection {
     return (
       !this.#isClosed &&
       this.#authentication.failure === undefined &&
+      !this.#throttle.isMuted &&
       this.#slots.length < unansweredRequestsMax &&
       this.#heldBytes < heldBytesMax &&
       this.#socket.writableLength < writeBacklogBytesMax
@@ -249,6 +259,7 @@ export class Connection {
       clientId: header.clientId,
       principal: this.#authentication.principal,
       authentication: this.#authentication,
+      throttle: this.#throttle,
       localEndpoint: this.#localEndpoint,
       onCancel: this.#onCancel,
     };
@@ -445,6 +456,7 @@ export class Connection {
     this.#isClosed = true;
     this.#options.memory.set(this, 0);
     this.#authentication.close();
+    this.#throttle.close();
     this.#cancelWaits('gone');
     this.#slots.length = 0;
     this.#sentCallbacks = [];

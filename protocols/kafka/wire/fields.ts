@@ -73,6 +73,12 @@ const INT64: ScalarCodec<number> = {
   memory: 16,
 };
 
+const FLOAT64: ScalarCodec<number> = {
+  read: (reader) => reader.float64(),
+  write: (writer, value) => writer.float64(value),
+  byteLengthMin: 8,
+  memory: 16,
+};
 const UUID: ScalarCodec<string> = {
   read: (reader) => reader.uuid(),
   write: (writer, value) => writer.uuid(value),
@@ -99,6 +105,10 @@ export function int32<const O extends FieldOptions<number>>(options?: O): Scalar
 /** A JS number; see the reader for what happens beyond 2^53. */
 export function int64<const O extends FieldOptions<number>>(options?: O): Scalar<O, number> {
   return scalar(options, 0, INT64);
+}
+
+export function float64<const O extends FieldOptions<number>>(options?: O): Scalar<O, number> {
+  return scalar(options, 0, FLOAT64);
 }
 
 /** Canonical text form; {@link ZERO_UUID} stands for "none". */

@@ -143,6 +143,10 @@ export class WireReader {
     return ((bytes[at]! << 24) >> 16) | bytes[at + 1]!;
   }
 
+  float64(): number {
+    return this.#bytes.readDoubleBE(this.#take(8));
+  }
+
   int32(): number {
     const at = this.#take(4);
     const bytes = this.#bytes;

@@ -128,6 +128,11 @@ export class WireWriter {
     bytes[this.#position++] = value;
   }
 
+  float64(value: number): void {
+    this.#ensure(8);
+    this.#position = this.#bytes.writeDoubleBE(value, this.#position);
+  }
+
   int32(value: number): void {
     if ((value | 0) !== value) throw unrepresentable(`${value} is not an int32`);
     this.#ensure(4);

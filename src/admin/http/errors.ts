@@ -22,6 +22,7 @@ export const ERROR_STATUS = {
   unsupported_media_type: 415,
   misdirected_request: 421,
   too_many_requests: 429,
+  quota_exceeded: 429,
   headers_too_large: 431,
   internal: 500,
   storage: 500,
@@ -37,6 +38,8 @@ export interface ErrorDetails {
   /** A suggested fix. */
   readonly hint?: string | undefined;
   readonly cause?: unknown;
+  /** The Retry-After header of a 429 response. Default: 1. */
+  readonly retryAfterSeconds?: number;
   /** Partial results, merged into the error body. */
   readonly partial?: Readonly<Record<string, unknown>>;
 }
@@ -46,6 +49,7 @@ export class AdminError extends Error {
   readonly code: ErrorCode;
   readonly field: string | undefined;
   readonly hint: string | undefined;
+  readonly retryAfterSeconds: number;
   readonly partial: Readonly<Record<string, unknown>> | undefined;
 
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
@@ -54,6 +58,7 @@ export class AdminError extends Error {
     this.code = code;
     this.field = details.field;
     this.hint = details.hint;
+    this.retryAfterSeconds = details.retryAfterSeconds ?? 1;
     this.partial = details.partial;
   }
 

@@ -6,6 +6,7 @@ import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { chargeWrite } from '../http/write-quota.ts';
 import { requireMessaging } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
@@ -67,7 +68,7 @@ const CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode>> = {
 
 export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/publish', {
-    config: { role: 'user', errorCodes: ['not_found', 'limit_reached', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'limit_reached', 'quota_exceeded', 'storage'] },
     bodyLimit: BODY_BYTES_MAX,
     schema: {
       operationId: 'publishMqttMessage',
@@ -86,6 +87,10 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
         correlationData,
         ...rest
       } = request.body;
+      const { quotas } = target.hub;
+      // A chunked request has no Content-Length, so the parsed body is measured.
+      if (quotas.active)
+        chargeWrite(quotas, request.principal, Buffer.byteLength(JSON.stringify(request.body)), 1);
       const published = await publisher.publish(request.principal, {
         topic,
         payload: textToBytes(payload, payloadEncoding, 'payload'),

@@ -40,6 +40,7 @@ const TAGS = [
   { name: 'mappings', description: 'Mapping between MQTT and Kafka topics.' },
   { name: 'auth', description: 'Cookie logins.' },
   { name: 'users', description: 'Users and API tokens.' },
+  { name: 'quotas', description: 'Rate limits per user and client ID.' },
   { name: 'access', description: 'Access rules.' },
 ];
 

@@ -7,6 +7,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { count, partialErrors, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { chargeWrite } from '../http/write-quota.ts';
 import { topicError } from '../topics/errors.ts';
 import { appendRecords, type RecordOutcome } from './append.ts';
 import { parseRecordBody, type RecordInput, recordInputSchema } from './input.ts';
@@ -47,6 +48,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
         'conflict',
         'limit_reached',
         'too_many_requests',
+        'quota_exceeded',
         'storage',
         'not_ready',
         'disk_full',
@@ -80,6 +82,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       const bytes = body ?? Buffer.alloc(0);
       const records = await parseRecordBody(bytes, isNdjson);
       checkMqttTopics(principal, topic, records);
+      chargeWrite(hub.quotas, principal, bytes.length, records.length);
       const outcomes = await appendRecords(hub, topic, records);
       server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
       server.counters.bytesAppended += bytes.length;

@@ -2,9 +2,10 @@
 // records in input order.
 
 import { isUtf8 } from 'node:buffer';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError, Option } from 'commander';
 import { jsonLine, memberTexts } from '../../admin/http/json-text.ts';
-import { type AdminClient, type AdminOptions, CommandError } from '../admin-client.ts';
+import { type AdminClient, type AdminOptions, CommandError, type Request } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
@@ -35,6 +36,7 @@ interface AppendResponse {
 /** Limits per request, well below the API's. */
 const LINES_MAX = 5_000;
 const BYTES_MAX = 512 * 1024;
+const QUOTA_RETRY_MS = 1000;
 /** The API's limit for a request body. */
 const LINE_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -129,7 +131,7 @@ class Producer {
     const path = `/api/v1/topics/${encodeURIComponent(this.#topic)}/records`;
     const body = records.map((record) => `${record}\n`).join('');
     const request = { body, contentType: 'application/x-ndjson' };
-    const response = await this.#admin.request<AppendResponse>('POST', path, request).catch((error) => {
+    const response = await this.#post(path, request).catch((error) => {
       throw error instanceof CommandError ? this.#withLine(error, lineNumbers) : error;
     });
     if (response?.records?.length !== records.length)
@@ -143,6 +145,18 @@ class Producer {
       }
       this.#records++;
       this.#lastOffsets.set(partition, offset);
+    }
+  }
+
+  /** Retries while a quota is exceeded, which is safe because such a request appends nothing. */
+  async #post(path: string, request: Request): Promise<AppendResponse> {
+    for (;;) {
+      try {
+        return await this.#admin.request<AppendResponse>('POST', path, request);
+      } catch (error) {
+        if (!(error instanceof CommandError) || error.code !== 'quota_exceeded') throw error;
+        await sleep(QUOTA_RETRY_MS);
+      }
     }
   }
 

@@ -45,6 +45,8 @@ describe('the list of APIs', () => {
       ListGroups: [0, 5],
       DeleteGroups: [0, 2],
       OffsetDelete: [0, 0],
+      DescribeClientQuotas: [0, 1],
+      AlterClientQuotas: [0, 1],
       CreateTopics: [2, 7],
       DeleteTopics: [1, 6],
       CreatePartitions: [0, 3],

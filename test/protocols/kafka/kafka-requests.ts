@@ -2,6 +2,7 @@
 
 import * as addOffsetsToTxn from '../../../protocols/kafka/messages/add-offsets-to-txn.ts';
 import * as addPartitionsToTxn from '../../../protocols/kafka/messages/add-partitions-to-txn.ts';
+import * as alterClientQuotas from '../../../protocols/kafka/messages/alter-client-quotas.ts';
 import * as alterConfigs from '../../../protocols/kafka/messages/alter-configs.ts';
 import * as alterPartitionReassignments from '../../../protocols/kafka/messages/alter-partition-reassignments.ts';
 import * as apiVersions from '../../../protocols/kafka/messages/api-versions.ts';
@@ -12,6 +13,7 @@ import * as createTopics from '../../../protocols/kafka/messages/create-topics.t
 import * as deleteGroups from '../../../protocols/kafka/messages/delete-groups.ts';
 import * as deleteRecords from '../../../protocols/kafka/messages/delete-records.ts';
 import * as deleteTopics from '../../../protocols/kafka/messages/delete-topics.ts';
+import * as describeClientQuotas from '../../../protocols/kafka/messages/describe-client-quotas.ts';
 import * as describeCluster from '../../../protocols/kafka/messages/describe-cluster.ts';
 import * as describeConfigs from '../../../protocols/kafka/messages/describe-configs.ts';
 import * as describeGroups from '../../../protocols/kafka/messages/describe-groups.ts';
@@ -220,6 +222,16 @@ export const api = {
     response: describeGroups.DescribeGroupsResponse,
   },
   listGroups: { key: 16, request: listGroups.ListGroupsRequest, response: listGroups.ListGroupsResponse },
+  alterClientQuotas: {
+    key: 49,
+    request: alterClientQuotas.AlterClientQuotasRequest,
+    response: alterClientQuotas.AlterClientQuotasResponse,
+  },
+  describeClientQuotas: {
+    key: 48,
+    request: describeClientQuotas.DescribeClientQuotasRequest,
+    response: describeClientQuotas.DescribeClientQuotasResponse,
+  },
   offsetDelete: {
     key: 47,
     request: offsetDelete.OffsetDeleteRequest,

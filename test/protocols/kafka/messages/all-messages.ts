@@ -9,6 +9,10 @@ import {
   AddPartitionsToTxnResponse,
 } from '../../../../protocols/kafka/messages/add-partitions-to-txn.ts';
 import {
+  AlterClientQuotasRequest,
+  AlterClientQuotasResponse,
+} from '../../../../protocols/kafka/messages/alter-client-quotas.ts';
+import {
   AlterConfigsRequest,
   AlterConfigsResponse,
 } from '../../../../protocols/kafka/messages/alter-configs.ts';
@@ -58,6 +62,10 @@ import {
   DescribeAclsRequest,
   DescribeAclsResponse,
 } from '../../../../protocols/kafka/messages/describe-acls.ts';
+import {
+  DescribeClientQuotasRequest,
+  DescribeClientQuotasResponse,
+} from '../../../../protocols/kafka/messages/describe-client-quotas.ts';
 import {
   DescribeClusterRequest,
   DescribeClusterResponse,
@@ -247,6 +255,10 @@ export const ALL_MESSAGES = {
   OffsetCommitResponse,
   OffsetDeleteRequest,
   OffsetDeleteResponse,
+  DescribeClientQuotasRequest,
+  DescribeClientQuotasResponse,
+  AlterClientQuotasRequest,
+  AlterClientQuotasResponse,
   OffsetFetchRequest,
   OffsetFetchResponse,
   OffsetForLeaderEpochRequest,

@@ -1,0 +1,53 @@
+// Quotas: rate limits per user and client id, shared by every protocol.
+import type { Principal, SecurityError } from './security.ts';
+
+/** The byte rates are Kafka's (KIP-13). The message rate counts records and MQTT publishes. */
+export type QuotaKey = 'producer_byte_rate' | 'consumer_byte_rate' | 'producer_message_rate';
+
+/** Positive integers, per second. */
+export type QuotaRates = { readonly [Key in QuotaKey]?: number | undefined };
+
+/** Selects clients by user, client id or both (KIP-55). `*` is the default, which applies to each name separately. */
+export interface QuotaEntity {
+  readonly user?: string | undefined;
+  readonly clientId?: string | undefined;
+}
+
+export interface Quota extends QuotaEntity {
+  readonly rates: QuotaRates;
+}
+
+export interface QuotaView extends Quota {
+  /** Entries from the configuration file cannot be changed at run time. */
+  readonly source: 'file' | 'runtime';
+}
+
+/** New rates by key; null removes a rate. Keys and values are validated by `Quotas.alter`. */
+export type QuotaChanges = ReadonlyMap<string, number | null>;
+
+/** One client's usage. It follows changes to the quotas, so it can be kept for the life of a connection. */
+export interface QuotaMeter {
+  /** Infinity if no quota applies. */
+  rate(key: QuotaKey): number;
+  /** Records usage, which may exceed the quota. A negative amount is a refund. */
+  charge(key: QuotaKey, amount: number): void;
+  /** Returns the milliseconds until the client is within all of these quotas, and counts a delay in the metrics. */
+  throttle(keys: readonly QuotaKey[]): number;
+}
+
+export interface Quotas {
+  /** False while no quota exists. Hot paths then skip metering. */
+  readonly active: boolean;
+  meter(principal: Principal, clientId: string): QuotaMeter;
+  list(): readonly QuotaView[];
+  /**
+   * Changes some rates of an entity, and deletes the entity with its last rate. The change is stored and in effect when
+   * the promise resolves. The caller authorizes `actor`, which is audited.
+   */
+  alter(
+    actor: Principal,
+    entity: QuotaEntity,
+    changes: QuotaChanges,
+    options?: { readonly validateOnly: boolean },
+  ): Promise<SecurityError | undefined>;
+}

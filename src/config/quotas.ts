@@ -1,0 +1,71 @@
+// The `[[quota]]` tables: schema, cross-field rules and conversion.
+import * as z from 'zod';
+import type { Quota } from '../../protocols/port/index.ts';
+import {
+  entityId,
+  NAME_LENGTH_MAX,
+  needsAuthentication,
+  QUOTA_KEYS,
+  QUOTAS_MAX,
+} from '../security/quotas/entities.ts';
+import type { Indexed, RuleViolation } from './rule-violation.ts';
+import { GIB, size } from './value-kinds.ts';
+
+const name = z.string().min(1).max(NAME_LENGTH_MAX);
+const byteRate = size(1, 1024 * GIB);
+
+export const quotaSchema = z.strictObject({
+  user: name
+    .optional()
+    .meta({ description: 'User that the quota applies to. "*": the default for each user.' }),
+  client_id: name
+    .optional()
+    .meta({
+      description: 'Kafka or MQTT client ID that the quota applies to. "*": the default for each client ID.',
+    }),
+  producer_byte_rate: byteRate
+    .optional()
+    .meta({ description: 'Bytes written per second over Kafka, MQTT and HTTP together.' }),
+  consumer_byte_rate: byteRate.optional().meta({ description: 'Bytes fetched per second over Kafka.' }),
+  producer_message_rate: z
+    .int()
+    .min(1)
+    .optional()
+    .meta({ description: 'Messages written per second over Kafka, MQTT and HTTP together.' }),
+});
+
+export const quotasSchema = z.array(quotaSchema).max(QUOTAS_MAX).prefault([]);
+
+type ValidatedQuota = z.output<typeof quotaSchema>;
+
+export function resolveQuota({ user, client_id: clientId, ...rates }: ValidatedQuota): Quota {
+  return { user, clientId, rates };
+}
+
+export function* quotaRules(
+  quotas: readonly Indexed<ValidatedQuota>[],
+  isSecured: boolean,
+): Generator<RuleViolation> {
+  const seen = new Set<string>();
+  for (const { index, value } of quotas) {
+    const path = ['quota', index];
+    const quota = resolveQuota(value);
+    if (quota.user === undefined && quota.clientId === undefined)
+      yield {
+        path,
+        message: 'applies to no client',
+        hint: 'set user, client_id or both; "*" is the default',
+      };
+    else if (seen.has(entityId(quota)))
+      yield { path, message: 'has the same user and client_id as an earlier quota', hint: 'merge the two' };
+    seen.add(entityId(quota));
+    if (QUOTA_KEYS.every((key) => quota.rates[key] === undefined))
+      yield { path, message: 'has no rate', hint: `set one of ${QUOTA_KEYS.join(', ')}` };
+    if (!isSecured && needsAuthentication(quota))
+      yield {
+        path: [...path, 'user'],
+        message: 'cannot be enforced, because no listener has "auth"',
+        hint: 'add auth to a listener, or use client_id',
+      };
+  }
+}

@@ -1,0 +1,89 @@
+// Resolves the quotas of one client and caches its budgets until the quotas change.
+import type { Clock, Quota, QuotaKey, QuotaMeter } from '../../../protocols/port/index.ts';
+import type { Budget, Budgets } from './budgets.ts';
+import { entityId, matchingEntities, NAME_LENGTH_MAX } from './entities.ts';
+
+export interface KeyUsage {
+  readonly budgets: Budgets;
+  throttles: number;
+  throttledMs: number;
+}
+
+export interface MeterSource {
+  readonly clock: Clock;
+  /** Increases when any quota changes. */
+  readonly version: number;
+  readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
+  find(entityId: string): Quota | undefined;
+}
+
+export const UNLIMITED: QuotaMeter = {
+  rate: () => Number.POSITIVE_INFINITY,
+  charge: () => {},
+  throttle: () => 0,
+};
+
+export class Meter implements QuotaMeter {
+  readonly #source: MeterSource;
+  readonly #user: string;
+  readonly #clientId: string;
+  /** Null if no quota applies. */
+  readonly #budgets = new Map<QuotaKey, Budget | null>();
+  #version = -1;
+
+  constructor(source: MeterSource, user: string, clientId: string) {
+    this.#source = source;
+    // Bounds the size of budget ids. The extra character keeps a truncated name from matching a quota's name.
+    this.#user = user.slice(0, NAME_LENGTH_MAX + 1);
+    this.#clientId = clientId.slice(0, NAME_LENGTH_MAX + 1);
+  }
+
+  rate(key: QuotaKey): number {
+    return this.#budget(key)?.rate ?? Number.POSITIVE_INFINITY;
+  }
+
+  charge(key: QuotaKey, amount: number): void {
+    this.#budget(key)?.charge(amount, this.#source.clock.monotonic());
+  }
+
+  throttle(keys: readonly QuotaKey[]): number {
+    let longestMs = 0;
+    for (const key of keys) {
+      const delayMs = this.#budget(key)?.delayMs(this.#source.clock.monotonic()) ?? 0;
+      if (delayMs === 0) continue;
+      const usage = this.#source.usage[key];
+      usage.throttles++;
+      usage.throttledMs += delayMs;
+      longestMs = Math.max(longestMs, delayMs);
+    }
+    return longestMs;
+  }
+
+  #budget(key: QuotaKey): Budget | null {
+    if (this.#version !== this.#source.version) {
+      this.#version = this.#source.version;
+      this.#budgets.clear();
+    }
+    const cached = this.#budgets.get(key);
+    if (cached === null || cached?.isEvicted === false) return cached;
+    const budget = this.#resolve(key);
+    this.#budgets.set(key, budget);
+    return budget;
+  }
+
+  #resolve(key: QuotaKey): Budget | null {
+    const source = this.#source;
+    for (const entity of matchingEntities(this.#user, this.#clientId)) {
+      const quotaId = entityId(entity);
+      const rate = source.find(quotaId)?.rates[key];
+      if (rate === undefined) continue;
+      // Clients share a budget if they agree in the parts that the entity has.
+      const groupId = entityId({
+        user: entity.user === undefined ? undefined : this.#user,
+        clientId: entity.clientId === undefined ? undefined : this.#clientId,
+      });
+      return source.usage[key].budgets.get(groupId, quotaId, rate, source.clock.monotonic());
+    }
+    return null;
+  }
+}

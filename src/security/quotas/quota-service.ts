@@ -1,0 +1,161 @@
+// The quotas of the configuration file and the MetaStore. They also apply without `auth`, to client ids.
+import * as z from 'zod';
+import type {
+  Clock,
+  MetricSink,
+  Principal,
+  Quota,
+  QuotaChanges,
+  QuotaEntity,
+  QuotaMeter,
+  Quotas,
+  QuotaView,
+  SecurityError,
+} from '../../../protocols/port/index.ts';
+import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { Audit } from '../audit.ts';
+import type { SecurityContext, SecurityService } from '../service.ts';
+import { StoredMap } from '../stored-map.ts';
+import { Budgets } from './budgets.ts';
+import {
+  checkChanges,
+  checkEntity,
+  entityId,
+  needsAuthentication,
+  QUOTA_KEYS,
+  QUOTAS_MAX,
+} from './entities.ts';
+import { type KeyUsage, Meter, type MeterSource, UNLIMITED } from './meter.ts';
+
+const QUOTAS_PREFIX = 'security/quota/';
+
+const storedQuota = z.strictObject({
+  user: z.string().optional(),
+  clientId: z.string().optional(),
+  rates: z.partialRecord(z.enum(QUOTA_KEYS), z.int().min(1)),
+});
+
+type QuotaConfig = Pick<BrokerConfig, 'quotas'>;
+
+const noUsage = (): KeyUsage => ({ budgets: new Budgets(), throttles: 0, throttledMs: 0 });
+
+export class QuotaService implements Quotas, SecurityService, MeterSource {
+  active = false;
+  version = 0;
+  readonly clock: Clock;
+  readonly usage = {
+    producer_byte_rate: noUsage(),
+    consumer_byte_rate: noUsage(),
+    producer_message_rate: noUsage(),
+  };
+  readonly #audit: Audit;
+  readonly #stored: StoredMap<Quota>;
+  readonly #isSecured: boolean;
+  /** An entity in the file hides the stored entity with the same id. */
+  #declared: ReadonlyMap<string, Quota> = new Map();
+
+  private constructor({ clock, audit }: SecurityContext, stored: StoredMap<Quota>, isSecured: boolean) {
+    this.clock = clock;
+    this.#audit = audit;
+    this.#stored = stored;
+    this.#isSecured = isSecured;
+    stored.onChange(() => this.#changed());
+  }
+
+  /** @throws StorageError if a stored quota is malformed */
+  static async open(
+    context: SecurityContext,
+    config: QuotaConfig,
+    isSecured: boolean,
+  ): Promise<QuotaService> {
+    const stored = await StoredMap.open<Quota>({
+      metaStore: context.metaStore,
+      prefix: QUOTAS_PREFIX,
+      entriesMax: QUOTAS_MAX,
+      parse: (value) => storedQuota.parse(value),
+    });
+    const service = new QuotaService(context, stored, isSecured);
+    service.prepare(config)();
+    return service;
+  }
+
+  meter(principal: Principal, clientId: string): QuotaMeter {
+    return principal.inProcess === true ? UNLIMITED : new Meter(this, principal.name, clientId);
+  }
+
+  find(id: string): Quota | undefined {
+    return this.#declared.get(id) ?? this.#stored.entries.get(id);
+  }
+
+  list(): readonly QuotaView[] {
+    return [...new Map([...this.#stored.entries, ...this.#declared])]
+      .sort(([left], [right]) => (left < right ? -1 : 1))
+      .map(([id, quota]) => ({ ...quota, source: this.#declared.has(id) ? 'file' : 'runtime' }));
+  }
+
+  async alter(
+    actor: Principal,
+    entity: QuotaEntity,
+    changes: QuotaChanges,
+    { validateOnly } = { validateOnly: false },
+  ): Promise<SecurityError | undefined> {
+    const rejection = this.#check(entity, changes);
+    if (rejection !== undefined || validateOnly) return rejection;
+    const id = entityId(entity);
+    let quota: Quota = { ...entity, rates: {} };
+    const failure = await this.#stored.update(() => {
+      quota = withChanges(this.#stored.entries.get(id) ?? quota, changes);
+      return new Map([[id, Object.keys(quota.rates).length > 0 ? quota : undefined]]);
+    });
+    if (failure === undefined) this.#audit.changed(actor, 'quota-changed', quota);
+    return failure;
+  }
+
+  prepare({ quotas = [] }: QuotaConfig): () => void {
+    return () => {
+      this.#declared = new Map(quotas.map((quota) => [entityId(quota), quota]));
+      this.#changed();
+    };
+  }
+
+  collect(sink: MetricSink): void {
+    for (const quota of QUOTA_KEYS) {
+      const { budgets, throttles, throttledMs } = this.usage[quota];
+      sink.add('quota_throttles_total', throttles, { quota });
+      sink.add('quota_throttle_seconds_total', throttledMs / 1000, { quota });
+      sink.add('quota_budgets', budgets.size, { quota });
+      sink.add('quota_budget_overflows_total', budgets.overflows, { quota });
+    }
+  }
+
+  close(): void {
+    this.#stored.close();
+  }
+
+  #check(entity: QuotaEntity, changes: QuotaChanges): SecurityError | undefined {
+    const message = checkEntity(entity) ?? checkChanges(changes);
+    if (message !== undefined) return { error: 'invalid', message };
+    if (this.#declared.has(entityId(entity)))
+      return {
+        error: 'declared',
+        message: 'This quota is declared in the configuration file. Change it there and reload.',
+      };
+    const setsRate = [...changes.values()].some((rate) => rate !== null);
+    if (setsRate && !this.#isSecured && needsAuthentication(entity))
+      return {
+        error: 'invalid',
+        message: `A quota for user "${entity.user}" cannot be enforced, because no listener has "auth". Use a client id.`,
+      };
+    return undefined;
+  }
+
+  #changed(): void {
+    this.version++;
+    this.active = this.#declared.size + this.#stored.entries.size > 0;
+  }
+}
+
+function withChanges(quota: Quota, changes: QuotaChanges): Quota {
+  const rates = Object.entries({ ...quota.rates, ...Object.fromEntries(changes) });
+  return { ...quota, rates: Object.fromEntries(rates.filter(([, rate]) => rate !== null)) };
+}
