@@ -5,14 +5,18 @@ import * as addPartitionsToTxn from '../../../protocols/kafka/messages/add-parti
 import * as alterClientQuotas from '../../../protocols/kafka/messages/alter-client-quotas.ts';
 import * as alterConfigs from '../../../protocols/kafka/messages/alter-configs.ts';
 import * as alterPartitionReassignments from '../../../protocols/kafka/messages/alter-partition-reassignments.ts';
+import * as alterUserScramCredentials from '../../../protocols/kafka/messages/alter-user-scram-credentials.ts';
 import * as apiVersions from '../../../protocols/kafka/messages/api-versions.ts';
 import * as consumerGroupDescribe from '../../../protocols/kafka/messages/consumer-group-describe.ts';
 import * as consumerGroupHeartbeat from '../../../protocols/kafka/messages/consumer-group-heartbeat.ts';
+import * as createAcls from '../../../protocols/kafka/messages/create-acls.ts';
 import * as createPartitions from '../../../protocols/kafka/messages/create-partitions.ts';
 import * as createTopics from '../../../protocols/kafka/messages/create-topics.ts';
+import * as deleteAcls from '../../../protocols/kafka/messages/delete-acls.ts';
 import * as deleteGroups from '../../../protocols/kafka/messages/delete-groups.ts';
 import * as deleteRecords from '../../../protocols/kafka/messages/delete-records.ts';
 import * as deleteTopics from '../../../protocols/kafka/messages/delete-topics.ts';
+import * as describeAcls from '../../../protocols/kafka/messages/describe-acls.ts';
 import * as describeClientQuotas from '../../../protocols/kafka/messages/describe-client-quotas.ts';
 import * as describeCluster from '../../../protocols/kafka/messages/describe-cluster.ts';
 import * as describeConfigs from '../../../protocols/kafka/messages/describe-configs.ts';
@@ -21,6 +25,7 @@ import * as describeLogDirs from '../../../protocols/kafka/messages/describe-log
 import * as describeProducers from '../../../protocols/kafka/messages/describe-producers.ts';
 import * as describeTopicPartitions from '../../../protocols/kafka/messages/describe-topic-partitions.ts';
 import * as describeTransactions from '../../../protocols/kafka/messages/describe-transactions.ts';
+import * as describeUserScramCredentials from '../../../protocols/kafka/messages/describe-user-scram-credentials.ts';
 import * as electLeaders from '../../../protocols/kafka/messages/elect-leaders.ts';
 import * as endTxn from '../../../protocols/kafka/messages/end-txn.ts';
 import * as fetch from '../../../protocols/kafka/messages/fetch.ts';
@@ -41,6 +46,8 @@ import * as offsetDelete from '../../../protocols/kafka/messages/offset-delete.t
 import * as offsetFetch from '../../../protocols/kafka/messages/offset-fetch.ts';
 import * as offsetForLeaderEpoch from '../../../protocols/kafka/messages/offset-for-leader-epoch.ts';
 import * as produce from '../../../protocols/kafka/messages/produce.ts';
+import * as saslAuthenticate from '../../../protocols/kafka/messages/sasl-authenticate.ts';
+import * as saslHandshake from '../../../protocols/kafka/messages/sasl-handshake.ts';
 import * as syncGroup from '../../../protocols/kafka/messages/sync-group.ts';
 import * as txnOffsetCommit from '../../../protocols/kafka/messages/txn-offset-commit.ts';
 import * as writeTxnMarkers from '../../../protocols/kafka/messages/write-txn-markers.ts';
@@ -251,6 +258,33 @@ export const api = {
     key: 60,
     request: describeCluster.DescribeClusterRequest,
     response: describeCluster.DescribeClusterResponse,
+  },
+  saslHandshake: {
+    key: 17,
+    request: saslHandshake.SaslHandshakeRequest,
+    response: saslHandshake.SaslHandshakeResponse,
+  },
+  saslAuthenticate: {
+    key: 36,
+    request: saslAuthenticate.SaslAuthenticateRequest,
+    response: saslAuthenticate.SaslAuthenticateResponse,
+  },
+  describeAcls: {
+    key: 29,
+    request: describeAcls.DescribeAclsRequest,
+    response: describeAcls.DescribeAclsResponse,
+  },
+  createAcls: { key: 30, request: createAcls.CreateAclsRequest, response: createAcls.CreateAclsResponse },
+  deleteAcls: { key: 31, request: deleteAcls.DeleteAclsRequest, response: deleteAcls.DeleteAclsResponse },
+  describeUserScramCredentials: {
+    key: 50,
+    request: describeUserScramCredentials.DescribeUserScramCredentialsRequest,
+    response: describeUserScramCredentials.DescribeUserScramCredentialsResponse,
+  },
+  alterUserScramCredentials: {
+    key: 51,
+    request: alterUserScramCredentials.AlterUserScramCredentialsRequest,
+    response: alterUserScramCredentials.AlterUserScramCredentialsResponse,
   },
 };
 
