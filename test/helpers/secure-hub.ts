@@ -2,12 +2,13 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Hub, Principal } from '../../protocols/port/index.ts';
+import type { Clock, Hub, Principal } from '../../protocols/port/index.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { Configuration, type ReloadResult } from '../../src/config/configuration.ts';
 import { loadConfig } from '../../src/config/load.ts';
 import { formatIssue } from '../../src/config/sources.ts';
+import { SYSTEM_CLOCK } from '../../src/hub/clock.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { recordingLogger } from './hub.ts';
 
@@ -28,12 +29,13 @@ export interface SecureHub {
 export interface SecureHubOptions {
   /** Holds the data and is the base for relative paths. Defaults to a temporary directory that `stop` removes. */
   readonly directory?: string;
+  readonly clock?: Clock;
   readonly environment?: Readonly<Record<string, string>>;
 }
 
 export async function startSecureHub(
   configText: string,
-  { directory, environment = {} }: SecureHubOptions = {},
+  { directory, environment = {}, clock = SYSTEM_CLOCK }: SecureHubOptions = {},
 ): Promise<SecureHub> {
   const workingDirectory = directory ?? mkdtempSync(join(tmpdir(), 'polylog-secure-'));
   const file = join(workingDirectory, 'polylog.toml');
@@ -44,6 +46,7 @@ export async function startSecureHub(
   const logged: string[] = [];
   const log = recordingLogger(logged);
   const broker = await startBroker(config.broker, log, {
+    clock,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });
   const configuration = new Configuration({

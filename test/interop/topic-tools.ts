@@ -16,6 +16,7 @@ const CLUSTER = 'org.apache.kafka.tools.ClusterTool';
 const REASSIGN = 'org.apache.kafka.tools.reassign.ReassignPartitionsCommand';
 const ELECT = 'org.apache.kafka.tools.LeaderElectionCommand';
 const TRANSACTIONS = 'org.apache.kafka.tools.TransactionsCommand';
+const PRODUCER_PERFORMANCE = 'org.apache.kafka.tools.ProducerPerformance';
 
 const NODE = '1';
 
@@ -159,9 +160,37 @@ const reassignments: InteropCase = {
   },
 };
 
+const clientQuotas: InteropCase = {
+  name: "Apache's kafka-configs manages a client quota, which throttles the Java producer",
+  needs: ['kafka-tools'],
+  async run(hub) {
+    const tool = toolsOf(hub.kafkaPort);
+    const name = freshTopic('quota');
+    const entity = ['--entity-type', 'clients', '--entity-name', name];
+    await tool(CONFIGS, '--alter', ...entity, '--add-config', 'producer_byte_rate=20000');
+    match(await tool(CONFIGS, '--describe', ...entity), /are producer_byte_rate=20000\.0$/);
+    await rejects(
+      tool(CONFIGS, '--alter', ...entity, '--add-config', 'request_percentage=5'),
+      /not supported/,
+    );
+    const load = `--topic ${name} --num-records 80 --record-size 1000 --throughput -1 --print-metrics`;
+    const report = await tool(
+      PRODUCER_PERFORMANCE,
+      ...load.split(' '),
+      '--command-property',
+      `client.id=${name}`,
+    );
+    match(report, /^80 records sent/m);
+    match(report, /produce-throttle-time-max:\S+\s+: [1-9]/);
+    await tool(CONFIGS, '--alter', ...entity, '--delete-config', 'producer_byte_rate');
+    equal(await tool(CONFIGS, '--describe', ...entity), '');
+  },
+};
+
 export const topicTools: readonly InteropCase[] = [
   topicsAndConfigs,
   brokerConfigs,
+  clientQuotas,
   directoriesAndOffsets,
   reassignments,
   transactionsTool,
