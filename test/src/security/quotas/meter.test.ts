@@ -1,0 +1,77 @@
+import { expect, test } from 'vitest';
+import type { Quota } from '../../../../protocols/port/index.ts';
+import { Budgets } from '../../../../src/security/quotas/budgets.ts';
+import { entityId } from '../../../../src/security/quotas/entities.ts';
+import { Meter } from '../../../../src/security/quotas/meter.ts';
+import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+
+const KEY = 'producer_byte_rate';
+const rates = { [KEY]: 1000 };
+
+function setUp(quotas: readonly Quota[], budgetsMax?: number) {
+  const unused = () => ({ budgets: new Budgets(budgetsMax), throttles: 0, throttledMs: 0 });
+  const source = {
+    clock: new FakeClock(),
+    version: 0,
+    usage: { producer_byte_rate: unused(), consumer_byte_rate: unused(), producer_message_rate: unused() },
+    find: (id: string) => quotas.find((quota) => entityId(quota) === id),
+  };
+  return { ...source, meter: (user: string, clientId: string) => new Meter(source, user, clientId) };
+}
+
+test("the most specific quota applies, in Kafka's order and for each key separately", () => {
+  const order = [
+    ['u', 'c'],
+    ['u', '*'],
+    ['u'],
+    ['*', 'c'],
+    ['*', '*'],
+    ['*'],
+    [undefined, 'c'],
+    [undefined, '*'],
+  ];
+  for (let first = 0; first <= order.length; first++) {
+    const quotas = order.map(([user, clientId], rank) => ({
+      user,
+      clientId,
+      rates: rank < first ? { consumer_byte_rate: 99 } : { [KEY]: rank + 1 },
+    }));
+    expect(setUp(quotas).meter('u', 'c').rate(KEY)).toBe(first < order.length ? first + 1 : Infinity);
+  }
+});
+
+test.each([
+  [{ user: '*' }, [1, 1, 0]],
+  [{ clientId: '*' }, [1, 0, 1]],
+  [{ user: '*', clientId: '*' }, [1, 0, 0]],
+])('clients share the budget of %j if they agree in its parts', (entity, delays) => {
+  const { meter } = setUp([{ ...entity, rates }]);
+  meter('u', 'c').charge(KEY, 1000);
+  expect(
+    [meter('u', 'c'), meter('u', 'other'), meter('other', 'c')].map((one) => one.throttle([KEY])),
+  ).toEqual(delays);
+});
+
+test('idle time saves up only one second of quota', () => {
+  const { meter, clock } = setUp([{ user: 'u', rates }]);
+  meter('u', '').charge(KEY, 1);
+  clock.advance(60_000);
+  meter('u', '').charge(KEY, 2999);
+  expect(meter('u', '').throttle([KEY])).toBe(2000);
+});
+
+test('a flood of client ids neither grows the table nor clears a debt', () => {
+  const { meter, clock, usage } = setUp([{ clientId: '*', rates }], 3);
+  const idle = meter('u', 'idle');
+  idle.charge(KEY, 1);
+  meter('u', 'debtor').charge(KEY, 10_999);
+  for (let id = 0; id < 100; id++) meter('u', `flood-${id}`).charge(KEY, 1);
+  expect(usage[KEY].budgets).toMatchObject({ size: 4, overflows: 99 });
+  clock.advance(2000);
+  meter('u', 'new').charge(KEY, 1);
+  expect(usage[KEY].budgets.size).toBe(2);
+  expect(meter('u', 'debtor').throttle([KEY])).toBe(8000);
+  // A meter whose budget was evicted shares the replacement.
+  idle.charge(KEY, 1999);
+  expect(meter('u', 'idle').throttle([KEY])).toBe(1000);
+});
