@@ -23,19 +23,27 @@ export function mayStore(kafkaTopic: string, filter: Pattern, rules: readonly Co
   return defaultMayStore(kafkaTopic, filter);
 }
 
-/** Lists the Kafka topics that {@link mayStore} messages for a filter. Undefined if that depends on a wildcard. */
+/** Lists the Kafka topics that can store messages for a filter. Undefined if that depends on a wildcard. */
 export function kafkaTopicsOf(filter: Pattern, rules: readonly CompiledRule[]): string[] | undefined {
   const [first] = filter.levels;
   if (first?.kind !== 'literal') return undefined;
   const rule = rules.find(({ pattern }) => intersects(pattern, filter));
-  if (rule === undefined) {
-    const topic = defaultTopicOf(filter);
-    return topic === undefined ? undefined : [topic];
-  }
-  const levels = filter.levels.flatMap((level) => (level.kind === 'literal' ? [level.text] : []));
-  const captures = filter.isOpen || levels.length < filter.levels.length ? undefined : rule.captures(levels);
-  const topic = captures && rule.kafkaTopicOf(levels.join('/'), captures);
-  return topic === undefined ? undefined : [topic, first.text];
+  const topic = rule === undefined ? defaultTopicOf(filter) : mappedTopicOf(filter, rule);
+  if (topic === undefined) return undefined;
+  return rule === undefined || topic === first.text ? [topic] : [topic, first.text];
+}
+
+/** Undefined unless the rule maps every topic that matches the filter to the same Kafka topic. */
+function mappedTopicOf(filter: Pattern, rule: CompiledRule): string | undefined {
+  if (!covers(rule.pattern, filter)) return undefined;
+  // A name that depends on a wildcard changes when the wildcards are filled in differently.
+  const [one, other] = ['x', 'y'].map((filler) => {
+    const levels = filter.levels.map((level) => (level.kind === 'literal' ? level.text : filler));
+    if (filter.isOpen) levels.push(filler);
+    const captures = rule.captures(levels);
+    return captures && rule.kafkaTopicOf(levels.join('/'), captures);
+  });
+  return one === other ? one : undefined;
 }
 
 function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRule): boolean {

@@ -105,7 +105,7 @@ export class Policy {
   }
 
   #coveringDeny(query: Query, pattern: Pattern): AccessRuleView | undefined {
-    return this.#rules.byFilter(query, 'deny', filterOf(pattern), (name) =>
+    return this.#rules.byFilter(query, 'deny', sampleTopicOf(pattern), (name) =>
       covers(filterPattern(name), pattern),
     );
   }
@@ -137,8 +137,7 @@ function isDescribe(operation: Operation): boolean {
   return operation === 'describe' || operation === 'describe-configs';
 }
 
-function filterOf({ levels, isOpen }: Pattern): string {
-  return [...levels.map((level) => (level.kind === 'any' ? '+' : level.text)), ...(isOpen ? ['#'] : [])].join(
-    '/',
-  );
+/** Returns a topic that matches the pattern, and therefore every filter that covers the pattern. */
+function sampleTopicOf({ levels }: Pattern): string {
+  return levels.map((level) => (level.kind === 'any' ? UNLISTED : level.text)).join('/');
 }

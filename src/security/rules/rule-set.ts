@@ -1,6 +1,6 @@
 // An immutable set of rules, grouped by user, effect and kind. A group is indexed when it is first searched.
 import { isIP } from 'node:net';
-import { mayStore } from '../../../protocols/mqtt/mapping/overlap.ts';
+import { kafkaTopicsOf, mayStore } from '../../../protocols/mqtt/mapping/overlap.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import type { CompiledRule } from '../../../protocols/mqtt/mapping/rule.ts';
 import { type AddressList, addressList } from '../../../protocols/net/address-list.ts';
@@ -25,20 +25,17 @@ type Found = AccessRuleView | undefined;
 /** A further condition on a rule. `name` is the rule's name with its placeholders filled in. */
 type Condition = (name: string, rule: AccessRuleView) => boolean;
 
+/** `mqtt` rules by the Kafka topic that stores their messages, or under undefined if that depends on a wildcard. */
+type RulesByTopic = Map<string | undefined, AccessRuleView[]>;
+
 interface Group {
   readonly rules: AccessRuleView[];
   names?: NameIndex;
   filters?: FilterIndex;
-  /** Candidates for {@link RuleSet.overlappingDeny}, by Kafka topic. Cleared when full. */
-  overlaps?: Map<string, readonly AccessRuleView[]>;
+  topics?: RulesByTopic;
 }
 
 type UserGroups = Record<Effect, Partial<Record<AccessRule['kind'], Group>>>;
-
-/** Smaller groups are scanned instead of caching their overlaps. */
-const OVERLAP_GROUP_SIZE_MIN = 32;
-const OVERLAP_TOPICS_MAX = 1024;
-const TOPIC_NAME_LENGTH_MAX = 249;
 
 export class RuleSet {
   readonly #users = new Map<string, UserGroups>();
@@ -86,15 +83,8 @@ export class RuleSet {
     const overlaps = (filter: string) => mayStore(kafkaTopic, filterPattern(filter), this.#mappings);
     const accept = this.#acceptor(query, overlaps);
     return this.#search(query, 'deny', 'mqtt', (group) => {
-      const { rules } = group;
-      if (rules.length < OVERLAP_GROUP_SIZE_MIN || kafkaTopic.length > TOPIC_NAME_LENGTH_MAX)
-        return rules.find(accept);
-      if (group.overlaps === undefined || group.overlaps.size > OVERLAP_TOPICS_MAX)
-        group.overlaps = new Map();
-      const candidates =
-        group.overlaps.get(kafkaTopic) ?? rules.filter(({ name }) => overlaps(widestLevels(name).join('/')));
-      group.overlaps.set(kafkaTopic, candidates);
-      return candidates.find(accept);
+      group.topics ??= indexByTopic(group.rules, this.#mappings);
+      return group.topics.get(kafkaTopic)?.find(accept) ?? group.topics.get(undefined)?.find(accept);
     });
   }
 
@@ -131,4 +121,17 @@ export class RuleSet {
     this.#networks.set(from, network);
     return network.has(remoteAddress);
   }
+}
+
+function indexByTopic(rules: readonly AccessRuleView[], mappings: readonly CompiledRule[]): RulesByTopic {
+  const index: RulesByTopic = new Map();
+  for (const rule of rules) {
+    const filter = filterPattern(widestLevels(rule.name).join('/'));
+    for (const topic of kafkaTopicsOf(filter, mappings) ?? [undefined]) {
+      const siblings = index.get(topic) ?? [];
+      siblings.push(rule);
+      index.set(topic, siblings);
+    }
+  }
+  return index;
 }

@@ -49,15 +49,9 @@ it('gives anonymous clients no {user}, and applies only deny ranges to an unknow
   }
 });
 
-it.each([0, 100])('refuses only the topics that a deny overlaps, among %i other denies', (length) => {
-  const others = Array.from({ length }, (_, index) => deny('read', 'mqtt', `other/${index}`));
+it('refuses only the topics that a deny overlaps', () => {
   const access = accessOf(
-    [
-      allow('read', 'topic', '*'),
-      deny('read', 'mqtt', 'plant/{user}/#'),
-      deny('read', 'mqtt', '$SYS/#'),
-      ...others,
-    ],
+    [allow('read', 'topic', '*'), deny('read', 'mqtt', 'plant/{user}/#'), deny('read', 'mqtt', '$SYS/#')],
     [mappingRule({ match: 'plant/{site}/#', topic: 'site-{site}' })],
   );
   const readable = (name: string) =>
