@@ -16,7 +16,7 @@ import type { Route } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { RecordFill } from '../records/record-fill.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
-import { authorizeAutoCreate } from '../security/topic-access.ts';
+import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
 
 /** Limits of the per-client cache of encoded attributes. */
 const CACHED_TOPICS_MAX = 256;
@@ -156,9 +156,7 @@ function isDuplicate({ session, publishes, context }: ConnectedClient): boolean 
 }
 
 function mayWrite({ session, context }: ConnectedClient, route: Route): boolean {
-  if (session.writeAccess.allows(route.mqttTopic, route.kafkaTopic)) return true;
-  context.hub.access.denied(session.principal, 'write', 'mqtt', route.mqttTopic);
-  return false;
+  return authorizePublish(context.hub, session.principal, route);
 }
 
 function reject(client: ConnectedClient, reasonCode: number, message: string): undefined {

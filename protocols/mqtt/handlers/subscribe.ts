@@ -16,7 +16,7 @@ import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts
 import { retainedDeliveryOf } from '../retained/retained-delivery.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
-import { checkTopicFilter, isShared, levelCount, sharedFilterOf, wildcardCount } from '../topic-filter.ts';
+import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
 
 export const subscribeHandler: PacketHandler = {
   type: PACKET_TYPE.SUBSCRIBE,
@@ -149,7 +149,7 @@ function maySubscribe({ session, context }: ConnectedClient, filter: string): bo
   const { access } = context.hub;
   // `checkLimits` rejects an oversized filter, so it is never matched against the rules.
   if (!access.enforced || exceedsLimits(filter, context.options)) return true;
-  return access.allowsSubscription(session.principal, isShared(filter) ? sharedFilterOf(filter) : filter);
+  return access.allowsSubscription(session.principal, filter);
 }
 
 function checkAccess(client: ConnectedClient, { filter }: Request): number {

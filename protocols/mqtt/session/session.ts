@@ -19,7 +19,6 @@ import {
 } from '../packets/publish-writer.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
-import { TopicAccess } from '../security/topic-access.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
@@ -127,9 +126,8 @@ export class Session {
   readonly perClient: PerClientState;
   /** Whether acknowledgements may include reason strings [MQTT-3.1.2-29]. */
   readonly wantsReasons: boolean;
-  readonly writeAccess: TopicAccess;
 
-  readonly #readAccess: TopicAccess;
+  readonly #access: Access;
   readonly #log: Logger;
   readonly #output: Output;
   readonly #mayForward: ((topic: string) => boolean) | undefined;
@@ -150,8 +148,7 @@ export class Session {
     this.version = options.version;
     this.principal = options.principal;
     this.connectInfo = options.connectInfo;
-    this.writeAccess = new TopicAccess(options.access, options.principal, 'write');
-    this.#readAccess = new TopicAccess(options.access, options.principal, 'read');
+    this.#access = options.access;
     this.#log = options.log;
     this.#output = options.output;
     this.#mayForward = options.mayForward;
@@ -184,7 +181,7 @@ export class Session {
 
   /** Must be called directly before every delivery. `kafkaTopic` is undefined for `$SYS`. */
   mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
-    return this.#readAccess.allows(mqttTopic, kafkaTopic);
+    return !this.#access.enforced || this.#access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic);
   }
 
   /** Records that a partition's cursor advanced without a delivery. */
