@@ -61,8 +61,11 @@ const PROPERTIES: Record<keyof typeof PROPERTY, Description> = {
     notes: '`auto-` and a random suffix, if the client sent no identifier',
   },
   SERVER_KEEP_ALIVE: { sentIn: 'CONNACK', notes: '`mqtt.keepalive_max`, if the client requested more or 0' },
-  AUTHENTICATION_METHOD: { notes: "`SCRAM-SHA-256` or `SCRAM-SHA-512`, if in the listener's `auth`" },
-  AUTHENTICATION_DATA: { notes: 'The SCRAM messages' },
+  AUTHENTICATION_METHOD: {
+    sentIn: 'CONNACK, AUTH',
+    notes: "`SCRAM-SHA-256` or `SCRAM-SHA-512`, if in the listener's `auth`",
+  },
+  AUTHENTICATION_DATA: { sentIn: 'CONNACK, AUTH', notes: 'The SCRAM messages' },
   REQUEST_PROBLEM_INFORMATION: { notes: '0 restricts Reason String to CONNACK and DISCONNECT' },
   WILL_DELAY_INTERVAL: { notes: 'Honoured across restarts' },
   REQUEST_RESPONSE_INFORMATION: { notes: '1 adds Response Information to CONNACK' },

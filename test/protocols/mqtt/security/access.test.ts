@@ -3,7 +3,7 @@
 import type { IConnectPacket } from 'mqtt-packet';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { AccessRule } from '../../../../protocols/port/index.ts';
-import { startPolylog } from '../../../../src/index.ts';
+import { startPolylog } from '../../../../src/polylog.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import {

@@ -32,6 +32,7 @@ const { hub, port, logged, stop } = await startSecureHub(
     listener('mqtts', TLS),
     listener('wss', TLS, 'mqtt-ws'),
     USERS_AND_RULES,
+    '[[access]]\nuser = "ANONYMOUS"\nallow = ["write"]\nmqtt = "plant/ANONYMOUS/#"\n',
     issuer.toml,
   ].join(''),
 );
