@@ -46,6 +46,7 @@ describe('keys', () => {
       'server.rack',
       'storage.tail_cache_size',
       'topics.state_partitions',
+      'security.password_iterations',
       'log.format',
     ]);
     expect(merged).toMatchObject({

@@ -8,6 +8,9 @@ const GROUP_METRICS = new Set(['group_lag_max', 'groups']);
 
 const LINE = /^[a-z_0-9]+(?:\{(?:[a-z_]+="(?:[^"\\\n]|\\.)*",?)*\})? (?:[-+0-9.e]+|NaN|Nan|\+Inf)$/;
 
+/** Reported only by a hub with `auth` or `tls`. */
+const SECURITY_METRIC = /^(?:tls_|logins_|jwks_|access_|users$)/;
+
 let admin: AdminFixture;
 
 beforeAll(async () => {
@@ -32,7 +35,7 @@ describe('/metrics', () => {
     await admin.call('/api/v1/topics');
     const lines = await scrape();
     const missing = Object.entries(METRICS)
-      .filter(([name]) => !GROUP_METRICS.has(name))
+      .filter(([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });

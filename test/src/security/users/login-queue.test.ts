@@ -1,0 +1,80 @@
+import { setImmediate as settle } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import {
+  type Attempt,
+  LoginQueue,
+  PENDING_PER_ADDRESS_MAX,
+} from '../../../../src/security/users/login-queue.ts';
+import { TestClock } from '../../../helpers/store-fixture.ts';
+
+const WRONG = { verify: async () => undefined };
+
+function setUp() {
+  const clock = new TestClock();
+  const queue = new LoginQueue(clock, 2, 800);
+  const attempt = (options: Partial<Attempt<unknown>> = {}) =>
+    queue.attempt({ address: 'nat', user: 'pump', verify: async () => 'ok', ...options });
+  const advance = async (ms: number) => {
+    await settle();
+    clock.advance(ms);
+  };
+  return { clock, queue, attempt, advance };
+}
+
+test('paces parallel wrong passwords with a growing delay, then admits the right one', async () => {
+  const { clock, queue, attempt, advance } = setUp();
+  const startMs = clock.now();
+  const wrong = Array.from({ length: 7 }, () => attempt(WRONG).then(() => clock.now() - startMs));
+  const right = attempt();
+  while (queue.pending > 0) await advance(100);
+  expect(await Promise.all(wrong)).toEqual([100, 200, 300, 500, 900, 1700, 2500]);
+  expect(await right).toBe('ok');
+});
+
+test('delays neither other users at the address nor the user at other addresses', async () => {
+  const { attempt } = setUp();
+  for (let count = 0; count < 50; count++) void attempt(WRONG);
+  expect(await attempt({ user: 'valve' })).toBe('ok');
+  expect(await attempt({ address: 'office' })).toBe('ok');
+});
+
+test('delays a shared user name only once for devices that repeat an outdated password', async () => {
+  const { attempt, advance } = setUp();
+  const right = Array.from({ length: 20 }, () => {
+    void attempt({ ...WRONG, fingerprint: () => 'old' });
+    return attempt();
+  });
+  await advance(100);
+  expect(new Set(await Promise.all(right))).toEqual(new Set(['ok']));
+});
+
+test('keeps to the thread limit and lets another address pass a backlog', async () => {
+  const { attempt } = setUp();
+  const order: string[] = [];
+  let running = 0;
+  const verify = async (address: string) => {
+    expect(++running).toBeLessThanOrEqual(2);
+    await settle();
+    running--;
+    return order.push(address);
+  };
+  const addresses = [...Array<string>(20).fill('nat'), 'office'];
+  await Promise.all(
+    addresses.map((address, index) => attempt({ address, user: `u${index}`, verify: () => verify(address) })),
+  );
+  expect(order.indexOf('office')).toBe(2);
+});
+
+test('reports busy for aborted, excess and overdue attempts', async () => {
+  const { queue, attempt, advance } = setUp();
+  void attempt(WRONG);
+  const abort = new AbortController();
+  const aborted = attempt({ signal: abort.signal });
+  abort.abort();
+  expect(await aborted).toBe('busy');
+  const overdue = Array.from({ length: PENDING_PER_ADDRESS_MAX - 1 }, () => attempt());
+  expect(await attempt()).toBe('busy');
+  await advance(30_001);
+  expect(new Set(await Promise.all(overdue))).toEqual(new Set(['busy']));
+  expect(queue.pending).toBe(0);
+});
