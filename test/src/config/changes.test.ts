@@ -46,7 +46,6 @@ describe('keys', () => {
       'server.rack',
       'storage.tail_cache_size',
       'topics.state_partitions',
-      'security.password_iterations',
       'log.format',
     ]);
     expect(merged).toMatchObject({
@@ -81,6 +80,7 @@ describe('keys', () => {
       'storage.check_interval',
       'storage.tail_cache_size',
       'topics.state_partitions',
+      'security.password_iterations',
       'log.format',
     ]);
   });
