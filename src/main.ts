@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // The CLI entry point: connects the commands to the process's arguments, streams and exit code.
 import { isatty } from 'node:tty';
+import { promptSecret } from './cli/terminal/prompt.ts';
 import { runCommandLine } from './cli/program.ts';
 import { EXIT } from './cli/terminal/cli-io.ts';
 import { StreamOutput } from './cli/terminal/stream-output.ts';
@@ -58,6 +59,7 @@ void runCommandLine(argv, {
   ...(process.stdout.isTTY ? { columns: process.stdout.columns } : {}),
   ...(process.stderr.isTTY ? { progress: showProgress } : {}),
   stdinIsTty: isatty(0),
+  ...(isatty(0) ? { promptSecret } : {}),
   get input() {
     isStdinUsed = true;
     return process.stdin;

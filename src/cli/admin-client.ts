@@ -1,51 +1,36 @@
 // The CLI's client for the admin API.
+import type { IncomingMessage } from 'node:http';
+import { json, text as readText } from 'node:stream/consumers';
+import { CommandError } from './command-error.ts';
+import { addCredentialOptions, type CredentialOptions, type Credentials, connectionProblem, resolveCredentials } from './credentials/options.ts';
 import type { Command } from 'commander';
 import { outputOption } from './arguments.ts';
 import { type CliIo, EXIT } from './terminal/cli-io.ts';
 
-export interface AdminOptions {
+export interface AdminOptions extends CredentialOptions {
   readonly admin?: string;
   readonly output: 'table' | 'json';
 }
 
-const DEFAULT_URL = 'http://127.0.0.1:9640';
+const DEFAULT_ADDRESS = '127.0.0.1:9640';
+const DEFAULT_URL = `http://${DEFAULT_ADDRESS}`;
 const TIMEOUT_MS = 60_000;
 const PAGE_ITEMS = 1_000;
 
 export function addAdminOptions(command: Command): Command {
-  return command
+  command
     .option(
       '--admin <url>',
       `the hub's admin API, as a URL or host:port (default: POLYLOG_ADMIN, else ${DEFAULT_URL})`,
     )
     .addOption(outputOption('table'));
+  return addCredentialOptions(command);
 }
 
 /** Parses a URL, or `host:port` with `defaultScheme`. Returns undefined for anything else. */
 export function parseAddress(text: string, defaultScheme: string): URL | undefined {
   const url = /^[^/]+:\d+\/?$/.test(text) ? `${defaultScheme}://${text}` : text;
   return URL.canParse(url) ? new URL(url) : undefined;
-}
-
-/** Ends a command with a message on stderr and an exit code. */
-export class CommandError extends Error {
-  readonly exitCode: number;
-  /** The API's error code, if it rejected the request. */
-  readonly code: string | undefined;
-  /** The request parameter that the API rejected. */
-  readonly field: string | undefined;
-
-  constructor(
-    message: string,
-    exitCode: number = EXIT.failed,
-    { code, field }: Pick<ApiError, 'code' | 'field'> = {},
-  ) {
-    super(message);
-    this.name = 'CommandError';
-    this.exitCode = exitCode;
-    this.code = code;
-    this.field = field;
-  }
 }
 
 /** Runs a command and returns its exit code. */
@@ -55,11 +40,11 @@ export async function withAdmin(
   run: (admin: AdminClient) => Promise<void>,
 ): Promise<number> {
   try {
-    await run(new AdminClient(options, io));
+    await run(new AdminClient(options, await resolveCredentials(options, io, 'http'), io));
     return EXIT.done;
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
-    io.err(`${error.message}\n`);
+    if (error.message !== '') io.err(`${error.message}\n`);
     return error.exitCode;
   }
 }
@@ -76,23 +61,25 @@ export interface Request {
 
 export class AdminClient {
   readonly #base: URL;
-  readonly #token: string | undefined;
+  readonly #credentials: Credentials;
 
-  constructor({ admin }: AdminOptions, { environment }: Pick<CliIo, 'environment'>) {
-    const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_URL;
-    const url = parseAddress(address, 'http');
+  constructor({ admin }: AdminOptions, credentials: Credentials, { environment }: Pick<CliIo, 'environment'>) {
+    const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_ADDRESS;
+    const url = parseAddress(address, credentials.tls ? 'https' : 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))
       throw new CommandError(`Invalid admin URL "${address}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
+    // The path is a reverse proxy's prefix.
+    url.pathname = url.pathname.replace(/(?:\/api\/v1)?\/*$/, '/');
     this.#base = url;
-    this.#token = environment['POLYLOG_TOKEN'];
+    this.#credentials = credentials;
   }
 
   /** Returns the JSON response body without validating it. `path` must be URL-encoded. */
   async request<Body>(method: Method, path: string, request: Request = {}): Promise<Body> {
     const response = await this.#send(method, path, request);
-    const text = await response.text().catch((error) => this.#throwInterrupted(error));
+    const text = await readText(response).catch((error) => this.#throwInterrupted(error));
     try {
-      return (response.status === 204 ? undefined : JSON.parse(text)) as Body;
+      return (response.statusCode === 204 ? undefined : JSON.parse(text)) as Body;
     } catch {
       throw new CommandError(
         `${this.#base.origin} did not answer with JSON. Check that it is the hub's admin API.`,
@@ -105,9 +92,8 @@ export class AdminClient {
   async *lines(path: string, request: Request = {}): AsyncGenerator<string> {
     let rest = '';
     try {
-      const { body } = await this.#send('GET', path, request);
-      if (body === null) return;
-      for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
+      const response = await this.#send('GET', path, request);
+      for await (const chunk of response.setEncoding('utf8')) {
         const lines = (rest + chunk).split('\n');
         rest = lines.pop() ?? '';
         yield* lines;
@@ -124,26 +110,31 @@ export class AdminClient {
     method: Method,
     path: string,
     { body, contentType = 'application/json', signal }: Request,
-  ): Promise<Response> {
-    const url = new URL(path, this.#base);
+  ): Promise<IncomingMessage> {
+    const url = new URL(`.${path}`, this.#base);
     const headers = {
-      ...(this.#token === undefined ? {} : { authorization: `Bearer ${this.#token}` }),
+      ...authorizationHeader(this.#credentials),
       ...(body === undefined ? {} : { 'content-type': contentType }),
     };
-    const isJson = contentType === 'application/json';
-    const response = await fetch(url, {
-      method,
-      headers,
-      signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
-      ...(body === undefined ? {} : { body: isJson ? JSON.stringify(body) : String(body) }),
+    const payload = contentType === 'application/json' ? JSON.stringify(body) : String(body);
+    // fetch accepts neither a CA nor a client certificate.
+    const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
+    const options = { method, headers, signal: signal ?? AbortSignal.timeout(TIMEOUT_MS), ...this.#credentials.tls };
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      request(url, options, resolve).on('error', reject).end(payload);
     }).catch((error) => {
-      throw new CommandError(`${this.#base.origin} cannot be reached: ${reasonOf(error)}`, EXIT.unreachable);
+      const mayNeedTls = url.protocol === 'http:' && error.code === 'ECONNRESET';
+      const hint = mayNeedTls ? '. If the listener has TLS, use https:// and --ca.' : '';
+      throw new CommandError(`${url.origin} cannot be reached: ${reasonOf(error)}${hint}`, EXIT.unreachable);
     });
-    if (response.ok) return response;
-    const apiError = parseApiError(await response.json().catch(() => undefined));
+    const { statusCode = 0 } = response;
+    if (statusCode >= 200 && statusCode < 300) return response;
+    const apiError = parseApiError(await json(response).catch(() => undefined));
+    const message = apiError.message ?? `${url.origin}${url.pathname} returned HTTP ${statusCode}`;
+    const hint = statusCode === 401 && !('authorization' in headers) ? ' (use --user, --cert or POLYLOG_TOKEN)' : '';
     // Request parameters come from the command line, so an invalid request is a usage error.
     const exitCode = apiError.code === 'invalid_request' ? EXIT.usage : EXIT.failed;
-    throw new CommandError(apiError.message ?? `${url} returned HTTP ${response.status}`, exitCode, apiError);
+    throw new CommandError(message + hint, exitCode, apiError);
   }
 
   #throwInterrupted(error: unknown): never {
@@ -168,10 +159,15 @@ export class AdminClient {
   }
 }
 
+function authorizationHeader({ token, user, password }: Credentials): { authorization?: string } {
+  if (token !== undefined) return { authorization: `Bearer ${token}` };
+  if (user === undefined) return {};
+  return { authorization: `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}` };
+}
+
 function reasonOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  // fetch reports only "fetch failed"; the reason is in `cause`.
-  return error.cause instanceof Error && error.cause.message !== '' ? error.cause.message : error.message;
+  // An aborted request has its reason in `cause`.
+  return connectionProblem(error instanceof Error && error.cause instanceof Error ? error.cause : error);
 }
 
 interface ApiError {

@@ -1,13 +1,8 @@
 // Helpers for defining admin commands and printing their results.
 
 import type { Command } from 'commander';
-import {
-  type AdminClient,
-  type AdminOptions,
-  addAdminOptions,
-  CommandError,
-  withAdmin,
-} from './admin-client.ts';
+import { type AdminClient, type AdminOptions, addAdminOptions, withAdmin } from './admin-client.ts';
+import { CommandError } from './command-error.ts';
 import type { CliIo } from './terminal/cli-io.ts';
 import { type Cell, table } from './terminal/table.ts';
 import { mqttTopicHint } from './topic-argument.ts';

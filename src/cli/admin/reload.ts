@@ -1,4 +1,5 @@
-import { type AdminOptions, CommandError } from '../admin-client.ts';
+import { type AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
 
 interface Problem {

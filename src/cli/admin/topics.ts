@@ -2,7 +2,8 @@
 
 import { InvalidArgumentError } from 'commander';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from '../../config/units.ts';
-import { type AdminOptions, CommandError } from '../admin-client.ts';
+import { type AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
 import { parseInteger } from '../arguments.ts';
 import {
   addAdminCommand,

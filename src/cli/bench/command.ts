@@ -1,3 +1,4 @@
+import { addCredentialOptions, mechanismOption } from '../credentials/options.ts';
 import { InvalidArgumentError } from 'commander';
 import { outputOption, parseInteger } from '../arguments.ts';
 import { addCommandGroup, type CommandLine } from '../subcommands.ts';
@@ -44,14 +45,14 @@ export function addBenchCommands(cli: CommandLine): void {
       .option('-t, --topic <topic>', 'topic to write to', 'bench')
       .addOption(outputOption('table'));
     if (protocol !== 'mqtt')
-      command.option('--kafka <host:port>', 'Kafka listener (default: POLYLOG_KAFKA, else 127.0.0.1:9092)');
+      command.option('--kafka <host:port>', 'Kafka listener (default: POLYLOG_KAFKA, else 127.0.0.1:9092)').option('--tls', 'use TLS for Kafka (default: if a CA or certificate is given)').option('--no-tls', 'do not use TLS for Kafka');
     if (protocol === 'bridge')
       command.option('--kafka-topic <topic>', 'topic to fetch (default: first level of the MQTT topic)');
     if (protocol !== 'kafka')
       command
         .option('--qos <level>', '0, 1 or 2', between(0, 2), 1)
-        .option('--url <url>', 'MQTT listener (default: POLYLOG_MQTT, else mqtt://127.0.0.1:1883)')
-        .option('--username <name>', 'user name; set the password in POLYLOG_MQTT_PASSWORD');
+        .option('--url <url>', 'MQTT listener (default: POLYLOG_MQTT, else mqtt://127.0.0.1:1883)');
+    addCredentialOptions(command).addOption(mechanismOption());
     command.action(async (options: BenchOptions) => {
       const { bench } = await import('./run.ts');
       // `bench kafka` has no --qos option.

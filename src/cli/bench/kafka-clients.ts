@@ -1,12 +1,7 @@
 // The benchmark's Kafka producer and consumer.
 import { setTimeout as delay } from 'node:timers/promises';
-import { KafkaConnection, recordBatch } from './kafka-connection.ts';
+import { KafkaConnection, type KafkaTarget, recordBatch } from './kafka-connection.ts';
 import type { Load, Sender } from './load.ts';
-
-export interface KafkaAddress {
-  readonly host: string;
-  readonly port: number;
-}
 
 const BATCH_RECORDS_MAX = 1_000;
 const BATCH_BYTES_MAX = 256 * 1_024;
@@ -18,11 +13,11 @@ const TOPIC_PAUSE_MS = 100;
 
 /** Produces batches to the topic's partitions round-robin. `size` is the payload size in bytes. */
 export async function kafkaSender(
-  { host, port }: KafkaAddress,
+  target: KafkaTarget,
   topic: string,
   size: number,
 ): Promise<Sender & { close(): void }> {
-  const connection = await KafkaConnection.open(host, port);
+  const connection = await KafkaConnection.open(target);
   const partitions = await partitionsOf(connection, topic);
   const batchMax = Math.max(1, Math.min(BATCH_RECORDS_MAX, Math.floor(BATCH_BYTES_MAX / size)));
   let batches = 0;
@@ -41,11 +36,11 @@ export async function kafkaSender(
 
 /** Consumes all partitions from their current end offsets until closed. */
 export async function kafkaReceiver(
-  { host, port }: KafkaAddress,
+  target: KafkaTarget,
   topic: string,
   load: Load,
 ): Promise<{ close(): void }> {
-  const connection = await KafkaConnection.open(host, port);
+  const connection = await KafkaConnection.open(target);
   const positions = new Map<number, number>();
   for (const partition of await partitionsOf(connection, topic))
     positions.set(partition, await connection.endOffset(topic, partition));
@@ -67,7 +62,10 @@ export async function kafkaReceiver(
 /** Retries while the topic is being auto-created. */
 async function partitionsOf(connection: KafkaConnection, topic: string): Promise<readonly number[]> {
   for (let attempt = 0; attempt < TOPIC_ATTEMPTS; attempt++) {
-    const partitions = await connection.partitions(topic);
+    const partitions = await connection.partitions(topic).catch((error: unknown) => {
+ connection.close();
+ throw error;
+});
     if (partitions !== undefined && partitions.length > 0) return partitions;
     await delay(TOPIC_PAUSE_MS);
   }

@@ -1,4 +1,9 @@
 // A minimal Kafka client for `polylog bench`: one broker, non-flexible API versions and no compression.
+import { connect as connectTls } from 'node:tls';
+import { SaslAuthenticateRequest, SaslAuthenticateResponse } from '../../../protocols/kafka/messages/sasl-authenticate.ts';
+import { SaslHandshakeRequest, SaslHandshakeResponse } from '../../../protocols/kafka/messages/sasl-handshake.ts';
+import type { Credentials } from '../credentials/options.ts';
+import { ScramClient } from '../credentials/scram-client.ts';
 import { connect, type Socket } from 'node:net';
 import { FetchRequest, FetchResponse } from '../../../protocols/kafka/messages/fetch.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
@@ -23,12 +28,23 @@ const PRODUCE = { key: 0, version: 3, request: ProduceRequest, response: Produce
 const FETCH = { key: 1, version: 4, request: FetchRequest, response: FetchResponse };
 const LIST_OFFSETS = { key: 2, version: 1, request: ListOffsetsRequest, response: ListOffsetsResponse };
 const METADATA = { key: 3, version: 5, request: MetadataRequest, response: MetadataResponse };
+const SASL_HANDSHAKE = { key: 17, version: 1, request: SaslHandshakeRequest, response: SaslHandshakeResponse };
+const SASL_AUTHENTICATE = { key: 36, version: 1, request: SaslAuthenticateRequest, response: SaslAuthenticateResponse };
+const TOPIC_AUTHORIZATION_FAILED = 29;
+const ILLEGAL_SASL_STATE = 34;
 const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 256 << 20;
 const CORRELATION_ID_BYTES = 4;
 const LATEST = -1;
 /** Returned while a topic is being created: UNKNOWN_TOPIC_OR_PARTITION and LEADER_NOT_AVAILABLE. */
 const RETRIABLE_ERRORS = [3, 5];
+
+export interface KafkaTarget {
+  readonly host: string;
+  readonly port: number;
+  readonly usesTls: boolean;
+  readonly credentials: Credentials;
+}
 
 export class KafkaConnection {
   readonly #socket: Socket;
@@ -45,12 +61,25 @@ export class KafkaConnection {
     socket.on('close', () => this.#rejectAll(new Error('the hub closed the Kafka connection')));
   }
 
-  static open(host: string, port: number): Promise<KafkaConnection> {
+  static async open(target: KafkaTarget): Promise<KafkaConnection> {
+    const connection = await KafkaConnection.#connect(target);
+    try {
+      await connection.#logIn(target);
+      return connection;
+    } catch (error) {
+      connection.close();
+      throw error;
+    }
+  }
+
+  static #connect({ host, port, usesTls, credentials }: KafkaTarget): Promise<KafkaConnection> {
     return new Promise((resolve, reject) => {
-      const socket = connect({ host, port, noDelay: true, timeout: TIMEOUT_MS });
+      const options = { host, port, timeout: TIMEOUT_MS };
+      const socket: Socket = usesTls ? connectTls({ ...options, ...credentials.tls }) : connect(options);
+      socket.setNoDelay();
       socket.once('error', reject);
       socket.once('timeout', () => socket.destroy(new Error('connection timed out')));
-      socket.once('connect', () => {
+      socket.once(usesTls ? 'secureConnect' : 'connect', () => {
         socket.off('error', reject).setTimeout(0);
         resolve(new KafkaConnection(socket));
       });
@@ -107,6 +136,34 @@ export class KafkaConnection {
     }
   }
 
+  async #logIn({ credentials, usesTls }: KafkaTarget): Promise<void> {
+    // By default, the password is never sent unencrypted.
+    const { user = '', password, token, mechanism = usesTls ? 'plain' : 'scram-sha-256' } = credentials;
+    if (password === undefined && token === undefined) return;
+    const name = token === undefined ? mechanism.toUpperCase() : 'OAUTHBEARER';
+    const { errorCode, mechanisms } = await this.#request(SASL_HANDSHAKE, { mechanism: name });
+    // The listener has no SASL: the credentials are for the MQTT side of a bridge.
+    if (errorCode === ILLEGAL_SASL_STATE) return;
+    if (errorCode !== 0)
+      throw new Error(`The Kafka listener accepts [${mechanisms.join(', ')}], but not ${name}. See --mechanism.`);
+    if (password === undefined) {
+      const failure = await this.#saslStep(`n,,\x01auth=Bearer ${token}\x01\x01`);
+      if (failure !== '') throw new Error(`Kafka login failed: ${failure}`);
+    } else if (mechanism === 'plain') {
+      await this.#saslStep(`\0${user}\0${password}`);
+    } else {
+      const scram = new ScramClient(mechanism, user, password);
+      const challenge = await this.#saslStep(scram.first());
+      scram.verify(await this.#saslStep(scram.final(challenge)));
+    }
+  }
+
+  async #saslStep(message: Buffer | string): Promise<string> {
+    const response = await this.#request(SASL_AUTHENTICATE, { authBytes: Buffer.from(message) });
+    if (response.errorCode !== 0) throw new Error(`Kafka login failed: ${response.errorMessage}`);
+    return response.authBytes.toString();
+  }
+
   async #request<Request extends Fields, Response extends Fields>(
     api: { key: number; version: number; request: Message<Request>; response: Message<Response> },
     body: StructInput<Request>,
@@ -133,6 +190,7 @@ export class KafkaConnection {
 }
 
 function throwOnError(errorCode: number, resource: string): void {
+  if (errorCode === TOPIC_AUTHORIZATION_FAILED) throw new Error(`${resource}: not authorized`);
   if (errorCode !== 0) throw new Error(`${resource}: Kafka error ${errorCode}`);
 }
 

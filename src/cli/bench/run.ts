@@ -1,15 +1,17 @@
 // Runs one benchmark and prints its result.
+import { type CredentialOptions, type Credentials, connectionProblem, resolveCredentials } from '../credentials/options.ts';
+import type { KafkaTarget } from './kafka-connection.ts';
 import type { MqttClient } from 'mqtt';
-import { CommandError } from '../admin-client.ts';
-import { connectMqtt } from '../messages/mqtt-client.ts';
+import { CommandError } from '../command-error.ts';
+import { connectMqtt } from '../messages/mqtt-connect.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { type KafkaAddress, kafkaReceiver, kafkaSender } from './kafka-clients.ts';
+import { kafkaReceiver, kafkaSender } from './kafka-clients.ts';
 import { Load, type LoadResult, type Sender } from './load.ts';
 import { failOnDisconnect, mqttReceiver, mqttSender } from './mqtt-clients.ts';
 
 export type BenchProtocol = 'kafka' | 'mqtt' | 'bridge';
 
-export interface BenchOptions {
+export interface BenchOptions extends CredentialOptions {
   readonly records: number;
   readonly size: number;
   readonly topic: string;
@@ -17,7 +19,7 @@ export interface BenchOptions {
   readonly qos: 0 | 1 | 2;
   readonly output: 'table' | 'json';
   readonly url?: string;
-  readonly username?: string;
+  readonly tls?: boolean;
   readonly kafka?: string;
   readonly kafkaTopic?: string;
 }
@@ -25,8 +27,10 @@ export interface BenchOptions {
 const DEFAULT_KAFKA = '127.0.0.1:9092';
 
 export async function bench(protocol: BenchProtocol, options: BenchOptions, io: CliIo): Promise<number> {
-  const clients = new BenchClients(options, io);
+  let clients: BenchClients | undefined;
   try {
+    const credentials = await resolveCredentials(options, io, protocol === 'kafka' ? 'kafka' : 'mqtt');
+    clients = new BenchClients(options, credentials, io);
     const load = new Load({
       records: options.records,
       size: options.size,
@@ -42,16 +46,18 @@ export async function bench(protocol: BenchProtocol, options: BenchOptions, io: 
     io.err(`${error instanceof Error ? error.message : error}\n`);
     return error instanceof CommandError ? error.exitCode : EXIT.failed;
   } finally {
-    clients.close();
+    clients?.close();
   }
 }
 
 class BenchClients {
   readonly #options: BenchOptions;
+  readonly #credentials: Credentials;
   readonly #io: CliIo;
   readonly #closers: (() => void)[] = [];
 
-  constructor(options: BenchOptions, io: CliIo) {
+  constructor(options: BenchOptions, credentials: Credentials, io: CliIo) {
+ this.#credentials = credentials;
     this.#options = options;
     this.#io = io;
   }
@@ -77,14 +83,14 @@ class BenchClients {
   }
 
   async #mqtt(load: Load): Promise<MqttClient> {
-    const client = await connectMqtt(this.#options, this.#io);
+    const client = await connectMqtt(this.#options, this.#credentials, this.#io);
     failOnDisconnect(client, load);
     this.#closers.push(() => client.end(true));
     return client;
   }
 
   async #kafka<Client extends { close(): void }>(
-    open: (address: KafkaAddress) => Promise<Client>,
+    open: (target: KafkaTarget) => Promise<Client>,
   ): Promise<Client> {
     const text = this.#options.kafka ?? this.#io.environment['POLYLOG_KAFKA'] ?? DEFAULT_KAFKA;
     const address = addressOf(text);
@@ -94,14 +100,15 @@ class BenchClients {
         EXIT.usage,
       );
     try {
-      const client = await open(address);
+      const usesTls = this.#options.tls ?? this.#credentials.tls !== undefined;
+      const client = await open({ ...address, usesTls, credentials: this.#credentials });
       this.#closers.push(() => client.close());
       return client;
     } catch (error) {
-      const { code, message } = error as { code?: string; message: string };
+      const { code } = error as { code?: string };
       if (code === undefined) throw error;
       throw new CommandError(
-        `${text} cannot be reached: ${message === '' ? code : message}`,
+        `${text} cannot be reached: ${connectionProblem(error)}`,
         EXIT.unreachable,
       );
     }
@@ -109,7 +116,7 @@ class BenchClients {
 }
 
 /** Parses `host:port` or `[ipv6]:port`. */
-function addressOf(text: string): KafkaAddress | undefined {
+function addressOf(text: string): Pick<KafkaTarget, 'host' | 'port'> | undefined {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? [];
   const host = bracketed ?? plain;
   return host === undefined || Number(port) > 65_535 ? undefined : { host, port: Number(port) };

@@ -1,6 +1,7 @@
 // `polylog consume`. Without --follow it stops at the end offsets that the log had when the read began.
 import { Argument, InvalidArgumentError, Option } from 'commander';
-import { type AdminClient, type AdminOptions, CommandError } from '../admin-client.ts';
+import { type AdminClient, type AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
 import { parseInteger, parsePositiveInteger } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine, query } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';

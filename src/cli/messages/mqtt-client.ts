@@ -1,22 +1,20 @@
-// `polylog sub` and `polylog pub`: ordinary MQTT 5 clients. MQTT.js is imported lazily.
+// `polylog sub` and `polylog pub`: ordinary MQTT 5 clients.
+import { addCredentialOptions, type CredentialOptions, mechanismOption, rejectPasswordStdin, resolveCredentials } from '../credentials/options.ts';
+import { connectMqtt, DEFAULT_URL, type MqttTarget } from './mqtt-connect.ts';
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import type { IClientOptions, IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
+import type { IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
 import { parseTimeSpec } from '../../../protocols/time-spec.ts';
-import { CommandError, parseAddress } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
 import { collect, outputOption, parsePositiveInteger } from '../arguments.ts';
 import type { CommandLine } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { inputLines } from '../terminal/input-lines.ts';
 
-interface MqttOptions {
-  readonly url?: string;
-  readonly port?: number;
+interface MqttOptions extends MqttTarget, CredentialOptions {
   readonly qos: 0 | 1 | 2;
-  readonly id?: string;
-  readonly username?: string;
 }
 
 interface SubOptions extends MqttOptions {
@@ -34,8 +32,6 @@ interface PubOptions extends MqttOptions {
   readonly property?: readonly string[];
 }
 
-const DEFAULT_URL = 'mqtt://127.0.0.1:1883';
-const CONNECT_TIMEOUT_MS = 10_000;
 /** The protocol's limit (MQTT 5 §2.1.4), for a server that announces none. */
 const PACKET_BYTES_MAX = 256 * 1024 * 1024;
 
@@ -84,19 +80,22 @@ export function addMqttClientCommands({ program, io, finish }: CommandLine): voi
     .option('-r, --retain', 'set the retain flag')
     .option('--property <name=value>', 'add a user property (repeatable)', collect)
     .addHelpText('after', PUB_EXAMPLES + EXIT_CODES)
-    .action(async (topic: string, options: PubOptions) => finish(await publish(topic, options, io)));
+    .action(async (topic: string, options: PubOptions, command: Command) => {
+ if (options.message === undefined && options.file === undefined) rejectPasswordStdin(command);
+ finish(await publish(topic, options, io));
+});
 }
 
 function addOptions(command: Command): Command {
-  return command
+  command
     .option(
       '--url <url>',
       `the hub's MQTT listener, as a URL or host:port (default: POLYLOG_MQTT, else ${DEFAULT_URL})`,
     )
     .option('-p, --port <port>', 'replaces the port of the URL', portOf)
     .option('-q, --qos <level>', '0, 1 or 2', qosOf, 0)
-    .option('-i, --id <client>', 'client identifier (default: assigned by the hub)')
-    .option('-u, --username <name>', 'user name; set the password in POLYLOG_MQTT_PASSWORD');
+    .option('-i, --id <client>', 'client identifier (default: assigned by the hub)');
+  return addCredentialOptions(command).addOption(mechanismOption());
 }
 
 function portOf(text: string): number {
@@ -129,7 +128,7 @@ async function withClient(
 ): Promise<number> {
   let client: MqttClient | undefined;
   try {
-    client = await connectMqtt(options, io);
+    client = await connectMqtt(options, await resolveCredentials(options, io, 'mqtt'), io);
     const ended = connectionEnd(client);
     const failure = await Promise.race([run(client), ended]);
     if (failure !== undefined) throw failure;
@@ -153,41 +152,6 @@ function connectionEnd(client: MqttClient): Promise<CommandError> {
     );
     client.once('close', () => resolve(new CommandError('the connection was lost', EXIT.unreachable)));
   });
-}
-
-export async function connectMqtt(
-  { url, port, id, username }: Pick<MqttOptions, 'url' | 'port' | 'id' | 'username'>,
-  { environment }: CliIo,
-): Promise<MqttClient> {
-  const text = url ?? environment['POLYLOG_MQTT'] ?? DEFAULT_URL;
-  const address = parseAddress(text, 'mqtt');
-  if (address === undefined || !/^(?:mqtts?|wss?):$/.test(address.protocol))
-    throw new CommandError(`Invalid MQTT URL "${text}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
-  if (port !== undefined) address.port = String(port);
-  const origin = `${address.protocol}//${address.host}`;
-  const { connectAsync } = await import('mqtt');
-  const password = environment['POLYLOG_MQTT_PASSWORD'];
-  const settings: IClientOptions = {
-    protocolVersion: 5,
-    clean: true,
-    reconnectPeriod: 0,
-    connectTimeout: CONNECT_TIMEOUT_MS,
-    ...(id === undefined ? { clientId: '' } : { clientId: id }),
-    ...(username === undefined ? {} : { username }),
-    ...(username === undefined || password === undefined ? {} : { password }),
-  };
-  try {
-    // With retries allowed, the promise never settles if the server closes the connection before CONNACK.
-    const allowRetries = false;
-    return await connectAsync(address.href, settings, allowRetries);
-  } catch (error) {
-    const { code, message } = error as { code?: string | number; message: string };
-    if (typeof code === 'number') throw new CommandError(`${origin} rejected the connection: ${message}`);
-    throw new CommandError(
-      `${origin} cannot be reached: ${message === '' ? code : message}. Check that it is the hub's MQTT listener.`,
-      EXIT.unreachable,
-    );
-  }
 }
 
 function warnIfZoneIsMissing(from: string, io: CliIo): void {

@@ -10,6 +10,8 @@ export interface CliIo {
   readonly columns?: number;
   readonly input?: AsyncIterable<Uint8Array>;
   readonly stdinIsTty?: boolean;
+  /** Reads a line without echo. Absent if stdin is not a terminal. */
+  promptSecret?(prompt: string): Promise<string>;
   /** Waits for buffered output. Resolves to false if it could not be written. */
   flush?(): Promise<boolean>;
   /** Replaces the progress line. Absent without a terminal. */

@@ -1,0 +1,148 @@
+// `polylog access`: manages and tests access rules.
+import { type Command, Option } from 'commander';
+import type { AccessRule } from '../../../protocols/port/index.ts';
+import type { DecisionItem, RuleItem } from '../../admin/security/rules.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { addAdminCommand, addCommandGroup, addList, addRemoval, adminAction, type CommandLine, print, printItems } from '../subcommands.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { type Cell, table } from '../terminal/table.ts';
+import { readImportFile, rejectInvalidLines } from './import-file.ts';
+
+interface ResourceOptions extends AdminOptions {
+  readonly mqtt?: string;
+  readonly topic?: string;
+  readonly group?: string;
+  readonly transactionalId?: string;
+  readonly cluster?: true;
+  readonly from?: string;
+  readonly clientId?: string;
+}
+
+interface ImportOptions extends AdminOptions {
+  readonly dryRun?: boolean;
+}
+
+const RULES_PATH = '/api/v1/access/rules';
+const RULES_PER_REQUEST = 500;
+const RULE_HEADINGS = ['USER', 'EFFECT', 'OPERATIONS', 'KIND', 'NAME', 'FROM'];
+const HEADINGS = ['ID', ...RULE_HEADINGS, 'SOURCE'];
+const OPERATIONS = 'read, write, create, delete, alter, describe, describe-configs or alter-configs';
+const EXAMPLES = `
+Examples:
+  polylog access allow '*' read,write --mqtt 'plant/{user}/#'
+  polylog access deny pump7 all --topic 'billing*'
+  polylog access test pump7 write --mqtt plant/pump7/temp
+`;
+
+export function addAccessCommands(cli: CommandLine): void {
+  const access = addCommandGroup(cli, 'access', 'manage and test access rules', EXAMPLES);
+  addList<RuleItem>(cli, access, { description: 'list rules', nameField: 'id', path: RULES_PATH, headings: HEADINGS, cellsOf: itemCells });
+  addRuleCommand(cli, access, 'allow');
+  addRuleCommand(cli, access, 'deny');
+  addRemoval(cli, access, {
+    verb: 'delete',
+    description: 'delete a rule',
+    argument: '<id>',
+    example: '5f0c1e7a92b3d846',
+    done: 'deleted',
+    pathOf: (id) => `${RULES_PATH}/${encodeURIComponent(id)}`,
+    format: (id) => `Deleted rule ${id}.`,
+  });
+  addTestCommand(cli, access);
+  addAdminCommand(access, 'import', 'add the rules of a Mosquitto ACL file', ['access import /etc/mosquitto/acl --dry-run', 'access import /etc/mosquitto/acl'])
+    .argument('<file>', 'the ACL file, or - for standard input')
+    .option('--dry-run', 'print the rules without adding them')
+    .action(adminAction(cli, (admin, options: ImportOptions, file: string) => importRules(admin, file, options, cli.io)));
+}
+
+function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['effect']): void {
+  const command = addAdminCommand(parent, effect, `add a rule to ${effect} operations; a name ending in * is a prefix`, [
+    `access ${effect} pump7 read,write --mqtt 'plant/7/#'`,
+    `access ${effect} billing read --group 'billing-*' --from 10.0.0.0/8`,
+  ]);
+  addResourceOptions(command)
+    .argument('<user>', 'a user name, or * for every user')
+    .argument('<operations>', `comma-separated: all, ${OPERATIONS}`)
+    .option('--from <cidr>', 'apply only to these client addresses')
+    .action(
+      adminAction(cli, async (admin, options: ResourceOptions, user: string, list: string) => {
+        const { kind, name } = resourceOf(options);
+        const prefixed = kind !== 'mqtt' && name !== '*' && name.endsWith('*');
+        const operations = list.split(',').map((operation) => operation.trim().toLowerCase());
+        const resource = { kind, name: prefixed ? name.slice(0, -1) : name, prefixed };
+        const body = { rules: [{ user, from: options.from, effect, operations, ...resource }] };
+        const { items } = await admin.request<{ items: RuleItem[] }>('POST', RULES_PATH, { body });
+        await printItems(cli.io, options, items, HEADINGS, itemCells);
+      }),
+    );
+}
+
+function addTestCommand(cli: CommandLine, parent: Command): void {
+  const command = addAdminCommand(parent, 'test', 'show a decision and its rule; exit with code 1 if denied', [
+    'access test pump7 write --mqtt plant/7/temp',
+    'access test billing read --topic orders --from 10.0.0.5',
+  ]);
+  addResourceOptions(command)
+    .argument('<user>')
+    .argument('<operation>', OPERATIONS)
+    .option('--from <address>', "the client's address (default: this machine's)")
+    .option('--client-id <id>', 'the MQTT client identifier')
+    .action(
+      adminAction(cli, async (admin, options: ResourceOptions, user: string, operation: string) => {
+        const { from, clientId } = options;
+        const body = { user, operation: operation.toLowerCase(), from, clientId, ...resourceOf(options) };
+        const decision = await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body });
+        print(cli.io, options, decision, ({ allowed, reason, rule }, columns) => {
+          const ruleTable = rule === null ? '' : `\n${table(HEADINGS, [itemCells(rule)], columns)}`;
+          return `${allowed ? 'ALLOWED' : 'DENIED'}\n${reason}\n${ruleTable}`;
+        });
+        if (!decision.allowed) throw new CommandError('');
+      }),
+    );
+}
+
+function addResourceOptions(command: Command): Command {
+  const options = [
+    new Option('--mqtt <filter>', 'an MQTT topic or filter'),
+    new Option('-t, --topic <name>', 'a Kafka topic, in every protocol'),
+    new Option('-g, --group <name>', 'a consumer group'),
+    new Option('--transactional-id <id>', 'a transactional ID'),
+    new Option('--cluster', 'the hub itself'),
+  ];
+  for (const option of options) {
+    // Keeping only the last value would silently drop a rule.
+    option.argParser((value, previous) => previous === undefined ? value : command.error(`error: ${option.long} can be given only once`));
+    command.addOption(option.helpGroup('Resource (exactly one):'));
+  }
+  return command;
+}
+
+function resourceOf({ mqtt, topic, group, transactionalId, cluster }: ResourceOptions): { kind: string; name: string } {
+  const names = { mqtt, topic, group, 'transactional-id': transactionalId, cluster: cluster && '*' };
+  const [resource, ...others] = Object.entries(names).flatMap(([kind, name]) => (name === undefined ? [] : { kind, name }));
+  if (resource !== undefined && others.length === 0) return resource;
+  throw new CommandError('Specify exactly one of --mqtt, --topic, --group, --transactional-id and --cluster.', EXIT.usage);
+}
+
+async function importRules(admin: AdminClient, file: string, options: ImportOptions, io: CliIo): Promise<void> {
+  const { parseMosquittoAcl } = await import('../../security/rules/mosquitto-acl.ts');
+  const { rules, errors, warnings } = parseMosquittoAcl(await readImportFile(file, io));
+  rejectInvalidLines(file, errors);
+  if (rules.length === 0) throw new CommandError(`${file} contains no rules.`);
+  for (const { line, message } of warnings) io.err(`${file}:${line}: warning: ${message}\n`);
+  if (options.dryRun) return printItems(io, options, rules, RULE_HEADINGS, ruleCells);
+  // Deny rules go first, so that an interrupted import never grants more than the file does.
+  const ordered = ['deny', 'allow'].flatMap((effect) => rules.filter((rule) => rule.effect === effect));
+  for (let start = 0; start < ordered.length; start += RULES_PER_REQUEST)
+    await admin.request('POST', RULES_PATH, { body: { rules: ordered.slice(start, start + RULES_PER_REQUEST) } });
+  print(io, options, { imported: rules.length }, ({ imported }) => `Rules imported: ${imported}.\n`);
+}
+
+function ruleCells({ user, effect, operations, kind, name, prefixed, from }: AccessRule): readonly Cell[] {
+  return [user, effect, operations.join(','), kind, prefixed ? `${name}*` : name, from ?? null];
+}
+
+function itemCells(rule: RuleItem): readonly Cell[] {
+  return [rule.id, ...ruleCells(rule), rule.source];
+}

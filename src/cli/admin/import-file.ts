@@ -1,0 +1,43 @@
+// Input handling shared by the Mosquitto imports.
+import { isUtf8 } from 'node:buffer';
+import { createReadStream } from 'node:fs';
+import path from 'node:path';
+import { CommandError } from '../command-error.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
+
+const FILE_MIB_MAX = 64;
+
+interface LineMessage {
+  readonly line: number;
+  readonly message: string;
+}
+
+/** Reads UTF-8, or UTF-16 with a byte order mark, and normalizes line ends. The file `-` is standard input. */
+export async function readImportFile(file: string, io: CliIo): Promise<string> {
+  const bytes = await readBounded(file, io).catch(({ message }: Error) => {
+    throw new CommandError(`Cannot read ${file}: ${message}`);
+  });
+  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.toString('hex', 0, 2)];
+  if (encoding === undefined && (!isUtf8(bytes) || bytes.includes(0)))
+    throw new CommandError(`${file} is not UTF-8 text. Convert it, for example with iconv.`);
+  return new TextDecoder(encoding).decode(bytes).replace(/\r+\n|\r/g, '\n');
+}
+
+async function readBounded(file: string, io: CliIo): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  let length = 0;
+  const input = file === '-' ? io.input : createReadStream(path.resolve(io.workingDirectory, file));
+  for await (const chunk of input ?? []) {
+    length += chunk.length;
+    if (length > FILE_MIB_MAX * 2 ** 20) throw new Error(`it is larger than ${FILE_MIB_MAX} MiB`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+/** @throws CommandError listing the errors, if there are any */
+export function rejectInvalidLines(file: string, errors: readonly LineMessage[]): void {
+  if (errors.length === 0) return;
+  const lines = errors.map(({ line, message }) => `${file}:${line}: ${message}\n`);
+  throw new CommandError(`${lines.join('')}Nothing was imported.`);
+}

@@ -1,0 +1,151 @@
+// `polylog users`: manages users and their passwords.
+import { type Command, Option } from 'commander';
+import type { Role } from '../../../protocols/port/index.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import type { UserItem } from '../../admin/security/users.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { newPassword } from '../credentials/password.ts';
+import { addAdminCommand, addCommandGroup, addList, addRemoval, adminAction, type CommandLine, print, printItems } from '../subcommands.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
+import type { Cell } from '../terminal/table.ts';
+import { readImportFile, rejectInvalidLines } from './import-file.ts';
+import { addTokenCommands, userPath } from './tokens.ts';
+
+interface UserOptions extends AdminOptions {
+  readonly role?: Role | 'none';
+  readonly withoutPassword?: boolean;
+  readonly passwordHash?: string;
+}
+
+interface ImportOptions extends AdminOptions {
+  readonly dryRun?: boolean;
+  readonly overwrite?: boolean;
+}
+
+const USERS_PATH = '/api/v1/users';
+const IMPORT_CONCURRENCY = 4;
+const ROLES = ['admin', 'operator', 'viewer'];
+const HEADINGS = ['USER', 'ROLE', 'PASSWORD', 'SCRAM', 'TOKENS', 'SOURCE'];
+const PASSWORD_HELP = 'The new password comes from POLYLOG_NEW_PASSWORD, a prompt or standard input.\n';
+const EXAMPLES = `
+Examples:
+  polylog users create pump7
+  polylog users tokens create grafana --expires 90d
+  polylog users import /etc/mosquitto/passwd
+`;
+const HASH_EXAMPLES = `
+Examples:
+  polylog users hash
+  polylog users hash < password.txt
+
+${PASSWORD_HELP}`;
+
+export function addUserCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const users = addCommandGroup(cli, 'users', 'manage users and API tokens', EXAMPLES);
+  addList<UserItem>(cli, users, { description: 'list users', nameField: 'name', path: USERS_PATH, headings: HEADINGS, cellsOf: userCells });
+  addChangeCommands(cli, users);
+  addRemoval(cli, users, {
+    verb: 'delete',
+    description: 'delete a user and its tokens; its access rules remain',
+    argument: '<name>',
+    example: 'pump7',
+    done: 'deleted',
+    pathOf: userPath,
+    format: (name) => `Deleted user ${name}.`,
+  });
+  addTokenCommands(cli, users);
+  users
+    .command('hash')
+    .description('print a password_hash value for the configuration file')
+    .addHelpText('after', HASH_EXAMPLES)
+    .action(async (_options, command: Command) => {
+      const { hashPassword } = await import('../../security/users/hashing.ts');
+      const password = await newPassword(io).catch(({ message }: Error) => command.error(message));
+      io.out(`${await hashPassword(password)}\n`);
+    });
+  addAdminCommand(users, 'import', 'add the users of a Mosquitto password file', ['users import /etc/mosquitto/passwd --dry-run', 'users import /etc/mosquitto/passwd'])
+    .argument('<file>', 'the password file, or - for standard input')
+    .option('--dry-run', 'list the users without adding them')
+    .option('--overwrite', 'replace the passwords of existing users instead of skipping them')
+    .action(adminAction(cli, (admin, options: ImportOptions, file: string) => importUsers(admin, file, options, io)));
+}
+
+function addChangeCommands(cli: CommandLine, users: Command): void {
+  const { io } = cli;
+  addPasswordCommand(users, 'create', 'create a user', ['users create pump7', 'users create grafana --role viewer --without-password'])
+    .alias('add')
+    .addOption(new Option('--role <role>', 'default: none, so only access rules apply').choices(ROLES))
+    .addOption(new Option('--without-password', 'for users with a token, JWT or certificate').conflicts('passwordHash'))
+    .action(
+      adminAction(cli, async (admin, options: UserOptions, name: string) => {
+        const body = { name, role: options.role, ...(await passwordChange(options, io)) };
+        print(io, options, await admin.request('POST', USERS_PATH, { body }), () => `Created user ${name}.\n`);
+      }),
+    );
+  addPasswordCommand(users, 'passwd', "change a user's password", ['users passwd pump7', 'users passwd pump7 < password.txt']).action(
+    adminAction(cli, async (admin, options: UserOptions, name: string) => {
+      const user = await admin.request('PATCH', userPath(name), { body: await passwordChange(options, io) });
+      print(io, options, user, () => `Changed the password of ${name}.\n`);
+    }),
+  );
+  addAdminCommand(users, 'alter', "change a user's role", ['users alter maria --role operator', 'users alter maria --role none'])
+    .argument('<name>')
+    .addOption(new Option('--role <role>', 'the new role').choices([...ROLES, 'none']).makeOptionMandatory())
+    .action(
+      adminAction(cli, async (admin, options: UserOptions, name: string) => {
+        const body = { role: options.role === 'none' ? null : options.role };
+        const user = await admin.request<UserItem>('PATCH', userPath(name), { body });
+        await printItems(io, options, [user], HEADINGS, userCells);
+      }),
+    );
+}
+
+function addPasswordCommand(parent: Command, name: string, description: string, examples: string[]): Command {
+  const command = addAdminCommand(parent, name, description, examples)
+    .argument('<name>')
+    .option('--password-hash <hash>', 'set a hash from polylog users hash or mosquitto_passwd')
+    .addHelpText('after', PASSWORD_HELP);
+  // Here, standard input holds the new password and never the caller's.
+  command.options.find(({ long }) => long === '--password-stdin')?.hideHelp();
+  return command.hook('preAction', () => void command.setOptionValue('passwordStdin', false));
+}
+
+async function passwordChange({ withoutPassword, passwordHash }: UserOptions, io: CliIo): Promise<object> {
+  return withoutPassword || passwordHash !== undefined ? { passwordHash } : { password: await newPassword(io) };
+}
+
+async function importUsers(admin: AdminClient, file: string, options: ImportOptions, io: CliIo): Promise<void> {
+  const { parseMosquittoPasswords } = await import('../../security/users/mosquitto-passwords.ts');
+  const { users, problems } = parseMosquittoPasswords(await readImportFile(file, io));
+  rejectInvalidLines(file, problems);
+  if (users.length === 0) throw new CommandError(`${file} contains no users.`);
+  if (options.dryRun) {
+    const names = users.map(({ name }) => ({ name }));
+    return printItems(io, options, names, ['USER'], ({ name }) => [name]);
+  }
+  const sources = new Map<string, UserItem['source']>();
+  for await (const { name, source } of admin.items<UserItem>(USERS_PATH)) sources.set(name, source);
+  let imported = 0;
+  await mapConcurrently(users, IMPORT_CONCURRENCY, async ({ line, name, passwordHash }) => {
+    const source = sources.get(name);
+    if (source === undefined) {
+      await admin.request('POST', USERS_PATH, { body: { name, passwordHash } });
+    } else if (source === 'runtime' && options.overwrite) {
+      await admin.request('PATCH', userPath(name), { body: { passwordHash } });
+    } else {
+      const reason = source === 'file' ? 'is in the configuration file' : 'exists; see --overwrite';
+      return io.err(`${file}:${line}: skipped: user "${name}" ${reason}\n`);
+    }
+    imported++;
+    io.progress?.(`${imported} of ${users.length}`);
+  }).finally(() => io.progress?.(''));
+  const skipped = users.length - imported;
+  print(io, options, { imported, skipped }, () => `Users imported: ${imported}. Skipped: ${skipped}.\n`);
+}
+
+function userCells({ name, role, hasPassword, scram, tokens, source }: UserItem): readonly Cell[] {
+  const mechanisms = scram.map(({ mechanism }) => mechanism.replace('scram-', '')).join(',');
+  return [name, role, hasPassword ? 'yes' : 'no', mechanisms || null, tokens.length, source];
+}

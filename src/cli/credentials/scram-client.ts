@@ -1,0 +1,48 @@
+// The client side of a SCRAM exchange (RFC 5802), without channel binding.
+import { createHash, createHmac, pbkdf2Sync, randomUUID } from 'node:crypto';
+import type { ScramMechanism } from '../../../protocols/port/index.ts';
+import { CommandError } from '../command-error.ts';
+
+const ITERATIONS_MIN = 4096;
+const ITERATIONS_MAX = 10_000_000;
+
+export class ScramClient {
+  readonly #hash: 'sha256' | 'sha512';
+  readonly #password: string;
+  readonly #nonce = randomUUID();
+  readonly #firstBare: string;
+  #serverFinal: string | undefined;
+
+  constructor(mechanism: ScramMechanism, user: string, password: string) {
+    this.#hash = mechanism === 'scram-sha-256' ? 'sha256' : 'sha512';
+    this.#password = password;
+    this.#firstBare = `n=${user.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${this.#nonce}`;
+  }
+
+  first(): Buffer {
+    return Buffer.from(`n,,${this.#firstBare}`);
+  }
+
+  final(serverFirst: string): Buffer {
+    const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(serverFirst) ?? [];
+    const iterations = Number(count);
+    if (!nonce.startsWith(this.#nonce) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+      throw new CommandError('The server sent an invalid SCRAM challenge.');
+    const hash = this.#hash;
+    const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest();
+    const keyBytes = hash === 'sha256' ? 32 : 64;
+    const salted = pbkdf2Sync(this.#password, Buffer.from(salt, 'base64'), iterations, keyBytes, hash);
+    const clientKey = hmac(salted, 'Client Key');
+    const withoutProof = `c=biws,r=${nonce}`;
+    const transcript = `${this.#firstBare},${serverFirst},${withoutProof}`;
+    const signature = hmac(createHash(hash).update(clientKey).digest(), transcript);
+    const proof = Buffer.from(clientKey.map((byte, index) => byte ^ signature[index]!));
+    this.#serverFinal = `v=${hmac(hmac(salted, 'Server Key'), transcript).toString('base64')}`;
+    return Buffer.from(`${withoutProof},p=${proof.toString('base64')}`);
+  }
+
+  /** @throws CommandError unless the server proved that it holds the user's credential */
+  verify(serverFinal: string): void {
+    if (serverFinal !== this.#serverFinal) throw new CommandError("The server's SCRAM signature is invalid.");
+  }
+}

@@ -1,0 +1,83 @@
+// Connects and logs in to an MQTT listener. MQTT.js is imported lazily.
+import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
+import { parseAddress } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { type Credentials, connectionProblem } from '../credentials/options.ts';
+import { ScramClient } from '../credentials/scram-client.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+
+export interface MqttTarget {
+  readonly url?: string;
+  readonly port?: number;
+  readonly id?: string;
+}
+
+export const DEFAULT_URL = 'mqtt://127.0.0.1:1883';
+const DEFAULT_TLS_URL = 'mqtts://127.0.0.1:8883';
+const CONNECT_TIMEOUT_MS = 10_000;
+const CONTINUE_AUTHENTICATION = 0x18;
+
+export async function connectMqtt(
+  { url, port, id = '' }: MqttTarget,
+  credentials: Credentials,
+  { environment }: CliIo,
+): Promise<MqttClient> {
+  const { tls } = credentials;
+  const text = url ?? environment['POLYLOG_MQTT'] ?? (tls ? DEFAULT_TLS_URL : DEFAULT_URL);
+  const address = parseAddress(text, tls ? 'mqtts' : 'mqtt');
+  if (address === undefined || !/^(?:mqtts?|wss?):$/.test(address.protocol))
+    throw new CommandError(`Invalid MQTT URL "${text}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
+  if (port !== undefined) address.port = String(port);
+  const origin = `${address.protocol}//${address.host}`;
+  const { connect } = await import('mqtt');
+  const { scram, ...login } = loginOptions(credentials);
+  const client = connect(address.href, {
+    protocolVersion: 5,
+    clean: true,
+    reconnectPeriod: 0,
+    connectTimeout: CONNECT_TIMEOUT_MS,
+    clientId: id,
+    ...tls,
+    ...login,
+  });
+  try {
+    const { properties } = await connack(client, scram);
+    scram?.verify(String(properties?.authenticationData));
+    return client;
+  } catch (error) {
+    client.end(true);
+    if (error instanceof CommandError) throw error;
+    const { code, message } = error as { code?: string | number; message: string };
+    if (typeof code === 'number') throw new CommandError(`${origin} rejected the connection: ${message}`);
+    throw new CommandError(
+      `${origin} cannot be reached: ${connectionProblem(error)}. Check that it is the hub's MQTT listener.`,
+      EXIT.unreachable,
+    );
+  }
+}
+
+function loginOptions({ user, password, token, mechanism = 'plain' }: Credentials): IClientOptions & { scram?: ScramClient } {
+  // MQTT.js sends no password without a user name.
+  if (token !== undefined) return { username: '', password: token };
+  if (user === undefined) return {};
+  if (password === undefined) return { username: user };
+  if (mechanism === 'plain') return { username: user, password };
+  const scram = new ScramClient(mechanism, user, password);
+  return { scram, properties: { authenticationMethod: mechanism.toUpperCase(), authenticationData: scram.first() } };
+}
+
+function connack(client: MqttClient, scram: ScramClient | undefined): Promise<IConnackPacket> {
+  return new Promise((resolve, reject) => {
+    client.once('connect', resolve).on('error', reject);
+    client.once('close', () => reject(new Error('the connection was closed')));
+    if (scram === undefined) return;
+    client.handleAuth = ({ properties }, respond) => {
+      try {
+        const authenticationData = scram.final(String(properties?.authenticationData));
+        respond(undefined, { cmd: 'auth', reasonCode: CONTINUE_AUTHENTICATION, properties: { ...properties, authenticationData } });
+      } catch (error) {
+        reject(error);
+      }
+    };
+  });
+}
