@@ -1,9 +1,9 @@
 #!/usr/bin/env node
 // The CLI entry point: connects the commands to the process's arguments, streams and exit code.
 import { isatty } from 'node:tty';
-import { promptSecret } from './cli/terminal/prompt.ts';
 import { runCommandLine } from './cli/program.ts';
 import { EXIT } from './cli/terminal/cli-io.ts';
+import { promptSecret } from './cli/terminal/prompt.ts';
 import { StreamOutput } from './cli/terminal/stream-output.ts';
 
 const argv = process.argv.slice(2);

@@ -165,13 +165,15 @@ export interface MqttRetainedAdmin {
   readonly byteLength: number;
   /** Sorted by topic in UTF-16 code unit order. Rejects if the log cannot be read. */
   find(query: RetainedQuery): Promise<RetainedPage>;
-  /** Durably deletes the retained messages that match, and returns their count. */
-  clear(filter: string): Promise<number | AppendRejected>;
+  /** Durably deletes the retained messages that match, and returns their count. Skips those that `principal` may not write. */
+  clear(filter: string, principal?: Principal): Promise<number | AppendRejected>;
   /** Returns why a topic filter is invalid, or undefined if it is valid. */
   illegalFilter(filter: string): string | undefined;
 }
 
 export interface RetainedQuery extends NameQuery {
+  /** Omits the messages that this principal may not read. */
+  readonly principal?: Principal;
   readonly filter: string;
   /** Payload limit. The page ends with the message that reaches it. */
   readonly bytesMax: number;

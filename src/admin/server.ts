@@ -158,7 +158,8 @@ function guardEveryRequest(
     checkBodySize(request, reply);
     checkSingleHost(request, reply);
     if (!isHostAllowed(request.headers.host, listener)) throw hostNotAllowed(request, listener.name);
-    const { role = 'user' } = request.routeOptions.config;
+    const { config } = request.routeOptions;
+    const role = config.isOpen?.() ? 'anyone' : (config.role ?? 'user');
     try {
       checkSameOrigin(request);
       await admitRequest(target.hub, auth, request, role);

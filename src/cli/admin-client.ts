@@ -1,10 +1,16 @@
 // The CLI's client for the admin API.
 import type { IncomingMessage } from 'node:http';
 import { json, text as readText } from 'node:stream/consumers';
-import { CommandError } from './command-error.ts';
-import { addCredentialOptions, type CredentialOptions, type Credentials, connectionProblem, resolveCredentials } from './credentials/options.ts';
 import type { Command } from 'commander';
 import { outputOption } from './arguments.ts';
+import { CommandError } from './command-error.ts';
+import {
+  addCredentialOptions,
+  type CredentialOptions,
+  type Credentials,
+  connectionProblem,
+  resolveCredentials,
+} from './credentials/options.ts';
 import { type CliIo, EXIT } from './terminal/cli-io.ts';
 
 export interface AdminOptions extends CredentialOptions {
@@ -63,7 +69,11 @@ export class AdminClient {
   readonly #base: URL;
   readonly #credentials: Credentials;
 
-  constructor({ admin }: AdminOptions, credentials: Credentials, { environment }: Pick<CliIo, 'environment'>) {
+  constructor(
+    { admin }: AdminOptions,
+    credentials: Credentials,
+    { environment }: Pick<CliIo, 'environment'>,
+  ) {
     const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_ADDRESS;
     const url = parseAddress(address, credentials.tls ? 'https' : 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))
@@ -119,7 +129,12 @@ export class AdminClient {
     const payload = contentType === 'application/json' ? JSON.stringify(body) : String(body);
     // fetch accepts neither a CA nor a client certificate.
     const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
-    const options = { method, headers, signal: signal ?? AbortSignal.timeout(TIMEOUT_MS), ...this.#credentials.tls };
+    const options = {
+      method,
+      headers,
+      signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
+      ...this.#credentials.tls,
+    };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       request(url, options, resolve).on('error', reject).end(payload);
     }).catch((error) => {
@@ -131,7 +146,8 @@ export class AdminClient {
     if (statusCode >= 200 && statusCode < 300) return response;
     const apiError = parseApiError(await json(response).catch(() => undefined));
     const message = apiError.message ?? `${url.origin}${url.pathname} returned HTTP ${statusCode}`;
-    const hint = statusCode === 401 && !('authorization' in headers) ? ' (use --user, --cert or POLYLOG_TOKEN)' : '';
+    const hint =
+      statusCode === 401 && !('authorization' in headers) ? ' (use --user, --cert or POLYLOG_TOKEN)' : '';
     // Request parameters come from the command line, so an invalid request is a usage error.
     const exitCode = apiError.code === 'invalid_request' ? EXIT.usage : EXIT.failed;
     throw new CommandError(message + hint, exitCode, apiError);

@@ -22,6 +22,8 @@ export interface BrokerConfig {
   readonly access?: readonly AccessRule[];
   /** The default topics of `/metrics/detailed`. */
   readonly detailedTopics: readonly string[];
+  /** Serves the metrics without credentials. */
+  readonly publicMetrics?: boolean;
 }
 
 export interface ListenerConfig extends ListenerSecurity {

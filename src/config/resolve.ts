@@ -57,6 +57,7 @@ export function resolveBroker(
       ...(locate === undefined ? {} : { origin: originOf(topic, index, locate) }),
     })),
     quotas: config.quota.map(resolveQuota),
+    publicMetrics: config.metrics.public,
     detailedTopics: config.metrics.detailed_topics,
     kafka: {
       requestBytesMax: kafka.request_size_max,

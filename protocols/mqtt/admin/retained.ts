@@ -3,6 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import type {
   AppendRejected,
   MqttRetainedAdmin,
+  Principal,
   RetainedMessageView,
   RetainedPage,
 } from '../../port/index.ts';
@@ -15,7 +16,15 @@ import { nameMatcher, SmallestNames } from './name-page.ts';
 const STEPS_PER_YIELD = 2000;
 const DELETE_BATCH_SIZE = 1000;
 
-export function createRetainedAdmin({ hub, options, retained }: Context): MqttRetainedAdmin {
+export function createRetainedAdmin({ hub, mappings, options, retained }: Context): MqttRetainedAdmin {
+  function allows(principal: Principal | undefined, operation: 'read' | 'write', name: string): boolean {
+    if (principal === undefined || !hub.access.enforced) return true;
+    // As in delivery, the rules of the Kafka topic that the message was written to apply.
+    const source = retained.find(name)?.entry?.source;
+    const kafkaTopic = (source && hub.topics.getById(source.topicId)?.name) ?? mappings.map(name).kafkaTopic;
+    return hub.access.allowsMqtt(principal, operation, name, kafkaTopic);
+  }
+
   async function* topicsOf(filter: string): AsyncGenerator<string> {
     const walk = retained.walk(filter);
     for (let yieldAt = STEPS_PER_YIELD; !walk.ended; ) {
@@ -43,15 +52,17 @@ export function createRetainedAdmin({ hub, options, retained }: Context): MqttRe
   }
 
   async function find(query: Parameters<MqttRetainedAdmin['find']>[0]): Promise<RetainedPage> {
-    const { filter, limit, bytesMax } = query;
+    const { filter, limit, bytesMax, principal } = query;
     const page = new SmallestNames(limit + 1);
     const matches = nameMatcher(query);
-    for await (const name of topicsOf(filter)) if (matches(name)) page.add(name);
+    for await (const name of topicsOf(filter))
+      if (matches(name) && allows(principal, 'read', name)) page.add(name);
     const names = page.sorted();
     const items: RetainedMessageView[] = [];
     let bytes = 0;
     for (const [index, name] of names.slice(0, limit).entries()) {
-      const topic = retained.find(name);
+      // The message may have been replaced since the walk.
+      const topic = allows(principal, 'read', name) ? retained.find(name) : undefined;
       const item = topic === undefined ? undefined : await read(name, topic);
       if (item === undefined) continue;
       items.push(item);
@@ -61,7 +72,7 @@ export function createRetainedAdmin({ hub, options, retained }: Context): MqttRe
     return { items, hasMore: names.length > limit };
   }
 
-  async function clear(filter: string): Promise<number | AppendRejected> {
+  async function clear(filter: string, principal?: Principal): Promise<number | AppendRejected> {
     await retained.settled();
     let cleared = 0;
     let batch: string[] = [];
@@ -73,7 +84,7 @@ export function createRetainedAdmin({ hub, options, retained }: Context): MqttRe
       return undefined;
     };
     for await (const name of topicsOf(filter)) {
-      batch.push(name);
+      if (allows(principal, 'write', name)) batch.push(name);
       const refused = batch.length < DELETE_BATCH_SIZE ? undefined : await deleteBatch();
       if (refused !== undefined) return refused;
     }

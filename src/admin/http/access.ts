@@ -10,6 +10,8 @@ export type RouteRole = (typeof ROUTE_ROLES)[number];
 declare module 'fastify' {
   interface FastifyContextConfig {
     role?: RouteRole;
+    /** Whether the configuration currently waives `role`. */
+    isOpen?(): boolean;
     /** Route-specific error codes, for the OpenAPI document. */
     errorCodes?: readonly ErrorCode[];
     /** Passes the body to the handler as a Buffer. */

@@ -13,7 +13,7 @@ import type { Recovery } from '../../lifecycle/recovery.ts';
 
 export interface AdminTarget {
   readonly hub: Hub;
-  readonly config: Pick<BrokerConfig, 'detailedTopics'>;
+  readonly config: Pick<BrokerConfig, 'detailedTopics' | 'publicMetrics'>;
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;

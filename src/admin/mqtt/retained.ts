@@ -7,7 +7,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { finiteOrNull, requireMqttAdmin } from './mqtt-admin.ts';
+import { finiteOrNull, requireMessaging } from './mqtt-admin.ts';
 
 /** A page ends with the message that brings its payloads to this size. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
@@ -35,7 +35,7 @@ const retainedPage = pageSchema(itemSchema, 'RetainedMessagePage', 'A page of re
 
 export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/retained', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'listRetainedMessages',
       summary: 'List retained messages by topic. A size limit can end a page before `limit`.',
@@ -50,10 +50,10 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       response: { 200: retainedPage, ...errorResponses },
     },
     handler: async (request) => {
-      const { retained } = requireMqttAdmin(target, request.principal, 'describe');
+      const { retained } = requireMessaging(target);
       const { filter = '#', valueEncoding, ...paging } = request.query;
       checkFilter(retained, filter);
-      const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX };
+      const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX, principal: request.principal };
       const page = await retained.find(query).catch((error: unknown) => {
         throw new AdminError('storage', 'retained messages cannot be read', { cause: error });
       });
@@ -75,10 +75,10 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       response: { 200: clearedSchema, ...errorResponses },
     },
     handler: async (request) => {
-      const { retained } = requireMqttAdmin(target, request.principal, 'alter-configs');
+      const { retained } = requireMessaging(target);
       const { filter } = request.query;
       checkFilter(retained, filter);
-      const cleared = await retained.clear(filter);
+      const cleared = await retained.clear(filter, request.principal);
       if (typeof cleared === 'number') return { cleared };
       throw new AdminError('storage', `failed to clear some retained messages: ${cleared.message}`);
     },

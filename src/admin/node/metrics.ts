@@ -29,9 +29,12 @@ const topicsQuery = z.strictObject({
     .meta({ description: 'Comma-separated topics. Default: `metrics.detailed_topics`.' }),
 });
 
-export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics: LazyMetrics): void {
+export function metricsRoutes(server: HttpServer, target: AdminTarget, metrics: LazyMetrics): void {
+  const { hub } = target;
+  const isOpen = (): boolean => target.config.publicMetrics === true;
+
   server.get('/metrics', {
-    config: { role: 'viewer' },
+    config: { role: 'viewer', isOpen },
     schema: {
       operationId: 'getMetrics',
       summary: 'Get hub and process metrics.',
@@ -45,7 +48,7 @@ export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics:
   });
 
   server.get('/metrics/detailed', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'viewer', isOpen, errorCodes: ['not_found'] },
     schema: {
       operationId: 'getDetailedMetrics',
       summary: 'Get per-partition metrics for selected topics.',
@@ -56,12 +59,12 @@ export function metricsRoutes(server: HttpServer, { hub }: AdminTarget, metrics:
     handler: async (request, reply) => {
       const { query, principal } = request;
       const requested = query.topic?.map((name) => {
-        requireAccess(hub.access, principal, 'describe', 'topic', name);
+        if (!isOpen()) requireAccess(hub.access, principal, 'describe', 'topic', name);
         return requireTopic(hub.topics, name);
       });
       const topics = requested ?? metrics.detailedTopics.flatMap((name) => hub.topics.get(name) ?? []);
-      const visible = topics.filter(({ name }: TopicView) =>
-        hub.access.allows(principal, 'describe', 'topic', name),
+      const visible = topics.filter(
+        ({ name }: TopicView) => isOpen() || hub.access.allows(principal, 'describe', 'topic', name),
       );
       reply.type(PROMETHEUS_TEXT);
       return (await metrics.get()).detailedText(visible);

@@ -4,7 +4,16 @@ import type { AccessRule } from '../../../protocols/port/index.ts';
 import type { DecisionItem, RuleItem } from '../../admin/security/rules.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
-import { addAdminCommand, addCommandGroup, addList, addRemoval, adminAction, type CommandLine, print, printItems } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  addList,
+  addRemoval,
+  adminAction,
+  type CommandLine,
+  print,
+  printItems,
+} from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type Cell, table } from '../terminal/table.ts';
 import { readImportFile, rejectInvalidLines } from './import-file.ts';
@@ -37,7 +46,13 @@ Examples:
 
 export function addAccessCommands(cli: CommandLine): void {
   const access = addCommandGroup(cli, 'access', 'manage and test access rules', EXAMPLES);
-  addList<RuleItem>(cli, access, { description: 'list rules', nameField: 'id', path: RULES_PATH, headings: HEADINGS, cellsOf: itemCells });
+  addList<RuleItem>(cli, access, {
+    description: 'list rules',
+    nameField: 'id',
+    path: RULES_PATH,
+    headings: HEADINGS,
+    cellsOf: itemCells,
+  });
   addRuleCommand(cli, access, 'allow');
   addRuleCommand(cli, access, 'deny');
   addRemoval(cli, access, {
@@ -50,17 +65,29 @@ export function addAccessCommands(cli: CommandLine): void {
     format: (id) => `Deleted rule ${id}.`,
   });
   addTestCommand(cli, access);
-  addAdminCommand(access, 'import', 'add the rules of a Mosquitto ACL file', ['access import /etc/mosquitto/acl --dry-run', 'access import /etc/mosquitto/acl'])
+  addAdminCommand(access, 'import', 'add the rules of a Mosquitto ACL file', [
+    'access import /etc/mosquitto/acl --dry-run',
+    'access import /etc/mosquitto/acl',
+  ])
     .argument('<file>', 'the ACL file, or - for standard input')
     .option('--dry-run', 'print the rules without adding them')
-    .action(adminAction(cli, (admin, options: ImportOptions, file: string) => importRules(admin, file, options, cli.io)));
+    .action(
+      adminAction(cli, (admin, options: ImportOptions, file: string) =>
+        importRules(admin, file, options, cli.io),
+      ),
+    );
 }
 
 function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['effect']): void {
-  const command = addAdminCommand(parent, effect, `add a rule to ${effect} operations; a name ending in * is a prefix`, [
-    `access ${effect} pump7 read,write --mqtt 'plant/7/#'`,
-    `access ${effect} billing read --group 'billing-*' --from 10.0.0.0/8`,
-  ]);
+  const command = addAdminCommand(
+    parent,
+    effect,
+    `add a rule to ${effect} operations; a name ending in * is a prefix`,
+    [
+      `access ${effect} pump7 read,write --mqtt 'plant/7/#'`,
+      `access ${effect} billing read --group 'billing-*' --from 10.0.0.0/8`,
+    ],
+  );
   addResourceOptions(command)
     .argument('<user>', 'a user name, or * for every user')
     .argument('<operations>', `comma-separated: all, ${OPERATIONS}`)
@@ -79,10 +106,15 @@ function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['e
 }
 
 function addTestCommand(cli: CommandLine, parent: Command): void {
-  const command = addAdminCommand(parent, 'test', 'show a decision and its rule; exit with code 1 if denied', [
-    'access test pump7 write --mqtt plant/7/temp',
-    'access test billing read --topic orders --from 10.0.0.5',
-  ]);
+  const command = addAdminCommand(
+    parent,
+    'test',
+    'show a decision and its rule; exit with code 1 if denied',
+    [
+      'access test pump7 write --mqtt plant/7/temp',
+      'access test billing read --topic orders --from 10.0.0.5',
+    ],
+  );
   addResourceOptions(command)
     .argument('<user>')
     .argument('<operation>', OPERATIONS)
@@ -112,20 +144,35 @@ function addResourceOptions(command: Command): Command {
   ];
   for (const option of options) {
     // Keeping only the last value would silently drop a rule.
-    option.argParser((value, previous) => previous === undefined ? value : command.error(`error: ${option.long} can be given only once`));
+    option.argParser((value, previous) =>
+      previous === undefined ? value : command.error(`error: ${option.long} can be given only once`),
+    );
     command.addOption(option.helpGroup('Resource (exactly one):'));
   }
   return command;
 }
 
-function resourceOf({ mqtt, topic, group, transactionalId, cluster }: ResourceOptions): { kind: string; name: string } {
+function resourceOf({ mqtt, topic, group, transactionalId, cluster }: ResourceOptions): {
+  kind: string;
+  name: string;
+} {
   const names = { mqtt, topic, group, 'transactional-id': transactionalId, cluster: cluster && '*' };
-  const [resource, ...others] = Object.entries(names).flatMap(([kind, name]) => (name === undefined ? [] : { kind, name }));
+  const [resource, ...others] = Object.entries(names).flatMap(([kind, name]) =>
+    name === undefined ? [] : { kind, name },
+  );
   if (resource !== undefined && others.length === 0) return resource;
-  throw new CommandError('Specify exactly one of --mqtt, --topic, --group, --transactional-id and --cluster.', EXIT.usage);
+  throw new CommandError(
+    'Specify exactly one of --mqtt, --topic, --group, --transactional-id and --cluster.',
+    EXIT.usage,
+  );
 }
 
-async function importRules(admin: AdminClient, file: string, options: ImportOptions, io: CliIo): Promise<void> {
+async function importRules(
+  admin: AdminClient,
+  file: string,
+  options: ImportOptions,
+  io: CliIo,
+): Promise<void> {
   const { parseMosquittoAcl } = await import('../../security/rules/mosquitto-acl.ts');
   const { rules, errors, warnings } = parseMosquittoAcl(await readImportFile(file, io));
   rejectInvalidLines(file, errors);
@@ -135,7 +182,9 @@ async function importRules(admin: AdminClient, file: string, options: ImportOpti
   // Deny rules go first, so that an interrupted import never grants more than the file does.
   const ordered = ['deny', 'allow'].flatMap((effect) => rules.filter((rule) => rule.effect === effect));
   for (let start = 0; start < ordered.length; start += RULES_PER_REQUEST)
-    await admin.request('POST', RULES_PATH, { body: { rules: ordered.slice(start, start + RULES_PER_REQUEST) } });
+    await admin.request('POST', RULES_PATH, {
+      body: { rules: ordered.slice(start, start + RULES_PER_REQUEST) },
+    });
   print(io, options, { imported: rules.length }, ({ imported }) => `Rules imported: ${imported}.\n`);
 }
 

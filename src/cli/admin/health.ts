@@ -1,4 +1,4 @@
-import { type AdminOptions } from '../admin-client.ts';
+import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 

@@ -3,7 +3,15 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../protocols/time-spec.ts';
 import type { TokenItem } from '../../admin/security/users.ts';
 import type { AdminOptions } from '../admin-client.ts';
-import { addAdminCommand, addCommandGroup, adminAction, type CommandLine, print, printItems, time } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  adminAction,
+  type CommandLine,
+  print,
+  printItems,
+  time,
+} from '../subcommands.ts';
 
 interface CreateOptions extends AdminOptions {
   readonly label?: string;
@@ -34,15 +42,26 @@ export function addTokenCommands(cli: CommandLine, users: Command): void {
         print(io, options, created, ({ token }) => `${token}\n`);
       }),
     );
-  addAdminCommand(tokens, 'list', "list a user's tokens", ['users tokens list grafana', 'users tokens list grafana --output json | jq -r .id'])
+  addAdminCommand(tokens, 'list', "list a user's tokens", [
+    'users tokens list grafana',
+    'users tokens list grafana --output json | jq -r .id',
+  ])
     .argument('<user>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, user: string) => {
         const { items } = await admin.request<{ items: TokenItem[] }>('GET', `${userPath(user)}/tokens`);
-        await printItems(io, options, items, HEADINGS, (token) => [token.id, token.label, time(token.createdAtMs), time(token.expiresAtMs)]);
+        await printItems(io, options, items, HEADINGS, (token) => [
+          token.id,
+          token.label,
+          time(token.createdAtMs),
+          time(token.expiresAtMs),
+        ]);
       }),
     );
-  addAdminCommand(tokens, 'delete', 'revoke a token', ['users tokens delete grafana 3fa85f6457174562', 'users tokens delete grafana 3fa85f6457174562 --output json'])
+  addAdminCommand(tokens, 'delete', 'revoke a token', [
+    'users tokens delete grafana 3fa85f6457174562',
+    'users tokens delete grafana 3fa85f6457174562 --output json',
+  ])
     .argument('<user>')
     .argument('<id>')
     .action(

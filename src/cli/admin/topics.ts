@@ -2,9 +2,9 @@
 
 import { InvalidArgumentError } from 'commander';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from '../../config/units.ts';
-import { type AdminOptions } from '../admin-client.ts';
-import { CommandError } from '../command-error.ts';
+import type { AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
+import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
   addCommandGroup,

@@ -6,7 +6,16 @@ import type { UserItem } from '../../admin/security/users.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { newPassword } from '../credentials/password.ts';
-import { addAdminCommand, addCommandGroup, addList, addRemoval, adminAction, type CommandLine, print, printItems } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  addList,
+  addRemoval,
+  adminAction,
+  type CommandLine,
+  print,
+  printItems,
+} from '../subcommands.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import type { Cell } from '../terminal/table.ts';
 import { readImportFile, rejectInvalidLines } from './import-file.ts';
@@ -44,7 +53,13 @@ ${PASSWORD_HELP}`;
 export function addUserCommands(cli: CommandLine): void {
   const { io } = cli;
   const users = addCommandGroup(cli, 'users', 'manage users and API tokens', EXAMPLES);
-  addList<UserItem>(cli, users, { description: 'list users', nameField: 'name', path: USERS_PATH, headings: HEADINGS, cellsOf: userCells });
+  addList<UserItem>(cli, users, {
+    description: 'list users',
+    nameField: 'name',
+    path: USERS_PATH,
+    headings: HEADINGS,
+    cellsOf: userCells,
+  });
   addChangeCommands(cli, users);
   addRemoval(cli, users, {
     verb: 'delete',
@@ -65,32 +80,57 @@ export function addUserCommands(cli: CommandLine): void {
       const password = await newPassword(io).catch(({ message }: Error) => command.error(message));
       io.out(`${await hashPassword(password)}\n`);
     });
-  addAdminCommand(users, 'import', 'add the users of a Mosquitto password file', ['users import /etc/mosquitto/passwd --dry-run', 'users import /etc/mosquitto/passwd'])
+  addAdminCommand(users, 'import', 'add the users of a Mosquitto password file', [
+    'users import /etc/mosquitto/passwd --dry-run',
+    'users import /etc/mosquitto/passwd',
+  ])
     .argument('<file>', 'the password file, or - for standard input')
     .option('--dry-run', 'list the users without adding them')
     .option('--overwrite', 'replace the passwords of existing users instead of skipping them')
-    .action(adminAction(cli, (admin, options: ImportOptions, file: string) => importUsers(admin, file, options, io)));
+    .action(
+      adminAction(cli, (admin, options: ImportOptions, file: string) =>
+        importUsers(admin, file, options, io),
+      ),
+    );
 }
 
 function addChangeCommands(cli: CommandLine, users: Command): void {
   const { io } = cli;
-  addPasswordCommand(users, 'create', 'create a user', ['users create pump7', 'users create grafana --role viewer --without-password'])
+  addPasswordCommand(users, 'create', 'create a user', [
+    'users create pump7',
+    'users create grafana --role viewer --without-password',
+  ])
     .alias('add')
     .addOption(new Option('--role <role>', 'default: none, so only access rules apply').choices(ROLES))
-    .addOption(new Option('--without-password', 'for users with a token, JWT or certificate').conflicts('passwordHash'))
+    .addOption(
+      new Option('--without-password', 'for users with a token, JWT or certificate').conflicts(
+        'passwordHash',
+      ),
+    )
     .action(
       adminAction(cli, async (admin, options: UserOptions, name: string) => {
         const body = { name, role: options.role, ...(await passwordChange(options, io)) };
-        print(io, options, await admin.request('POST', USERS_PATH, { body }), () => `Created user ${name}.\n`);
+        print(
+          io,
+          options,
+          await admin.request('POST', USERS_PATH, { body }),
+          () => `Created user ${name}.\n`,
+        );
       }),
     );
-  addPasswordCommand(users, 'passwd', "change a user's password", ['users passwd pump7', 'users passwd pump7 < password.txt']).action(
+  addPasswordCommand(users, 'passwd', "change a user's password", [
+    'users passwd pump7',
+    'users passwd pump7 < password.txt',
+  ]).action(
     adminAction(cli, async (admin, options: UserOptions, name: string) => {
       const user = await admin.request('PATCH', userPath(name), { body: await passwordChange(options, io) });
       print(io, options, user, () => `Changed the password of ${name}.\n`);
     }),
   );
-  addAdminCommand(users, 'alter', "change a user's role", ['users alter maria --role operator', 'users alter maria --role none'])
+  addAdminCommand(users, 'alter', "change a user's role", [
+    'users alter maria --role operator',
+    'users alter maria --role none',
+  ])
     .argument('<name>')
     .addOption(new Option('--role <role>', 'the new role').choices([...ROLES, 'none']).makeOptionMandatory())
     .action(
@@ -113,10 +153,17 @@ function addPasswordCommand(parent: Command, name: string, description: string, 
 }
 
 async function passwordChange({ withoutPassword, passwordHash }: UserOptions, io: CliIo): Promise<object> {
-  return withoutPassword || passwordHash !== undefined ? { passwordHash } : { password: await newPassword(io) };
+  return withoutPassword || passwordHash !== undefined
+    ? { passwordHash }
+    : { password: await newPassword(io) };
 }
 
-async function importUsers(admin: AdminClient, file: string, options: ImportOptions, io: CliIo): Promise<void> {
+async function importUsers(
+  admin: AdminClient,
+  file: string,
+  options: ImportOptions,
+  io: CliIo,
+): Promise<void> {
   const { parseMosquittoPasswords } = await import('../../security/users/mosquitto-passwords.ts');
   const { users, problems } = parseMosquittoPasswords(await readImportFile(file, io));
   rejectInvalidLines(file, problems);

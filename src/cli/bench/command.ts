@@ -1,6 +1,6 @@
-import { addCredentialOptions, mechanismOption } from '../credentials/options.ts';
 import { InvalidArgumentError } from 'commander';
 import { outputOption, parseInteger } from '../arguments.ts';
+import { addCredentialOptions, mechanismOption } from '../credentials/options.ts';
 import { addCommandGroup, type CommandLine } from '../subcommands.ts';
 import type { BenchOptions, BenchProtocol } from './run.ts';
 
@@ -45,7 +45,10 @@ export function addBenchCommands(cli: CommandLine): void {
       .option('-t, --topic <topic>', 'topic to write to', 'bench')
       .addOption(outputOption('table'));
     if (protocol !== 'mqtt')
-      command.option('--kafka <host:port>', 'Kafka listener (default: POLYLOG_KAFKA, else 127.0.0.1:9092)').option('--tls', 'use TLS for Kafka (default: if a CA or certificate is given)').option('--no-tls', 'do not use TLS for Kafka');
+      command
+        .option('--kafka <host:port>', 'Kafka listener (default: POLYLOG_KAFKA, else 127.0.0.1:9092)')
+        .option('--tls', 'use TLS for Kafka (default: if a CA or certificate is given)')
+        .option('--no-tls', 'do not use TLS for Kafka');
     if (protocol === 'bridge')
       command.option('--kafka-topic <topic>', 'topic to fetch (default: first level of the MQTT topic)');
     if (protocol !== 'kafka')

@@ -63,9 +63,9 @@ export async function kafkaReceiver(
 async function partitionsOf(connection: KafkaConnection, topic: string): Promise<readonly number[]> {
   for (let attempt = 0; attempt < TOPIC_ATTEMPTS; attempt++) {
     const partitions = await connection.partitions(topic).catch((error: unknown) => {
- connection.close();
- throw error;
-});
+      connection.close();
+      throw error;
+    });
     if (partitions !== undefined && partitions.length > 0) return partitions;
     await delay(TOPIC_PAUSE_MS);
   }

@@ -1,14 +1,19 @@
 // A minimal Kafka client for `polylog bench`: one broker, non-flexible API versions and no compression.
-import { connect as connectTls } from 'node:tls';
-import { SaslAuthenticateRequest, SaslAuthenticateResponse } from '../../../protocols/kafka/messages/sasl-authenticate.ts';
-import { SaslHandshakeRequest, SaslHandshakeResponse } from '../../../protocols/kafka/messages/sasl-handshake.ts';
-import type { Credentials } from '../credentials/options.ts';
-import { ScramClient } from '../credentials/scram-client.ts';
+
 import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { FetchRequest, FetchResponse } from '../../../protocols/kafka/messages/fetch.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
 import { MetadataRequest, MetadataResponse } from '../../../protocols/kafka/messages/metadata.ts';
 import { ProduceRequest, ProduceResponse } from '../../../protocols/kafka/messages/produce.ts';
+import {
+  SaslAuthenticateRequest,
+  SaslAuthenticateResponse,
+} from '../../../protocols/kafka/messages/sasl-authenticate.ts';
+import {
+  SaslHandshakeRequest,
+  SaslHandshakeResponse,
+} from '../../../protocols/kafka/messages/sasl-handshake.ts';
 import { BatchEncoder } from '../../../protocols/kafka/records/batch-encoder.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -23,13 +28,25 @@ import type { Message } from '../../../protocols/kafka/wire/message.ts';
 import { WireReader } from '../../../protocols/kafka/wire/reader.ts';
 import type { Fields, StructInput, StructValue } from '../../../protocols/kafka/wire/schema.ts';
 import { WireWriter } from '../../../protocols/kafka/wire/writer.ts';
+import type { Credentials } from '../credentials/options.ts';
+import { ScramClient } from '../credentials/scram-client.ts';
 
 const PRODUCE = { key: 0, version: 3, request: ProduceRequest, response: ProduceResponse };
 const FETCH = { key: 1, version: 4, request: FetchRequest, response: FetchResponse };
 const LIST_OFFSETS = { key: 2, version: 1, request: ListOffsetsRequest, response: ListOffsetsResponse };
 const METADATA = { key: 3, version: 5, request: MetadataRequest, response: MetadataResponse };
-const SASL_HANDSHAKE = { key: 17, version: 1, request: SaslHandshakeRequest, response: SaslHandshakeResponse };
-const SASL_AUTHENTICATE = { key: 36, version: 1, request: SaslAuthenticateRequest, response: SaslAuthenticateResponse };
+const SASL_HANDSHAKE = {
+  key: 17,
+  version: 1,
+  request: SaslHandshakeRequest,
+  response: SaslHandshakeResponse,
+};
+const SASL_AUTHENTICATE = {
+  key: 36,
+  version: 1,
+  request: SaslAuthenticateRequest,
+  response: SaslAuthenticateResponse,
+};
 const TOPIC_AUTHORIZATION_FAILED = 29;
 const ILLEGAL_SASL_STATE = 34;
 const TIMEOUT_MS = 30_000;
@@ -145,7 +162,9 @@ export class KafkaConnection {
     // The listener has no SASL: the credentials are for the MQTT side of a bridge.
     if (errorCode === ILLEGAL_SASL_STATE) return;
     if (errorCode !== 0)
-      throw new Error(`The Kafka listener accepts [${mechanisms.join(', ')}], but not ${name}. See --mechanism.`);
+      throw new Error(
+        `The Kafka listener accepts [${mechanisms.join(', ')}], but not ${name}. See --mechanism.`,
+      );
     if (password === undefined) {
       const failure = await this.#saslStep(`n,,\x01auth=Bearer ${token}\x01\x01`);
       if (failure !== '') throw new Error(`Kafka login failed: ${failure}`);

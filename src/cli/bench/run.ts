@@ -1,11 +1,17 @@
 // Runs one benchmark and prints its result.
-import { type CredentialOptions, type Credentials, connectionProblem, resolveCredentials } from '../credentials/options.ts';
-import type { KafkaTarget } from './kafka-connection.ts';
+
 import type { MqttClient } from 'mqtt';
 import { CommandError } from '../command-error.ts';
+import {
+  type CredentialOptions,
+  type Credentials,
+  connectionProblem,
+  resolveCredentials,
+} from '../credentials/options.ts';
 import { connectMqtt } from '../messages/mqtt-connect.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { kafkaReceiver, kafkaSender } from './kafka-clients.ts';
+import type { KafkaTarget } from './kafka-connection.ts';
 import { Load, type LoadResult, type Sender } from './load.ts';
 import { failOnDisconnect, mqttReceiver, mqttSender } from './mqtt-clients.ts';
 
@@ -57,7 +63,7 @@ class BenchClients {
   readonly #closers: (() => void)[] = [];
 
   constructor(options: BenchOptions, credentials: Credentials, io: CliIo) {
- this.#credentials = credentials;
+    this.#credentials = credentials;
     this.#options = options;
     this.#io = io;
   }
@@ -107,10 +113,7 @@ class BenchClients {
     } catch (error) {
       const { code } = error as { code?: string };
       if (code === undefined) throw error;
-      throw new CommandError(
-        `${text} cannot be reached: ${connectionProblem(error)}`,
-        EXIT.unreachable,
-      );
+      throw new CommandError(`${text} cannot be reached: ${connectionProblem(error)}`, EXIT.unreachable);
     }
   }
 }

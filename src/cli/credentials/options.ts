@@ -32,7 +32,10 @@ const HELP_GROUP = 'Credentials (or set POLYLOG_TOKEN):';
 
 export function addCredentialOptions(command: Command): Command {
   const options = [
-    new Option('--user <name>', 'log in with POLYLOG_PASSWORD or a prompted password (default: POLYLOG_USER)'),
+    new Option(
+      '--user <name>',
+      'log in with POLYLOG_PASSWORD or a prompted password (default: POLYLOG_USER)',
+    ),
     new Option('-u, --username <name>', 'like --user, but never prompts').conflicts('user'),
     new Option('--password-stdin', 'read the password from standard input'),
     new Option('--ca <file>', 'trusted CA certificates (default: POLYLOG_CA)'),
@@ -74,22 +77,29 @@ export async function resolveCredentials(
   if (options.username === undefined) password ??= await io.promptSecret?.('Password: ');
   // MQTT allows a user name without a password.
   if (password === undefined && protocol !== 'mqtt')
-    throw new CommandError(`No password for "${user}". Set POLYLOG_PASSWORD or use --password-stdin.`, EXIT.usage);
+    throw new CommandError(
+      `No password for "${user}". Set POLYLOG_PASSWORD or use --password-stdin.`,
+      EXIT.usage,
+    );
   return { user, password, mechanism: options.mechanism, tls };
 }
 
 /** For commands that read their data from standard input. */
 export function rejectPasswordStdin(command: Command): void {
   if (command.opts<CredentialOptions>().passwordStdin)
-    command.error('error: standard input holds the data to send. Set POLYLOG_PASSWORD instead of --password-stdin.');
+    command.error(
+      'error: standard input holds the data to send. Set POLYLOG_PASSWORD instead of --password-stdin.',
+    );
 }
 
 async function readTlsFiles(options: CredentialOptions, io: CliIo): Promise<Credentials['tls']> {
   const read = async (file: string | undefined, label: string): Promise<string | undefined> => {
     if (!file) return undefined;
-    const text = await readFile(path.resolve(io.workingDirectory, file), 'utf8').catch(({ message }: Error) => {
-      throw new CommandError(`Cannot read ${file}: ${message}`, EXIT.usage);
-    });
+    const text = await readFile(path.resolve(io.workingDirectory, file), 'utf8').catch(
+      ({ message }: Error) => {
+        throw new CommandError(`Cannot read ${file}: ${message}`, EXIT.usage);
+      },
+    );
     if (text.includes(`${label}-----`)) return text;
     throw new CommandError(`${file} contains no ${label.toLowerCase()} in PEM format.`, EXIT.usage);
   };

@@ -1,8 +1,8 @@
 // `polylog consume`. Without --follow it stops at the end offsets that the log had when the read began.
 import { Argument, InvalidArgumentError, Option } from 'commander';
-import { type AdminClient, type AdminOptions } from '../admin-client.ts';
-import { CommandError } from '../command-error.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger, parsePositiveInteger } from '../arguments.ts';
+import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine, query } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';

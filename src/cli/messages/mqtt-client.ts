@@ -1,17 +1,24 @@
 // `polylog sub` and `polylog pub`: ordinary MQTT 5 clients.
-import { addCredentialOptions, type CredentialOptions, mechanismOption, rejectPasswordStdin, resolveCredentials } from '../credentials/options.ts';
-import { connectMqtt, DEFAULT_URL, type MqttTarget } from './mqtt-connect.ts';
+
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
 import { parseTimeSpec } from '../../../protocols/time-spec.ts';
-import { CommandError } from '../command-error.ts';
 import { collect, outputOption, parsePositiveInteger } from '../arguments.ts';
+import { CommandError } from '../command-error.ts';
+import {
+  addCredentialOptions,
+  type CredentialOptions,
+  mechanismOption,
+  rejectPasswordStdin,
+  resolveCredentials,
+} from '../credentials/options.ts';
 import type { CommandLine } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { inputLines } from '../terminal/input-lines.ts';
+import { connectMqtt, DEFAULT_URL, type MqttTarget } from './mqtt-connect.ts';
 
 interface MqttOptions extends MqttTarget, CredentialOptions {
   readonly qos: 0 | 1 | 2;
@@ -81,9 +88,9 @@ export function addMqttClientCommands({ program, io, finish }: CommandLine): voi
     .option('--property <name=value>', 'add a user property (repeatable)', collect)
     .addHelpText('after', PUB_EXAMPLES + EXIT_CODES)
     .action(async (topic: string, options: PubOptions, command: Command) => {
- if (options.message === undefined && options.file === undefined) rejectPasswordStdin(command);
- finish(await publish(topic, options, io));
-});
+      if (options.message === undefined && options.file === undefined) rejectPasswordStdin(command);
+      finish(await publish(topic, options, io));
+    });
 }
 
 function addOptions(command: Command): Command {

@@ -56,14 +56,22 @@ export async function connectMqtt(
   }
 }
 
-function loginOptions({ user, password, token, mechanism = 'plain' }: Credentials): IClientOptions & { scram?: ScramClient } {
+function loginOptions({
+  user,
+  password,
+  token,
+  mechanism = 'plain',
+}: Credentials): IClientOptions & { scram?: ScramClient } {
   // MQTT.js sends no password without a user name.
   if (token !== undefined) return { username: '', password: token };
   if (user === undefined) return {};
   if (password === undefined) return { username: user };
   if (mechanism === 'plain') return { username: user, password };
   const scram = new ScramClient(mechanism, user, password);
-  return { scram, properties: { authenticationMethod: mechanism.toUpperCase(), authenticationData: scram.first() } };
+  return {
+    scram,
+    properties: { authenticationMethod: mechanism.toUpperCase(), authenticationData: scram.first() },
+  };
 }
 
 function connack(client: MqttClient, scram: ScramClient | undefined): Promise<IConnackPacket> {
@@ -74,7 +82,11 @@ function connack(client: MqttClient, scram: ScramClient | undefined): Promise<IC
     client.handleAuth = ({ properties }, respond) => {
       try {
         const authenticationData = scram.final(String(properties?.authenticationData));
-        respond(undefined, { cmd: 'auth', reasonCode: CONTINUE_AUTHENTICATION, properties: { ...properties, authenticationData } });
+        respond(undefined, {
+          cmd: 'auth',
+          reasonCode: CONTINUE_AUTHENTICATION,
+          properties: { ...properties, authenticationData },
+        });
       } catch (error) {
         reject(error);
       }

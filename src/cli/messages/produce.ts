@@ -5,8 +5,10 @@ import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError, Option } from 'commander';
 import { jsonLine, memberTexts } from '../../admin/http/json-text.ts';
-import { type AdminClient, type AdminOptions, CommandError, type Request } from '../admin-client.ts';
+import type { AdminClient, AdminOptions, Request } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
+import { CommandError } from '../command-error.ts';
+import { rejectPasswordStdin } from '../credentials/options.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { InputError, inputLines } from '../terminal/input-lines.ts';
@@ -64,6 +66,7 @@ export function addProduceCommand(cli: CommandLine): void {
     .addOption(
       new Option('--repartition', 'like --json, but partition the records by key').implies({ json: true }),
     )
+    .hook('preAction', rejectPasswordStdin)
     .action(
       adminAction(cli, async (admin, options: ProduceOptions, topic: string) => {
         if (options.json === true && (options.key ?? options.header ?? options.partition) !== undefined)

@@ -59,6 +59,8 @@ export interface FixtureRecord {
 export interface AdminFixtureOptions {
   /** Appended to the configuration file. */
   readonly toml?: string;
+  /** Appended to the admin listener's settings. */
+  readonly listenerToml?: string;
   /** Resource names to which all access is denied. */
   readonly hidden?: readonly string[];
   readonly transactions?: readonly TransactionView[];
@@ -69,7 +71,7 @@ export interface AdminFixtureOptions {
 export async function openAdmin(options: AdminFixtureOptions = {}): Promise<AdminFixture> {
   const directory = await mkdtemp(path.join(tmpdir(), 'polylog-admin-'));
   const listener = '[[listener]]\nname = "admin"\nprotocol = "http"\nbind = "127.0.0.1:0"\n';
-  const text = `${listener}[server]\ndata_dir = "${directory}"\n${options.toml ?? ''}`;
+  const text = `${listener}${options.listenerToml ?? ''}[server]\ndata_dir = "${directory}"\n${options.toml ?? ''}`;
   const config = validConfig(text);
   const operations = await openOperations(directory, text);
   let kafka: Awaited<ReturnType<typeof openKafkaContext>> | undefined;
@@ -93,7 +95,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
   });
   kafka = await openKafkaContext(broker.hub, { groupInitialRebalanceDelayMs: 0 });
   const opened = kafka;
-  const url = `http://127.0.0.1:${broker.listeners()[0]!.port}`;
+  const url = `http://127.0.0.1:${broker.listeners().find(({ name }) => name === 'admin')!.port}`;
   return {
     url,
     broker,

@@ -1,5 +1,6 @@
 // Calls every route with the valid and invalid requests in contract/, and validates the responses against the OpenAPI
 // document.
+
 import { Validator } from '@seriousme/openapi-schema-validator';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import * as z from 'zod';
@@ -11,8 +12,10 @@ import { hubArea } from './contract/hub-area.ts';
 import { metricsArea } from './contract/metrics-area.ts';
 import { MQTT_TOML, mqttArea } from './contract/mqtt-area.ts';
 import { recordsArea } from './contract/records-area.ts';
+import { securityArea } from './contract/security-area.ts';
 import { TOPICS_TOML, topicsArea } from './contract/topics-area.ts';
 import { TRANSACTIONS, transactionsArea } from './contract/transactions-area.ts';
+import { basic, openSecuredAdmin } from './secured-fixture.ts';
 
 const AREAS: readonly Area[] = [
   hubArea,
@@ -23,6 +26,7 @@ const AREAS: readonly Area[] = [
   transactionsArea,
   mqttArea,
   metricsArea,
+  securityArea,
 ];
 const ROUTES = Object.fromEntries(AREAS.flatMap(({ routes }) => Object.entries(routes)));
 const METHODS = ['POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'];
@@ -45,15 +49,25 @@ interface Document {
 }
 
 let admin: AdminFixture;
+let secured: AdminFixture;
 let document: Document;
 
 beforeAll(async () => {
   admin = await openAdmin({ toml: TOPICS_TOML + MQTT_TOML, hidden: ['hidden'], transactions: TRANSACTIONS });
-  for (const area of AREAS) await area.prepare?.(admin);
+  secured = asAdmin(await openSecuredAdmin());
+  for (const area of AREAS) await area.prepare?.(area.isSecured ? secured : admin);
   document = (await admin.call('/api/v1/openapi.json')).body as Document;
 });
 
-afterAll(() => admin.close());
+afterAll(() => Promise.all([admin.close(), secured.close()]));
+
+function asAdmin(fixture: AdminFixture): AdminFixture {
+  const call: AdminFixture['call'] = (pathOrCall) => {
+    const request = typeof pathOrCall === 'string' ? { path: pathOrCall } : pathOrCall;
+    return fixture.call({ ...request, headers: { ...basic('admin'), ...request.headers } });
+  };
+  return { ...fixture, call };
+}
 
 const methodOf = (route: string): string => route.slice(0, route.indexOf(' '));
 const pathOf = (route: string): string => route.slice(route.indexOf(' ') + 1);
@@ -153,12 +167,13 @@ it('detects responses that violate the document', () => {
 for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
   describe(route, () => {
     const method = methodOf(route);
+    const hub = () => (AREAS.some(({ isSecured, routes }) => isSecured && route in routes) ? secured : admin);
     const calls: readonly ValidCall[] = valid.map((call) =>
       typeof call === 'string' ? { path: call } : call,
     );
 
     it.each(calls)('$path', async ({ status = 200, type = 'application/json', ...call }) => {
-      const response = await admin.call({ method, ...call });
+      const response = await hub().call({ method, ...call });
       expect([response.status, response.status < 400 ? undefined : response.body]).toEqual([
         status,
         undefined,
@@ -171,7 +186,7 @@ for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
     });
 
     it.each(invalid)('$path → $rejected', async ({ rejected: [status, code, field], ...call }) => {
-      const response = await admin.call({ method, ...call });
+      const response = await hub().call({ method, ...call });
       expect([response.status, response.body]).toMatchObject([
         status,
         { error: field === undefined ? { code } : { code, field } },
@@ -197,12 +212,12 @@ for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
 
     if (method === 'GET') {
       it('responds to HEAD without a body', async () => {
-        const response = await admin.call({ method: 'HEAD', path: calls[0]!.path });
+        const response = await hub().call({ method: 'HEAD', path: calls[0]!.path });
         expect([200, 405]).toContain(response.status);
         expect(response.text).toBe('');
       });
     } else {
-      it('rejects browser requests', async () => {
+      it('rejects cross-origin requests', async () => {
         const call = { method, ...calls[0]!, headers: { origin: 'http://localhost:9640' } };
         const response = await admin.call(call);
         expect([response.status, response.body]).toMatchObject([403, { error: { code: 'forbidden' } }]);

@@ -20,6 +20,8 @@ export interface RouteCalls {
 
 /** Keys are method and path as in the document: `GET /api/v1/topics/{topic}`. */
 export interface Area {
+  /** Runs as an admin of a hub with security enabled. */
+  readonly isSecured?: boolean;
   prepare?(admin: AdminFixture): Promise<void>;
   readonly routes: Readonly<Record<string, RouteCalls>>;
 }

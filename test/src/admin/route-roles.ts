@@ -1,0 +1,13 @@
+// The least role that may call each operation of the OpenAPI document. A new route must be added here.
+export const ROUTE_ROLES: Readonly<Record<string, string>> = {
+  anyone: 'getLiveness getReadiness getSession logIn logOut',
+  user: `getOpenApi listTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
+    getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages`,
+  viewer: `getInfo listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
+    getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
+    listMqttSessions getMqttSession listMqttSubscriptions listMappings resolveMapping`,
+  operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
+    deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
+  admin: `checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
+    deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota`,
+};

@@ -1,0 +1,149 @@
+// The users and access commands, and every kind of credential, against a hub with TLS.
+import { createHash } from 'node:crypto';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { exportJWK, generateKeyPair, SignJWT } from 'jose';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { createCertificates } from '../../helpers/certificates.ts';
+import type { AdminFixture } from '../admin/admin-fixture.ts';
+import { addressOf, basic, listenerToml, openSecuredAdmin, PASSWORD } from '../admin/secured-fixture.ts';
+import { runCommand } from './run-command.ts';
+
+type Variables = Record<string, string>;
+
+const ADMIN = { POLYLOG_USER: 'admin', POLYLOG_PASSWORD: PASSWORD };
+const logins: Record<string, Variables> = { password: ADMIN };
+let directory: string;
+let hub: AdminFixture;
+let addresses: Variables;
+
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'polylog-cli-'));
+  const certificates = await createCertificates(directory);
+  const { files } = await certificates.client('operator');
+  logins['certificate'] = { POLYLOG_CERT: files.cert, POLYLOG_CERT_KEY: files.key };
+  const { publicKey, privateKey } = await generateKeyPair('ES256');
+  const jwks = join(directory, 'jwks.json');
+  await writeFile(jwks, JSON.stringify({ keys: [await exportJWK(publicKey)] }));
+  const jwt = new SignJWT({ sub: 'operator', iss: 'i', aud: 'a' }).setProtectedHeader({ alg: 'ES256' });
+  logins['JWT'] = { POLYLOG_TOKEN: await jwt.setExpirationTime('1h').sign(privateKey) };
+  const listeners = ['http', 'mqtt', 'kafka'].map((protocol) => {
+    const scram = protocol === 'http' ? '' : ', "scram-sha-256", "scram-sha-512"';
+    return listenerToml(protocol, protocol, `${certificates.toml}\nauth = ["plain", "jwt", "mtls"${scram}]`);
+  });
+  hub = await openSecuredAdmin(
+    `${listeners.join('')}[security.jwt]\nissuer = "i"\naudience = "a"\njwks_file = ${JSON.stringify(jwks)}\n`,
+  );
+  addresses = {
+    POLYLOG_ADMIN: addressOf(hub, 'http'),
+    POLYLOG_MQTT: addressOf(hub, 'mqtt'),
+    POLYLOG_KAFKA: addressOf(hub, 'kafka'),
+    POLYLOG_CA: certificates.caFile,
+  };
+});
+
+afterAll(async () => {
+  await hub.close();
+  await rm(directory, { recursive: true });
+});
+
+function run(command: string, input: string | Buffer = '', login: Variables = ADMIN) {
+  return runCommand(hub, command, input, { environment: { ...addresses, ...login } });
+}
+
+async function output(...command: Parameters<typeof run>): Promise<string> {
+  const { exitCode, err, out } = await run(...command);
+  expect([exitCode, err]).toEqual([0, '']);
+  return out;
+}
+
+async function canLogIn(user: string, password: string): Promise<boolean> {
+  return (await hub.call({ path: '/api/v1/topics', headers: basic(user, password) })).status === 200;
+}
+
+describe('credentials', () => {
+  it.each(['password', 'certificate', 'JWT'])('a %s works over HTTP, MQTT and Kafka', async (kind) => {
+    await output(`pub ${kind} -m on -r -q 1`, '', logins[kind]);
+    expect(await output(`sub ${kind} -c 1`, '', logins[kind])).toBe(`${kind} on\n`);
+    expect(await output(`consume ${kind} --format %v`, '', logins[kind])).toBe('on\n');
+    expect(await output('bench kafka --records 2', '', logins[kind])).toContain('kafka: 2 records');
+  });
+
+  it.each(['scram-sha-256', 'scram-sha-512'])('%s works over MQTT and Kafka', async (mechanism) => {
+    const command = `bench bridge --records 2 --mechanism ${mechanism} --user operator --password-stdin`;
+    expect(await output(command, `${PASSWORD}\r\n`, {})).toContain('bridge: 2 records');
+  });
+
+  it('a listener without jwt refuses a JWT', async () => {
+    expect((await run(`topics list --admin ${hub.url}`, '', logins['JWT'])).err).toContain(
+      'not include "jwt"',
+    );
+  });
+
+  it('prompts for a missing password', async () => {
+    const io = { environment: addresses, promptSecret: async () => PASSWORD };
+    expect((await runCommand(hub, 'users list --user admin', '', io)).out).toMatch(/^viewer +viewer /m);
+  });
+
+  it('names the fix for an untrusted certificate', async () => {
+    const { exitCode, err } = await runCommand(hub, `health --admin https://${addressOf(hub, 'http')}`);
+    expect([exitCode, err]).toEqual([3, expect.stringContaining('--ca')]);
+  });
+
+  it.each([
+    ['topics list', 1, 'POLYLOG_TOKEN'],
+    ['topics list --user admin', 2, 'POLYLOG_PASSWORD'],
+    ['topics list --ca missing.pem', 2, 'Cannot read missing.pem'],
+    ['pub a -m x --user a --password-stdin', 1, 'rejected the connection'],
+    ['bench kafka --user b --password-stdin', 1, 'login failed'],
+    ['pub a --user admin --password-stdin', 2, 'holds the data'],
+    ['produce a --user admin --password-stdin', 2, 'holds the data'],
+    ['access deny a read --topic a --topic b', 2, 'only once'],
+    ['access deny a read --topic a --cluster', 2, 'exactly one'],
+  ])('%s exits with code %i', async (command, exitCode, message) => {
+    expect(await run(command, 'wrong', {})).toMatchObject({
+      exitCode,
+      err: expect.stringContaining(message),
+    });
+  });
+});
+
+it('manages a user, its password and its tokens', async () => {
+  await output('users create maria --password-stdin', 'first password\n');
+  expect(await canLogIn('maria', 'first password')).toBe(true);
+  await output(`users passwd maria --password-hash ${(await output('users hash', 'second')).trim()}`);
+  expect(await canLogIn('maria', 'second')).toBe(true);
+  await output('users alter maria --role admin');
+  const login = { POLYLOG_TOKEN: await output('users tokens create maria --expires 1h --label ci') };
+  const { id } = JSON.parse(await output('users tokens list maria -o json', '', login));
+  await output(`users tokens delete maria ${id}`);
+  expect((await run('users list', '', login)).err).toBe('invalid credentials\n');
+  await output('users delete maria');
+  expect(await canLogIn('maria', 'second')).toBe(false);
+});
+
+it('adds, tests and deletes a rule', async () => {
+  const { id } = JSON.parse(await output('access allow user read,write --topic bill* -o json'));
+  const test = 'access test user read --topic billing';
+  expect(await output(test)).toMatch(new RegExp(`^ALLOWED\n.*${id}`, 's'));
+  await output(`access delete ${id}`);
+  expect(await run(test)).toMatchObject({ exitCode: 1, out: expect.stringMatching(/^DENIED\n/), err: '' });
+  expect(await output('access allow user describe --cluster')).toContain('cluster');
+});
+
+it('imports Mosquitto passwords and rules', async () => {
+  const salt = 'twelve bytes';
+  const line = (password: string) =>
+    `pump:$6$${btoa(salt)}$${createHash('sha512')
+      .update(password + salt)
+      .digest('base64')}\r\n`;
+  expect((await run('users import -', `${line('old')}broken`)).err).toMatch(/^-:2: .*Nothing was imported/s);
+  await output('users import -', Buffer.from(`\ufeff${line('old')}`, 'utf16le'));
+  expect((await run('users import -', line('new'))).out).toBe('Users imported: 0. Skipped: 1.\n');
+  await output('users import - --overwrite', line('new'));
+  await output('access import -', 'user pump\ntopic deny plant/pump/secret\npattern write plant/%u/#\n');
+  const pump = { POLYLOG_USER: 'pump', POLYLOG_PASSWORD: 'new' };
+  await output('pub plant/pump/temp -m 1 -q 1', '', pump);
+  expect((await run('pub plant/pump/secret -m 1 -q 1', '', pump)).err).toContain('Not authorized');
+});
