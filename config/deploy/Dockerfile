@@ -26,10 +26,10 @@ COPY docs docs
 COPY config config
 COPY config/deploy/container.toml /etc/polylog/polylog.toml
 RUN ln -s /opt/polylog/dist/command/main.cjs /usr/local/bin/polylog \
-  && install -d -o node -g node /var/lib/polylog
+  && install -d -m 700 -o node -g node /var/lib/polylog /etc/polylog-secrets
 USER node
 VOLUME /var/lib/polylog
-EXPOSE 9092 19092 1883 8083 9640
+EXPOSE 9093 19093 8883 8084 9643
 # The start period allows for a long crash recovery.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog", "health", "--live"]
 STOPSIGNAL SIGTERM

@@ -1,7 +1,11 @@
-# Usage: docker compose -f config/deploy/compose.yaml up --build --wait
-# Kafka is at localhost:9092 from the host and polylog:19092 from other containers. MQTT is on port 1883 for both.
-# Ports are published on loopback only. For remote clients, use "9092:9092" and set POLYLOG_OUTSIDE to the
-# host:port that they connect to.
+# Usage, in this directory:
+#   docker compose run --build --rm polylog init --secure --host polylog /etc/polylog-secrets
+#   docker compose up --wait
+#   docker compose cp polylog:/etc/polylog-secrets/ca.pem .
+#   docker compose cp polylog:/etc/polylog-secrets/admin.password .
+# Kafka is at localhost:9093 from the host and polylog:19093 from other containers. MQTT is on port 8883 for both.
+# Ports are published on loopback only. For remote clients, use "9093:9093" and set POLYLOG_OUTSIDE to the
+# host:port that they connect to. Add that host to --host.
 services:
   polylog:
     image: polylog
@@ -9,15 +13,17 @@ services:
       context: ../..
       dockerfile: config/deploy/Dockerfile
     ports:
-      - "127.0.0.1:9092:9092"
-      - "127.0.0.1:1883:1883"
-      - "127.0.0.1:8083:8083"
-      - "127.0.0.1:9640:9640"
+      - "127.0.0.1:9093:9093"
+      - "127.0.0.1:8883:8883"
+      - "127.0.0.1:8084:8084"
+      - "127.0.0.1:9643:9643"
     environment:
-      POLYLOG_OUTSIDE: ${POLYLOG_OUTSIDE:-localhost:9092}
-      POLYLOG_INSIDE: polylog:19092
+      POLYLOG_OUTSIDE: ${POLYLOG_OUTSIDE:-localhost:9093}
+      POLYLOG_INSIDE: polylog:19093
+      POLYLOG__USER__ADMIN__PASSWORD_FILE: /etc/polylog-secrets/admin.password
     volumes:
       - data:/var/lib/polylog
+      - secrets:/etc/polylog-secrets
     restart: unless-stopped
     # Shutdown takes up to 5 s, including 2 s to drain connections.
     stop_grace_period: 15s
@@ -29,3 +35,4 @@ services:
 
 volumes:
   data:
+  secrets:

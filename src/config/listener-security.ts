@@ -3,6 +3,7 @@ import path from 'node:path';
 import * as z from 'zod';
 import type { AuthMechanism, ListenerSecurity } from '../../protocols/port/index.ts';
 import { type Address, formatAddress, isLoopback } from './address.ts';
+import { expandHome } from './data-directory.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 
 const MECHANISMS = ['scram-sha-256', 'scram-sha-512', 'plain', 'jwt', 'mtls'] as const;
@@ -50,7 +51,7 @@ type Listener = Settings & { readonly protocol: string; readonly bind: Address }
 
 export function resolveListenerSecurity(settings: Settings, workingDirectory: string): ListenerSecurity {
   const { auth, anonymous, tls } = settings;
-  const absolute = (file = '') => path.resolve(workingDirectory, file);
+  const absolute = (file = '') => path.resolve(workingDirectory, expandHome(file));
   return {
     ...(auth && { auth }),
     ...(anonymous && { anonymous }),

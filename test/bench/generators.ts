@@ -32,9 +32,20 @@ export class Generators {
       this.#compilerProblem = 'the load generators need a C compiler, but cc was not found';
       return;
     }
+    await this.#compile([]);
+  }
+
+  /** Builds C generators that connect with TLS. Needs OpenSSL's headers. */
+  static async withTls(directory: string): Promise<Generators> {
+    const generators = new Generators(directory);
+    await generators.#compile(['-DWITH_TLS', '-lssl']);
+    return generators;
+  }
+
+  async #compile(flags: readonly string[]): Promise<void> {
     for (const name of PROGRAMS) {
       const source = join(import.meta.dirname, 'load', `${name}.c`);
-      await run('cc', ['-O2', '-o', join(this.#directory, name), source]);
+      await run('cc', ['-O2', '-o', join(this.#directory, name), source, ...flags]);
     }
   }
 

@@ -4,6 +4,7 @@ import { kafkaScenarios } from './kafka-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
 import { mqttScenarios } from './mqtt-scenarios.ts';
 import type { Scenario } from './probe.ts';
+import { securityScenarios } from './security-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
 import { storageScenarios } from './storage-scenarios.ts';
 
@@ -18,6 +19,7 @@ export const SUITES = {
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: mqttScenarios, hasBrokers: true },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
+  security: { scenarios: securityScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },
 } as const satisfies Readonly<Record<string, Suite>>;

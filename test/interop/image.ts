@@ -1,5 +1,5 @@
 // Tests the Dockerfile without a container runtime. Executes each stage in a directory, then starts, health-checks and
-// stops the result as a user who can write only to the volume.
+// stops the result as a user who can write only to the volumes.
 import { deepEqual, equal } from 'node:assert/strict';
 import { chmodSync, cpSync, existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { isAbsolute, join } from 'node:path';
@@ -12,7 +12,7 @@ const repository = join(import.meta.dirname, '..', '..');
 const STEP_MS = 300_000;
 /** The UID and GID of `nobody`. */
 const NOBODY = 65_534;
-const LISTENERS = ['kafka-outside', 'kafka-inside', 'mqtt', 'mqtt-ws', 'admin'];
+const LISTENERS = ['kafka-outside', 'kafka-inside', 'mqtt', 'mqtt-ws', 'admin', 'local'];
 
 interface Stage {
   readonly name: string | undefined;
@@ -42,8 +42,8 @@ function asNobody(argv: readonly string[]): readonly string[] {
 }
 
 const image: InteropCase = {
-  name: 'the Dockerfile builds a hub that starts, passes its health check and stops cleanly',
-  needs: [],
+  name: 'the Dockerfile builds a hub that requires a password over TLS, passes its health check and stops cleanly',
+  needs: ['curl'],
   timeoutMs: 2 * STEP_MS,
   async run() {
     const directory = temporaryDirectory();
@@ -108,7 +108,7 @@ async function execute(instruction: string, args: string, stage: Stage, stages: 
       const group = isRoot ? `${NOBODY}` : `${process.getgid?.()}`;
       const command = args
         .replace('-o node -g node', `-o ${owner} -g ${group}`)
-        .replace(/(?<=\s)\/(?=(?:opt|usr|var)\/)/g, `${stage.root}/`);
+        .replace(/(?<=\s)\/(?=(?:etc|opt|usr|var)\/)/g, `${stage.root}/`);
       await run('/bin/sh', ['-c', command], {
         workingDirectory: inside('.'),
         environment: stage.environment,
@@ -130,21 +130,41 @@ async function checkImage(root: string, lines: [string, string][]): Promise<void
   );
   const health = JSON.parse(/CMD (\[.*\])$/.exec(argumentsOf('HEALTHCHECK'))?.[1] ?? '[]') as string[];
   const volume = join(root, argumentsOf('VOLUME'));
+  const secrets = join(root, 'etc/polylog-secrets');
+  const passwordFile = join(secrets, 'admin.password');
   const environment: Record<string, string> = {
+    POLYLOG_SECRETS: secrets,
+    POLYLOG__USER__ADMIN__PASSWORD_FILE: passwordFile,
     PATH: `${join(root, 'usr/local/bin')}:${process.env['PATH']}`,
     POLYLOG__SERVER__DATA_DIR: volume,
   };
   for (const name of LISTENERS) {
     const port = await freePort();
     environment[`POLYLOG__LISTENER__${name}__BIND`] = `127.0.0.1:${port}`;
-    if (name === 'admin') environment['POLYLOG_ADMIN'] = `http://127.0.0.1:${port}`;
+    if (name === 'local') environment['POLYLOG_ADMIN'] = `http://127.0.0.1:${port}`;
   }
+  const [init = '', ...initArguments] = asNobody([
+    ...entry,
+    'init',
+    '--secure',
+    '--host',
+    'polylog',
+    secrets,
+  ]);
+  await run(init, initArguments, { environment });
   const [program = '', ...argv] = asNobody([...entry, ...command]);
   const hub = new Child(program, argv, { environment, workingDirectory: join(root, 'opt/polylog') });
   try {
     await hub.waitFor(/"event":"ready"/);
     const [check = '', ...checkArguments] = asNobody(health);
     equal((await run(check, checkArguments, { environment })).toString(), 'live\n');
+    const url = `https://${environment['POLYLOG__LISTENER__admin__BIND']}/api/v1/topics`;
+    const curl = ['-s', '-o', '/dev/null', '-w', '%{http_code}', '--cacert', join(secrets, 'ca.pem'), url];
+    equal(`${await run('curl', curl)}`, '401');
+    equal(
+      `${await run('curl', [...curl, '-u', `admin:${readFileSync(passwordFile, 'utf8').trim()}`])}`,
+      '200',
+    );
     if (isRoot) equal(statSync(join(volume, 'node.json')).uid, NOBODY);
     hub.kill(argumentsOf('STOPSIGNAL') as NodeJS.Signals);
     equal((await hub.finished).code, 0);

@@ -17,7 +17,7 @@ interface Listener {
   readonly port: number;
 }
 
-/** Throws if the configuration is invalid. */
+/** Returns the listeners that are not on loopback. Throws if the configuration is invalid or insecure. */
 async function listenersOf(
   text: string,
   environment: Record<string, string> = {},
@@ -26,7 +26,9 @@ async function listenersOf(
   const { config, issues } = readConfig(text, options);
   if (config === undefined) throw new Error(issues?.map(formatIssue).join('\n'));
   expect(config.broker.dataDirectory).toBe('/var/lib/polylog');
-  return config.broker.listeners;
+  const exposed = config.broker.listeners.filter(({ host }) => host !== '127.0.0.1');
+  expect(exposed.filter(({ tls, auth, anonymous }) => !tls || !auth || anonymous)).toEqual([]);
+  return exposed;
 }
 
 const portsOf = (listeners: readonly { readonly port: number }[]): number[] =>
@@ -79,12 +81,12 @@ describe('Dockerfile', () => {
         ({ advertised: address }) => address ?? [],
       );
     expect(await advertised({})).toEqual([
-      { host: 'localhost', port: 9092 },
-      { host: 'polylog', port: 19092 },
+      { host: 'localhost', port: 9093 },
+      { host: 'polylog', port: 19093 },
     ]);
-    expect((await advertised({ POLYLOG_OUTSIDE: 'gateway.lan:9092' }))?.[0]).toEqual({
+    expect((await advertised({ POLYLOG_OUTSIDE: 'gateway.lan:9093' }))?.[0]).toEqual({
       host: 'gateway.lan',
-      port: 9092,
+      port: 9093,
     });
   });
 
@@ -144,7 +146,7 @@ describe('compose.yaml', () => {
     });
     const outside = listeners.filter(({ name }) => name !== 'kafka-inside');
     expect(portsOf(published.map(([port]) => ({ port: port! })))).toEqual(portsOf(outside));
-    expect(environment['POLYLOG_INSIDE']).toBe('polylog:19092');
+    expect(environment['POLYLOG_INSIDE']).toBe('polylog:19093');
   });
 
   it('builds the Dockerfile and mounts a data volume', () => {
@@ -152,8 +154,11 @@ describe('compose.yaml', () => {
     const { context, dockerfile: file } = build as { context: string; dockerfile: string };
     const from = path.join(root, 'config/deploy', context);
     expect([path.resolve(from), existsSync(path.join(from, file))]).toEqual([path.resolve(root), true]);
-    expect(mounted.map((mapping) => mapping.split(':'))).toEqual([['data', '/var/lib/polylog']]);
-    expect(Object.keys(volumes)).toEqual(['data']);
+    expect(mounted.map((mapping) => mapping.split(':'))).toEqual([
+      ['data', '/var/lib/polylog'],
+      ['secrets', '/etc/polylog-secrets'],
+    ]);
+    expect(Object.keys(volumes)).toEqual(['data', 'secrets']);
   });
 });
 
@@ -194,9 +199,10 @@ describe('kubernetes.yaml', () => {
   it('advertises a name that resolves from other namespaces', async () => {
     expect(container!['env']).toEqual([
       { name: 'POD_NAMESPACE', valueFrom: { fieldRef: { fieldPath: 'metadata.namespace' } } },
+      { name: 'POLYLOG__USER__ADMIN__PASSWORD_FILE', value: '/etc/polylog-secrets/admin.password' },
     ]);
     const [kafka] = await listenersOf(configuration, environment);
-    expect(kafka).toMatchObject({ advertised: { host: 'polylog.plant.svc', port: 9092 } });
+    expect(kafka).toMatchObject({ advertised: { host: 'polylog.plant.svc', port: 9093 } });
   });
 
   it('has a container port and a service port for each listener', async () => {
@@ -226,7 +232,10 @@ describe('kubernetes.yaml', () => {
       ['readinessProbe', '/health/live'],
       ['livenessProbe', '/health/live'],
     ] as const)
-      expect([probe, container![probe]?.httpGet]).toEqual([probe, { path: route, port: admin?.name }]);
+      expect([probe, container![probe]?.httpGet]).toEqual([
+        probe,
+        { path: route, port: admin?.name, scheme: 'HTTPS' },
+      ]);
     expect(metadata.annotations).toMatchObject({
       'prometheus.io/port': `${admin?.port}`,
       'prometheus.io/path': '/metrics',
@@ -238,6 +247,7 @@ describe('kubernetes.yaml', () => {
     expect(volumeMounts).toEqual([
       { name: 'data', mountPath: '/var/lib/polylog' },
       { name: 'config', mountPath: path.dirname((JSON.parse(argumentsOf('CMD')[0]!) as string[]).at(-1)!) },
+      { name: 'secrets', mountPath: '/etc/polylog-secrets', readOnly: true },
     ]);
     const { serviceName } = statefulSet!.spec as unknown as { serviceName: string };
     expect(ofKind('Service').map((document) => document.metadata.name)).toContain(serviceName);

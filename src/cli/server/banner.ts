@@ -1,14 +1,16 @@
 // The startup banner of `polylog start`.
-import type { ListenerView } from '../../../protocols/port/index.ts';
+import type { ListenerSecurity, ListenerView } from '../../../protocols/port/index.ts';
 import { formatAddress, isWildcard } from '../../config/address.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
+
+type BannerListener = ListenerView & ListenerSecurity;
 
 export interface BannerInfo {
   readonly version: string;
   readonly readyAfterMs: number;
   readonly configFile: string;
   readonly dataDirectory: string;
-  readonly listeners: readonly ListenerView[];
+  readonly listeners: readonly BannerListener[];
   readonly recovery: Recovery;
 }
 
@@ -34,8 +36,11 @@ export function banner(info: BannerInfo): string {
   return `${lines.join('\n')}\n`;
 }
 
-function listenerLine({ name, protocol, host, port }: ListenerView): string {
-  return `  ${name.padEnd(8)} ${formatAddress({ host, port }).padEnd(21)} ${PROTOCOL_LABELS[protocol] ?? protocol}`;
+function listenerLine({ name, protocol, host, port, tls, auth, anonymous }: BannerListener): string {
+  const notes = [PROTOCOL_LABELS[protocol] ?? protocol];
+  if (tls) notes.push(tls.clientAuth === 'require' ? 'TLS with client certificates' : 'TLS');
+  if (auth) notes.push(`login: ${auth.join(', ')}${anonymous ? ' or anonymous' : ''}`);
+  return `  ${name.padEnd(8)} ${formatAddress({ host, port }).padEnd(21)} ${notes.join('; ')}`;
 }
 
 function formatRecovery({
@@ -51,7 +56,9 @@ function formatRecovery({
   return `${prefix}, ${recoveredBytes} bytes replayed${truncated})`;
 }
 
-function exampleLines(listeners: readonly ListenerView[]): string[] {
+function exampleLines(listeners: readonly BannerListener[]): string[] {
+  // The examples have no credentials or CA.
+  if (listeners.some(({ auth, tls }) => auth !== undefined || tls !== undefined)) return [];
   const addressOf = (protocol: string) => {
     const listener = listeners.find((candidate) => candidate.protocol === protocol);
     if (!listener) return undefined;

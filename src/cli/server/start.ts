@@ -95,7 +95,10 @@ function announce(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliI
       readyAfterMs,
       configFile: config.file,
       dataDirectory,
-      listeners,
+      listeners: listeners.map((view) => ({
+        ...config.broker.listeners.find(({ name }) => name === view.name),
+        ...view,
+      })),
       recovery,
     }),
   );

@@ -1,0 +1,49 @@
+// Defines `polylog init`.
+import { isIP } from 'node:net';
+import { domainToASCII } from 'node:url';
+import { InvalidArgumentError } from 'commander';
+import { isWildcard } from '../../config/address.ts';
+import type { CommandLine } from '../subcommands.ts';
+import type { InitOptions } from './init.ts';
+
+const EXAMPLES = `
+Examples:
+  polylog init                                           write polylog.toml for local development
+  polylog init --secure                                  add TLS and an admin user, on loopback
+  polylog init --secure --host hub.example,192.0.2.7 /etc/polylog
+
+Existing files are never overwritten.
+`;
+
+export function addInitCommand({ program, io, finish }: CommandLine): void {
+  program
+    .command('init')
+    .description('write a configuration file')
+    .argument('[directory]', 'directory to write to, created if missing', '.')
+    .option('--secure', 'also write a local CA, a certificate and a random admin password')
+    .option(
+      '--host <name>',
+      'with --secure: accept remote clients under this name or IP address (repeatable)',
+      addHosts,
+    )
+    .addHelpText('after', EXAMPLES)
+    .action(async (directory: string, options: InitOptions, command) => {
+      if (options.host !== undefined && options.secure !== true)
+        command.error('error: --host requires --secure');
+      const { init } = await import('./init.ts');
+      finish(await init(directory, options, io));
+    });
+}
+
+function addHosts(list: string, previous: readonly string[] = []): readonly string[] {
+  return [...previous, ...list.split(',').map(parseHost)];
+}
+
+function parseHost(text: string): string {
+  const name = text.trim().replace(/^\[|[\].]$/g, '');
+  if (isWildcard(name)) throw new InvalidArgumentError('It must be an address that clients connect to.');
+  if (isIP(name) !== 0 && !name.includes('%')) return name;
+  const ascii = /[/:?#\\]/.test(name) ? '' : domainToASCII(name);
+  if (ascii.length <= 253 && /^\w[\w-]*(?:\.[\w-]+)*$/.test(ascii)) return ascii;
+  throw new InvalidArgumentError('It must be a host name or an IP address, without a scheme or port.');
+}

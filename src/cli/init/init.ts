@@ -1,0 +1,59 @@
+// `polylog init`: writes a new configuration, either completely or not at all.
+import { mkdir, open, readFile, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { expandHome } from '../../config/data-directory.ts';
+import { packageFile } from '../package-files.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
+
+export interface InitOptions {
+  readonly secure?: boolean;
+  readonly host?: readonly string[];
+}
+
+export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
+  const directory = path.resolve(io.workingDirectory, expandHome(target));
+  const { files, instructions } = options.secure
+    ? await secureSetup(directory, options.host ?? [])
+    : await localSetup();
+  try {
+    await writeAll(directory, files);
+  } catch (error) {
+    const { code, message, path: file } = error as NodeJS.ErrnoException;
+    const reason =
+      code === 'EEXIST' ? `${file} already exists; remove it or name another directory` : message;
+    io.err(`polylog: ${reason}. No files were written.\n`);
+    return EXIT.failed;
+  }
+  const list = files.map(({ name, purpose }) => `  ${name.padEnd(15)} ${purpose}\n`).join('');
+  io.out(
+    `Created in ${directory}:\n${list}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
+  );
+  return EXIT.done;
+}
+
+async function localSetup(): Promise<Setup> {
+  const packaged = await readFile(packageFile('config', 'polylog.toml'), 'utf8');
+  const content = packaged.replace(/^#:schema .*\n/, '');
+  return {
+    files: [{ name: 'polylog.toml', content, purpose: 'configuration' }],
+    instructions:
+      'It listens on loopback without authentication. For a network, use polylog init --secure --host NAME.\n',
+  };
+}
+
+async function writeAll(directory: string, files: readonly NewFile[]): Promise<void> {
+  await mkdir(directory, { recursive: true });
+  const created: string[] = [];
+  try {
+    for (const { name, content, isSecret } of files) {
+      const file = path.join(directory, name);
+      const handle = await open(file, 'wx', isSecret ? 0o600 : 0o644);
+      created.push(file);
+      await handle.writeFile(content).finally(() => handle.close());
+    }
+  } catch (error) {
+    await Promise.all(created.map((file) => rm(file)));
+    throw error;
+  }
+}

@@ -1,0 +1,110 @@
+// Generates the files and client commands of `polylog init --secure`.
+import { randomBytes } from 'node:crypto';
+import path from 'node:path';
+import { formatAddress, isLoopback } from '../../config/address.ts';
+import { hashPassword } from '../../security/users/hashing.ts';
+import { createLocalCa, serverRequest } from './local-ca.ts';
+
+export interface NewFile {
+  readonly name: string;
+  readonly content: string;
+  readonly purpose: string;
+  readonly isSecret?: true;
+}
+
+export interface Setup {
+  readonly files: readonly NewFile[];
+  readonly instructions: string;
+}
+
+const PORTS = { kafka: 9093, mqtt: 8883, 'mqtt-ws': 8084, http: 9643 } as const;
+const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
+const PASSWORD_BYTES = 16;
+
+/** @param hosts names under which remote clients reach the hub; without any, it listens on loopback */
+export async function secureSetup(directory: string, hosts: readonly string[]): Promise<Setup> {
+  const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
+  const ca = await createLocalCa(Date.now());
+  const hub = await ca.issue(serverRequest(names));
+  const password = randomBytes(PASSWORD_BYTES).toString('hex');
+  const remoteHosts = hosts.filter((host) => !isLoopback(host));
+  const config = configText(directory, remoteHosts, await hashPassword(password));
+  return {
+    files: [
+      { name: 'polylog.toml', content: config, purpose: 'configuration', isSecret: true },
+      { name: 'ca.pem', content: ca.cert, purpose: 'CA certificate; give it to every client' },
+      {
+        name: 'ca.key',
+        content: ca.key,
+        purpose: 'CA key, needed only to sign certificates; keep it offline',
+        isSecret: true,
+      },
+      { name: 'hub.pem', content: hub.cert, purpose: `certificate for ${names.join(', ')}` },
+      { name: 'hub.key', content: hub.key, purpose: 'key of hub.pem', isSecret: true },
+      {
+        name: 'admin.password',
+        content: `${password}\n`,
+        purpose: 'password of the user "admin"',
+        isSecret: true,
+      },
+    ],
+    instructions: clientCommands(remoteHosts[0] ?? '127.0.0.1'),
+  };
+}
+
+function configText(directory: string, remoteHosts: readonly string[], passwordHash: string): string {
+  const [advertised] = remoteHosts;
+  const wildcard = remoteHosts.some((name) => name.includes(':')) ? '::' : '0.0.0.0';
+  const host = advertised === undefined ? '127.0.0.1' : wildcard;
+  const file = (name: string) => JSON.stringify(path.join(directory, name)).replaceAll('${', () => '$${');
+  const listener = (name: string, protocol: keyof typeof PORTS) => `[[listener]]
+name = "${name}"
+protocol = "${protocol}"
+bind = "${formatAddress({ host, port: PORTS[protocol] })}"
+tls = { cert = ${file('hub.pem')}, key = ${file('hub.key')} }
+auth = ${protocol === 'http' ? '["plain"]' : '["scram-sha-256", "scram-sha-512", "plain"]'}`;
+  return `# Validate changes with \`polylog check\` and apply them with \`polylog reload\`. See docs/security.md.
+
+[server]
+# Relative to the working directory.
+data_dir = "data"
+
+${listener('kafka', 'kafka')}
+${advertised === undefined ? '' : `advertised = "${formatAddress({ host: advertised, port: PORTS.kafka })}"\n`}
+${listener('mqtt', 'mqtt')}
+
+${listener('mqtt-ws', 'mqtt-ws')}
+
+${listener('admin', 'http')}
+
+# The default address of the polylog command and of local health checks.
+[[listener]]
+name = "local"
+protocol = "http"
+bind = "127.0.0.1:9640"
+auth = ["plain"]
+
+[[user]]
+name = "admin"
+role = "admin"
+password_hash = "${passwordHash}"
+
+# Users without a role can do nothing until a rule allows it:
+# [[access]]
+# user = "*"
+# allow = ["read", "write"]
+# mqtt = "devices/{user}/#"
+`;
+}
+
+/** The commands read the password from its file, which keeps it out of logs and the shell history. */
+function clientCommands(host: string): string {
+  const password = '"$(cat admin.password)"';
+  const address = (port: number) => formatAddress({ host, port });
+  return `Then try these from the same directory:
+  mosquitto_pub -h ${host} -p ${PORTS.mqtt} --cafile ca.pem -u admin -P ${password} -q 1 -t hello -m 'hello over TLS'
+  kcat -C -b ${address(PORTS.kafka)} -t hello -e -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem \\
+    -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username=admin -X sasl.password=${password}
+  curl --cacert ca.pem -u admin:${password} https://${address(PORTS.http)}/api/v1/topics/hello/offsets
+`;
+}

@@ -1,0 +1,107 @@
+// Connects a fleet of devices with distinct passwords to a newly started hub, all at once. Meanwhile a connected client
+// measures the latency from publish to delivery.
+import { connect, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { generate } from 'mqtt-packet';
+import { formatScramHashes, SCRAM_ITERATIONS_MIN } from '../../src/security/users/hash-format.ts';
+import { deriveScramHash } from '../../src/security/users/hashing.ts';
+import { mqttJsOn } from '../helpers/mqtt-clients.ts';
+import type { Probe } from './probe.ts';
+import type { Result } from './scenario.ts';
+import { ANONYMOUS_LISTENER, BENCH_RULE, startSecuredHub } from './secured-hub.ts';
+
+const DEVICES = 5000;
+/** Devices started per event-loop iteration, so that starting them does not delay the latency samples. */
+const DEVICES_PER_STEP = 20;
+const RETRY_MS = 1000;
+const GIVE_UP_MS = 90_000;
+const SAMPLE_INTERVAL_MS = 10;
+const TOPIC = 'bench/latency';
+
+const passwordOf = (name: string): string => `password-of-${name}`;
+
+export const loginStorm: Probe = {
+  name: '5,000 devices reconnect with passwords',
+  metric: 'ms',
+  targets: [
+    { metric: 'ms', atMost: 60_000 },
+    { metric: 'p99Ms', atMost: 100 },
+  ],
+  isOnce: true,
+  async open({ directory, scale }) {
+    const names = Array.from({ length: Math.ceil(DEVICES * scale) }, (_, index) => `device-${index}`);
+    const users = (await Promise.all(names.map(userSection))).join('');
+    const runner = (listener: string, sections: string) => async () => {
+      const hub = await startSecuredHub(join(directory, 'hub'), listener, sections);
+      return measure(hub.mqttPort!, names).finally(hub.stop);
+    };
+    const runners = { 'no security': runner('', ''), hub: runner(ANONYMOUS_LISTENER, users + BENCH_RULE) };
+    return { runners, close: async () => undefined };
+  },
+};
+
+async function userSection(name: string): Promise<string> {
+  const parameters = {
+    kind: 'scram-sha-256',
+    iterations: SCRAM_ITERATIONS_MIN,
+    salt: Buffer.alloc(16, name),
+  } as const;
+  const hash = formatScramHashes([await deriveScramHash(passwordOf(name), parameters)]);
+  return `[[user]]\nname = "${name}"\npassword_hash = "${hash}"\n`;
+}
+
+async function measure(port: number, names: readonly string[]): Promise<Result> {
+  const client = await mqttJsOn(port, 5);
+  (client.stream as Socket).setNoDelay(true);
+  await client.publishAsync(TOPIC, 'creates the topic', { qos: 1 });
+  await client.subscribeAsync(TOPIC, { qos: 1 });
+  const latencies: number[] = [];
+  client.on('message', (_topic, sentAtMs) => latencies.push(performance.now() - Number(sentAtMs)));
+  let sent = 0;
+  const sampler = setInterval(() => {
+    sent++;
+    client.publish(TOPIC, `${performance.now()}`, { qos: 1 });
+  }, SAMPLE_INTERVAL_MS);
+  const startMs = performance.now();
+  const deadlineMs = startMs + GIVE_UP_MS;
+  const logins: Promise<Socket | undefined>[] = [];
+  for (const name of names) {
+    logins.push(logIn(port, name, deadlineMs));
+    if (logins.length % DEVICES_PER_STEP === 0) await delay(1);
+  }
+  const sockets = (await Promise.all(logins)).filter((socket) => socket !== undefined);
+  const ms = Math.round(performance.now() - startMs);
+  clearInterval(sampler);
+  while (latencies.length < sent && performance.now() < deadlineMs) await delay(SAMPLE_INTERVAL_MS);
+  for (const socket of sockets) socket.destroy();
+  await client.endAsync(true);
+  if (sockets.length < names.length || latencies.length < sent)
+    throw new Error(
+      `${sockets.length} of ${names.length} devices connected; ${latencies.length} of ${sent} messages arrived`,
+    );
+  latencies.sort((left, right) => left - right);
+  return { ms, p99Ms: latencies[Math.floor(latencies.length * 0.99)] ?? 0 };
+}
+
+/** Retries as a device would. Resolves to undefined at the deadline. */
+async function logIn(port: number, name: string, deadlineMs: number): Promise<Socket | undefined> {
+  const packet = generate({
+    cmd: 'connect',
+    clientId: name,
+    username: name,
+    password: Buffer.from(passwordOf(name)),
+  });
+  while (performance.now() < deadlineMs) {
+    const socket = connect({ port, host: '127.0.0.1', timeout: GIVE_UP_MS });
+    socket.write(packet);
+    const returnCode = await new Promise((resolve) => {
+      socket.once('data', (connack) => resolve(connack[3]));
+      for (const event of ['error', 'close', 'timeout']) socket.on(event, () => resolve(undefined));
+    });
+    if (returnCode === 0) return socket;
+    socket.destroy();
+    await delay(RETRY_MS);
+  }
+  return undefined;
+}

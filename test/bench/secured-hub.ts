@@ -1,0 +1,28 @@
+// Starts hubs for the security suite.
+import { rm } from 'node:fs/promises';
+import { startHubProcess } from '../helpers/hub-process.ts';
+import type { Broker } from './peers.ts';
+
+/** Enforces the access rules on the load generators, which do not log in. */
+export const ANONYMOUS_LISTENER = 'auth = ["plain"]\nanonymous = true';
+
+export const accessRule = (user: string, effect: 'allow' | 'deny', resource: string): string =>
+  `[[access]]\nuser = "${user}"\n${effect} = ["all"]\n${resource}\n`;
+
+export const BENCH_RULE = accessRule('ANONYMOUS', 'allow', 'topic = "bench*"');
+
+/**
+ * @param listener TOML keys for both the Kafka and the MQTT listener
+ * @param sections further TOML sections
+ */
+export async function startSecuredHub(directory: string, listener = '', sections = ''): Promise<Broker> {
+  const listeners = ['kafka', 'mqtt'].map(
+    (name) => `[[listener]]\nname = "${name}"\nprotocol = "${name}"\nbind = "127.0.0.1:0"\n${listener}\n`,
+  );
+  const hub = await startHubProcess(directory, listeners.join('') + sections, []);
+  const stop = async () => {
+    await hub.stop();
+    await rm(directory, { recursive: true });
+  };
+  return { name: 'hub', kafkaPort: hub.kafkaPort, mqttPort: hub.mqttPort, pid: hub.pid, stop };
+}
