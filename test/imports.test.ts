@@ -16,7 +16,7 @@ const LAYERS = {
   'protocols/mqtt/':
     'admin handlers transports system share retained persistence delivery publish session state-records subscriptions output mapping records packets',
   'src/admin/': 'openapi node mqtt transactions groups tail records topics http',
-  'src/cli/': 'bench log messages admin server terminal',
+  'src/cli/': 'bench log messages admin init server terminal',
 };
 
 /** The only imports from `src/` into a protocol's folder, as [importer, imported] patterns. */

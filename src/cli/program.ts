@@ -14,6 +14,7 @@ import { addTransactionCommands } from './admin/transactions.ts';
 import { outputOption } from './arguments.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
+import { addInitCommand } from './init/command.ts';
 import { addLogCommands } from './log/commands.ts';
 import { addConsumeCommand } from './messages/consume.ts';
 import { addMqttClientCommands } from './messages/mqtt-client.ts';
@@ -127,6 +128,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
     });
 
   const cli: CommandLine = { program, io: withTerminalEscaping(io), finish };
+  addInitCommand(cli);
   addHealthCommand(cli);
   addReloadCommand(cli);
   addTopicCommands(cli);

@@ -10,6 +10,7 @@ import { differential } from './differential/differential.ts';
 import { goClients } from './go-clients.ts';
 import { groupCases } from './groups.ts';
 import { imageCases } from './image.ts';
+import { secureInit } from './init.ts';
 import { javaClients } from './java-clients.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { logFiles } from './log-files.ts';
@@ -42,6 +43,7 @@ const cases: readonly InteropCase[] = [
   ...logFiles,
   ...packageCases,
   ...imageCases,
+  secureInit,
   ...supervisionCases,
   ...pythonClients,
   ...goClients,
