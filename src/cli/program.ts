@@ -1,6 +1,7 @@
 // Builds the command tree. Commands import their heavy dependencies lazily to keep startup fast.
 
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
+import { addAccessCommands } from './admin/access.ts';
 import { addClientCommands } from './admin/clients.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
@@ -11,6 +12,7 @@ import { addRetainedCommands } from './admin/retained.ts';
 import { addSessionCommands } from './admin/sessions.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
+import { addUserCommands } from './admin/users.ts';
 import { outputOption } from './arguments.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
@@ -141,6 +143,8 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addRetainedCommands(cli);
   addMappingCommands(cli);
   addMqttClientCommands(cli);
+  addUserCommands(cli);
+  addAccessCommands(cli);
   addLogCommands(cli);
   addTransactionCommands(cli);
   addQuotaCommands(cli);
