@@ -16,6 +16,7 @@ import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { logFiles } from './log-files.ts';
 import { mqttClients } from './mqtt-clients.ts';
 import { mqttDifferential } from './mqtt-differential/mqtt-differential.ts';
+import { mqttSecurity } from './mqtt-security.ts';
 import { mqttSequences } from './mqtt-sequences/mqtt-sequences.ts';
 import { mqttToKafka } from './mqtt-to-kafka.ts';
 import { offsets } from './offsets.ts';
@@ -35,6 +36,7 @@ const cases: readonly InteropCase[] = [
   ...kafkaToMqtt,
   ...mqttToKafka,
   ...mqttClients,
+  ...mqttSecurity,
   mqttSequences,
   ...mqttDifferential,
   ...offsets,
