@@ -6,6 +6,7 @@ import { bankTransfer } from './bank.ts';
 import type { InteropCase } from './case.ts';
 import { connectCases } from './connect.ts';
 import { connectSource } from './connect-source.ts';
+import { authorization } from './differential/authorization.ts';
 import { differential } from './differential/differential.ts';
 import { goClients } from './go-clients.ts';
 import { groupCases } from './groups.ts';
@@ -57,6 +58,7 @@ const cases: readonly InteropCase[] = [
   streamsExactlyOnce,
   connectSource,
   ...differential,
+  authorization,
   bankTransfer,
 ];
 

@@ -55,7 +55,7 @@ async function addPartitions(
   identity: TransactionalProducer,
   topics: Topics,
 ): Promise<TopicResult[]> {
-  if (!authorize(call, 'write', 'transactional-id', identity.transactionalId))
+  if (!mayWrite(call, 'transactional-id', identity.transactionalId))
     return resultsFrom(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const partitions = flatten(topics);
   const errors = partitions.map((partition) => checkPartition(call, partition));
@@ -73,9 +73,14 @@ async function addPartitions(
   return resultsFrom(topics, () => clientFenceCode(code, call.version, FENCED_VERSION_MIN));
 }
 
+/** The broker versions need only ClusterAction, which has been checked. */
+function mayWrite(call: Call, kind: 'topic' | 'transactional-id', name: string): boolean {
+  return call.version >= BATCHED_VERSION_MIN || authorize(call, 'write', kind, name);
+}
+
 function checkPartition(call: Call, { topic, partition }: TopicPartition): ErrorCode {
   const view = call.kafka.hub.topics.get(topic);
-  if (view?.internal === true || !authorize(call, 'write', 'topic', topic))
+  if (view?.internal === true || !mayWrite(call, 'topic', topic))
     return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   return view?.partitions[partition] === undefined
     ? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION

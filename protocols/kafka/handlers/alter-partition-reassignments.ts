@@ -19,17 +19,21 @@ export const alterPartitionReassignments = defineApi({
   request: AlterPartitionReassignmentsRequest,
   response: AlterPartitionReassignmentsResponse,
   handle(request, call): AlterPartitionReassignmentsResponse {
-    if (!authorizeCluster(call, 'alter')) {
-      const errorMessage = 'Cluster authorization failed.';
-      return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage, responses: [] };
-    }
     if (exceedsPartitionLimit(request.topics.map(({ partitions }) => partitions.length)))
       return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MANY_PARTITIONS, responses: [] };
+    const denial = authorizeCluster(call, 'alter')
+      ? undefined
+      : {
+          errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED,
+          errorMessage: 'Cluster authorization failed.',
+        };
     const responses = request.topics.map(({ name, partitions }) => ({
       name,
-      partitions: partitions.map((partition) => reassign(call, name, partition)),
+      partitions: partitions.map((partition) =>
+        denial ? { partitionIndex: partition.partitionIndex, ...denial } : reassign(call, name, partition),
+      ),
     }));
-    return { errorCode: ERROR_CODES.NONE, responses };
+    return { errorCode: ERROR_CODES.NONE, ...denial, responses };
   },
 });
 

@@ -7,7 +7,7 @@ import {
   DescribeUserScramCredentialsRequest,
   DescribeUserScramCredentialsResponse,
 } from '../messages/describe-user-scram-credentials.ts';
-import { checkRequest, SCRAM_MECHANISMS, SUCCESS } from '../security/administration.ts';
+import { checkRequest, ITEMS_MAX, SCRAM_MECHANISMS, SUCCESS } from '../security/administration.ts';
 
 export const describeUserScramCredentials = defineApi({
   key: 50,
@@ -20,7 +20,13 @@ export const describeUserScramCredentials = defineApi({
     const { users, access } = call.kafka.hub;
     // Without security there are no users. An error would break `kafka-configs --describe` for user quotas.
     const rejection = access.enforced ? checkRequest(call, 'describe', request.users?.length) : undefined;
-    if (rejection !== undefined) return { ...rejection, results: [] };
+    if (rejection !== undefined) {
+      const named = request.users?.slice(0, ITEMS_MAX) ?? [];
+      return {
+        ...rejection,
+        results: named.map(({ name }) => ({ user: name, ...rejection, credentialInfos: [] })),
+      };
+    }
     const selected = request.users?.length
       ? request.users
       : users.list().filter(({ scram }) => scram.length > 0);

@@ -55,12 +55,13 @@ async function describeTopics(request: MetadataRequest, call: Call): Promise<Top
     return call.kafka.hub.topics
       .list()
       .filter(({ name }) => allows(call, 'describe', 'topic', name))
-      .map((topic) => topicMetadata(request, call, topic));
+      .map((topic) => withOperations(request, call, topicMetadata(call, topic)));
   }
   // As in Kafka, names are ignored if any topic is requested by id.
   const requested = topics.some(hasId) ? topics.filter(hasId) : topics;
   const results: TopicResult[] = [];
-  for (const topic of distinct(requested)) results.push(await describeTopic(request, call, topic));
+  for (const topic of distinct(requested))
+    results.push(withOperations(request, call, await describeTopic(request, call, topic)));
   return results;
 }
 
@@ -82,13 +83,13 @@ async function describeTopic(
     const view = topics.getById(topic.topicId);
     if (view === undefined) return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_ID);
     return authorize(call, 'describe', 'topic', view.name)
-      ? topicMetadata(request, call, view)
+      ? topicMetadata(call, view)
       : failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   }
   if (!authorize(call, 'describe', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = topics.get(topic.name);
-  if (view !== undefined) return topicMetadata(request, call, view);
+  if (view !== undefined) return topicMetadata(call, view);
   if (topics.illegalName(topic.name) !== undefined)
     return failure(call, topic, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   if (!request.allowAutoTopicCreation || !settings.autoCreate)
@@ -98,10 +99,10 @@ async function describeTopic(
   const created = await topics.ensure(topic.name);
   return 'error' in created
     ? failure(call, topic, TOPIC_ERROR_CODES[created.error])
-    : topicMetadata(request, call, created);
+    : topicMetadata(call, created);
 }
 
-function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): TopicResult {
+function topicMetadata(call: Call, topic: TopicView): TopicResult {
   const { cluster } = call.kafka.hub;
   return {
     errorCode: ERROR_CODES.NONE,
@@ -109,10 +110,16 @@ function topicMetadata(request: MetadataRequest, call: Call, topic: TopicView): 
     topicId: topic.topicId,
     isInternal: topic.internal,
     partitions: topic.partitions.map((partition) => partitionMetadata(cluster, partition)),
-    topicAuthorizedOperations: request.includeTopicAuthorizedOperations
-      ? topicOperations(call, topic.name)
-      : OPERATIONS_UNKNOWN,
   };
+}
+
+/** As in Kafka, a topic that does not exist also reports its authorized operations. */
+function withOperations(request: MetadataRequest, call: Call, result: TopicResult): TopicResult {
+  const { name, errorCode } = result;
+  const isHidden =
+    errorCode === ERROR_CODES.TOPIC_AUTHORIZATION_FAILED || errorCode === ERROR_CODES.UNKNOWN_TOPIC_ID;
+  if (!request.includeTopicAuthorizedOperations || isHidden || !name) return result;
+  return { ...result, topicAuthorizedOperations: topicOperations(call, name) };
 }
 
 function failure(call: Call, topic: TopicRequest, errorCode: ErrorCode): TopicResult {

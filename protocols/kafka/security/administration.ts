@@ -18,7 +18,7 @@ export const SCRAM_MECHANISMS: ReadonlyMap<number, ScramMechanism> = new Map([
 ]);
 
 /** Maximum number of creations, filters or credentials in one request. */
-const ITEMS_MAX = 10_000;
+export const ITEMS_MAX = 10_000;
 /** The hub's messages can quote the client's input, and must fit a Kafka string. */
 const MESSAGE_LENGTH_MAX = 1_000;
 
