@@ -1,5 +1,5 @@
-// What a packet may not say, clause by clause: a v5 client is told the reason code, one of 3.1 or 3.1.1 hears nothing,
-// and either way the connection ends and others are served. Clause numbers are those of MQTT 5 unless said otherwise.
+// Invalid packets, clause by clause. The broker closes the connection, sending a reason code only in MQTT 5, and keeps
+// serving other clients. Clause numbers refer to MQTT 5 unless stated otherwise.
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { describe, expect, it } from 'vitest';
@@ -10,10 +10,10 @@ const PROTOCOL = 0x82;
 const TOPIC_NAME = 0x90;
 const TOPIC_FILTER = 0x8f;
 
-/** Versions are {@link BOTH} where none are said. */
+/** `versions` defaults to {@link BOTH}. */
 type Clause = readonly [
   clause: string,
-  what: string,
+  label: string,
   packet: string,
   reasonCode: number,
   versions?: Versions,
@@ -25,8 +25,8 @@ const BEFORE_5: Versions = [3, 4];
 const IN_3_1_1: Versions = [4];
 
 /**
- * A first byte and a body, in hexadecimal; the remaining length is put in between. `~` stands for the properties, of
- * which there are none: a length of 0 in version 5 and nothing below.
+ * Builds a packet from its first byte and body in hex, inserting the Remaining Length. `~` stands for empty properties:
+ * a zero length in MQTT 5, nothing in MQTT 3.
  */
 function packetOf(text: string, version: 3 | 4 | 5): Buffer {
   const hex = text.replaceAll('~', version === 5 ? '00' : '').replaceAll(' ', '');
@@ -34,9 +34,9 @@ function packetOf(text: string, version: 3 | 4 | 5): Buffer {
   return Buffer.concat([bytes.subarray(0, 1), Buffer.from([bytes.length - 1]), bytes.subarray(1)]);
 }
 
-/** Every string that is ill-formed, or holds what none may hold. */
+/** Ill-formed strings and strings with forbidden characters. */
 const BAD_STRINGS = [
-  ['[MQTT-1.5.4-1]', 'a byte that is no UTF-8', '0001 ff'],
+  ['[MQTT-1.5.4-1]', 'an invalid UTF-8 byte', '0001 ff'],
   ['[MQTT-1.5.4-1]', 'a lone surrogate', '0003 eda080'],
   ['[MQTT-1.5.4-1]', 'an overlong form', '0002 c0af'],
   ['[MQTT-1.5.4-1]', 'a sequence cut short', '0002 e282'],
@@ -45,17 +45,17 @@ const BAD_STRINGS = [
   ['1.5.4', 'a length beyond the packet', '00ff 61'],
 ] as const;
 
-/** A packet for each of {@link BAD_STRINGS}, which stands where `$` does. */
+/** One case per entry of {@link BAD_STRINGS}, substituted for `$`. */
 const withBadStrings = (where: string, packet: string, versions = BOTH): Clause[] =>
-  BAD_STRINGS.map(([clause, what, string]) => [
+  BAD_STRINGS.map(([clause, label, string]) => [
     clause,
-    `${where} with ${what}`,
+    `${where} with ${label}`,
     packet.replace('$', string),
     MALFORMED,
     versions,
   ]);
 
-/** Properties of another packet (section 2.2.2.2); `properties` is what the packet may have. */
+/** A valid encoding of each property (section 2.2.2.2). */
 const PROPERTIES: Readonly<Record<string, string>> = {
   'Payload Format Indicator': '0101',
   'Message Expiry Interval': '0200000001',
@@ -88,11 +88,11 @@ const PROPERTIES: Readonly<Record<string, string>> = {
 const lengthOf = (hex: string) => (hex.length / 2).toString(16).padStart(2, '0');
 
 /** `?` in the packet stands for the properties and their length. */
-function misplaced(where: string, packet: string, allowed: readonly string[], servers?: string): Clause[] {
+function misplaced(where: string, packet: string, allowed: readonly string[], serverOnly?: string): Clause[] {
   const clauses: Clause[] = [];
   for (const [name, hex] of Object.entries(PROPERTIES)) {
     if (allowed.includes(name)) continue;
-    const code = name === servers ? PROTOCOL : MALFORMED;
+    const code = name === serverOnly ? PROTOCOL : MALFORMED;
     const text = packet.replace('?', lengthOf(hex) + hex);
     clauses.push(['2.2.2.2', `${where} with ${name}`, text, code, SINCE_5]);
   }
@@ -107,10 +107,12 @@ function repeated(where: string, packet: string, allowed: readonly string[]): Cl
   });
 }
 
-const both = (where: string, packet: string, allowed: readonly string[], servers?: string): Clause[] => [
-  ...misplaced(where, packet, allowed, servers),
-  ...repeated(where, packet, allowed),
-];
+const invalidProperties = (
+  where: string,
+  packet: string,
+  allowed: readonly string[],
+  serverOnly?: string,
+): Clause[] => [...misplaced(where, packet, allowed, serverOnly), ...repeated(where, packet, allowed)];
 
 const MESSAGE = [
   'Payload Format Indicator',
@@ -123,7 +125,7 @@ const MESSAGE = [
 const FRAMES: Clause[] = [
   ['2.1.2', 'packet type 0', '00', PROTOCOL],
   ...['20 00 00', '90 0001 00', 'b0 0001', 'd0'].map(
-    (packet): Clause => ['2.1.2', `a packet of servers, ${packet.slice(0, 2)}`, packet, PROTOCOL],
+    (packet): Clause => ['2.1.2', `a server-only packet, ${packet.slice(0, 2)}`, packet, PROTOCOL],
   ),
   ...['41', '48', '51', '71', 'c1', 'cf', 'e1'].map((first): Clause => {
     const body = 'ce'.includes(first[0]!) ? '' : '0001';
@@ -155,45 +157,45 @@ const PUBLISHES: Clause[] = [
   ['[MQTT-3.3.2-2]', '+ in its topic', '30 0003 612f2b ~', TOPIC_NAME],
   ['[MQTT-3.3.2-2]', '# in its topic', '30 0003 612f23 ~', TOPIC_NAME],
   ...withBadStrings('a topic', '30 $ ~'),
-  ...withBadStrings('Content Type', '30 0001 61 09 03$', SINCE_5).map(fitted),
-  ...withBadStrings('Response Topic', '30 0001 61 09 08$', SINCE_5).map(fitted),
-  ...withBadStrings('a name', '30 0001 61 09 26$ 0001 62', SINCE_5).map(fitted),
-  ...withBadStrings('a value', '30 0001 61 09 26 0001 62 $', SINCE_5).map(fitted),
+  ...withBadStrings('Content Type', '30 0001 61 09 03$', SINCE_5).map(withPropertyLength),
+  ...withBadStrings('Response Topic', '30 0001 61 09 08$', SINCE_5).map(withPropertyLength),
+  ...withBadStrings('a name', '30 0001 61 09 26$ 0001 62', SINCE_5).map(withPropertyLength),
+  ...withBadStrings('a value', '30 0001 61 09 26 0001 62 $', SINCE_5).map(withPropertyLength),
   ['[MQTT-3.3.2-14]', '+ in its response topic', '30 0001 61 04 0800012b', PROTOCOL, SINCE_5],
   ['[MQTT-3.3.2-14]', '# in its response topic', '30 0001 61 04 08000123', PROTOCOL, SINCE_5],
   ['[MQTT-4.7.3-1]', 'an empty response topic', '30 0001 61 03 080000', PROTOCOL, SINCE_5],
   ['3.3.2.3.2', 'Payload Format Indicator 2', '30 0001 61 02 0102', PROTOCOL, SINCE_5],
   ['[MQTT-3.3.2-8]', 'Topic Alias 0', '30 0001 61 03 230000', 0x94, SINCE_5],
   ['[MQTT-3.3.2-9]', 'Topic Alias above the maximum', '30 0001 61 03 23ffff', 0x94, SINCE_5],
-  ['3.3.2.3.4', 'a Topic Alias of nothing', '30 0000 03 230001', PROTOCOL, SINCE_5],
+  ['3.3.2.3.4', 'an undefined Topic Alias', '30 0000 03 230001', PROTOCOL, SINCE_5],
   ['3.3.2.3.1', 'no Property Length', '30 0001 61', MALFORMED, SINCE_5],
   ['[MQTT-1.5.5-1]', 'an overlong Property Length', '30 0001 61 8000', MALFORMED, SINCE_5],
   ['1.5.5', 'a Property Length of five bytes', '30 0001 61 8080808001', MALFORMED, SINCE_5],
   ['3.3.2.3.1', 'properties beyond its end', '30 0001 61 7f 0101', MALFORMED, SINCE_5],
   ['[MQTT-1.5.5-1]', 'an overlong identifier', '30 0001 61 03 810001', MALFORMED, SINCE_5],
-  ['2.2.2.2', 'an identifier that there is not', '30 0001 61 02 0401', MALFORMED, SINCE_5],
+  ['2.2.2.2', 'an unknown property identifier', '30 0001 61 02 0401', MALFORMED, SINCE_5],
   ['2.2.2.2', 'a property cut short', '30 0001 61 02 0200', MALFORMED, SINCE_5],
-  ...both('PUBLISH', '30 0001 61 ?', [...MESSAGE, 'Topic Alias'], 'Subscription Identifier'),
+  ...invalidProperties('PUBLISH', '30 0001 61 ?', [...MESSAGE, 'Topic Alias'], 'Subscription Identifier'),
 ];
 
-/** Gives the properties, nine bytes as they are written above, the length that they have. */
-function fitted([clause, what, packet, code, versions = BOTH]: Clause): Clause {
-  const [head, properties] = packet.split(' 09 ') as [string, string]; // each holds it once
+/** Replaces the placeholder Property Length `09` with the actual length. */
+function withPropertyLength([clause, label, packet, code, versions = BOTH]: Clause): Clause {
+  const [head, properties] = packet.split(' 09 ') as [string, string];
   const hex = properties.replaceAll(' ', '');
-  return [clause, what, `${head} ${lengthOf(hex)} ${hex}`, code, versions];
+  return [clause, label, `${head} ${lengthOf(hex)} ${hex}`, code, versions];
 }
 
 const ACKNOWLEDGEMENTS: Clause[] = ['40', '50', '62', '70'].flatMap((first): Clause[] => [
   ['2.2.1', `0x${first} without its packet identifier`, first, MALFORMED],
   ['2.2.1', `0x${first} with half a packet identifier`, `${first} 00`, MALFORMED],
   ['[MQTT-2.2.1-3]', `0x${first} of packet identifier 0`, `${first} 0000`, PROTOCOL],
-  ['3.1.1, 3.4', `0x${first} with bytes too many`, `${first} 0001 00`, MALFORMED, BEFORE_5],
-  ['3.4.2.2', `0x${first} with bytes too many`, `${first} 0001 00 00 00`, MALFORMED, SINCE_5],
+  ['3.1.1, 3.4', `0x${first} with trailing bytes`, `${first} 0001 00`, MALFORMED, BEFORE_5],
+  ['3.4.2.2', `0x${first} with trailing bytes`, `${first} 0001 00 00 00`, MALFORMED, SINCE_5],
   ['3.4.2.2', `0x${first} with properties beyond its end`, `${first} 0001 00 05 1f`, MALFORMED, SINCE_5],
   ['[MQTT-1.5.5-1]', `0x${first}, Property Length overlong`, `${first} 0001 00 8000`, MALFORMED, SINCE_5],
-  ['3.4.2.1', `0x${first} with a reason that there is not`, `${first} 0001 01`, PROTOCOL, SINCE_5],
+  ['3.4.2.1', `0x${first} with an unknown reason code`, `${first} 0001 01`, PROTOCOL, SINCE_5],
   ['1.5.4', `0x${first} with a bad Reason String`, `${first} 0001 00 04 1f0001ff`, MALFORMED, SINCE_5],
-  ...both(`0x${first}`, `${first} 0001 00 ?`, ['Reason String']),
+  ...invalidProperties(`0x${first}`, `${first} 0001 00 ?`, ['Reason String']),
 ]);
 
 const REASONS: Clause[] = [
@@ -223,14 +225,25 @@ const SUBSCRIBES: Clause[] = [
   ['[MQTT-4.7.1-1]', '# before another level', '82 0001 ~ 0003 232f61 00', TOPIC_FILTER],
   ['[MQTT-4.7.1-2]', '+ within a level', '82 0001 ~ 0002 612b 00', TOPIC_FILTER],
   ['[MQTT-4.8.2-1]', 'a share without a name', '82 0001 ~ 0009 2473686172652f2f61 00', TOPIC_FILTER],
-  ['[MQTT-4.8.2-2]', 'a share of nothing', '82 0001 ~ 0008 2473686172652f67 00', TOPIC_FILTER],
+  [
+    '[MQTT-4.8.2-2]',
+    'a shared subscription without a filter',
+    '82 0001 ~ 0008 2473686172652f67 00',
+    TOPIC_FILTER,
+  ],
   ['[MQTT-4.8.2-2]', '+ in a share’s name', '82 0001 ~ 000a 2473686172652f2b2f61 00', TOPIC_FILTER],
   ...withBadStrings('a filter', '82 0001 ~ $ 00'),
   ...withBadStrings('the second filter', '82 0001 ~ 0001 61 00 $ 00'),
   ['3.8.2.1.2', 'Subscription Identifier 0', '82 0001 02 0b00 0001 61 00', PROTOCOL, SINCE_5],
-  ['[MQTT-1.5.5-1]', 'an overlong one', '82 0001 03 0b8100 0001 61 00', MALFORMED, SINCE_5],
-  ['1.5.5', 'one of five bytes', '82 0001 06 0b8080808001 0001 61 00', MALFORMED, SINCE_5],
-  ...both('SUBSCRIBE', '82 0001 ? 0001 61 00', ['Subscription Identifier']),
+  [
+    '[MQTT-1.5.5-1]',
+    'an overlong Subscription Identifier',
+    '82 0001 03 0b8100 0001 61 00',
+    MALFORMED,
+    SINCE_5,
+  ],
+  ['1.5.5', 'a five-byte Subscription Identifier', '82 0001 06 0b8080808001 0001 61 00', MALFORMED, SINCE_5],
+  ...invalidProperties('SUBSCRIBE', '82 0001 ? 0001 61 00', ['Subscription Identifier']),
 ];
 
 const UNSUBSCRIBES: Clause[] = [
@@ -239,10 +252,10 @@ const UNSUBSCRIBES: Clause[] = [
   ['[MQTT-4.7.3-1]', 'an empty filter', 'a2 0001 ~ 0000', MALFORMED],
   ['[MQTT-4.7.1-1]', '# within a level', 'a2 0001 ~ 0002 6123', TOPIC_FILTER],
   ...withBadStrings('a filter', 'a2 0001 ~ $'),
-  ...both('UNSUBSCRIBE', 'a2 0001 ? 0001 61', []),
+  ...invalidProperties('UNSUBSCRIBE', 'a2 0001 ? 0001 61', []),
 ];
 
-const GOODBYES: Clause[] = [
+const DISCONNECTS: Clause[] = [
   ['3.1.1, 3.14', 'a body', 'e0 00', MALFORMED, BEFORE_5],
   ...[
     '01',
@@ -264,32 +277,37 @@ const GOODBYES: Clause[] = [
     'ff',
   ].map((code): Clause => ['3.14.2.1', `reason 0x${code}, not a client’s`, `e0 ${code}`, PROTOCOL, SINCE_5]),
   ['3.14.2.2.2', 'an expiry where CONNECT had none', 'e0 00 05 1100000001', PROTOCOL, SINCE_5],
-  ['3.14.2.2.1', 'bytes too many', 'e0 00 00 00', MALFORMED, SINCE_5],
+  ['3.14.2.2.1', 'trailing bytes', 'e0 00 00 00', MALFORMED, SINCE_5],
   ['1.5.4', 'an ill-formed Reason String', 'e0 00 04 1f0001ff', MALFORMED, SINCE_5],
-  ...both('DISCONNECT', 'e0 00 ?', ['Session Expiry Interval', 'Reason String'], 'Server Reference'),
+  ...invalidProperties(
+    'DISCONNECT',
+    'e0 00 ?',
+    ['Session Expiry Interval', 'Reason String'],
+    'Server Reference',
+  ),
 ];
 
 const AUTHS: Clause[] = [
   ['3.1.1, 2.2.1', 'below version 5', 'f0', PROTOCOL, BEFORE_5],
   ['[MQTT-4.12.0-6]', 'nothing', 'f0', PROTOCOL, SINCE_5],
   ['3.15.2.1', 'reason 0x00, which is for servers', 'f0 00 04 15000161', PROTOCOL, SINCE_5],
-  ['3.15.2.1', 'a reason that there is not', 'f0 01 04 15000161', PROTOCOL, SINCE_5],
+  ['3.15.2.1', 'an unknown reason code', 'f0 01 04 15000161', PROTOCOL, SINCE_5],
   ['3.15.2.2.2', 'no method', 'f0 19 00', PROTOCOL, SINCE_5],
   ['3.15.2.2.3', 'data and no method', 'f0 19 04 160001ff', PROTOCOL, SINCE_5],
-  ['4.12.1', 'a method that there is not', 'f0 19 04 15000161', 0x8c, SINCE_5],
-  ['3.15.2.2.1', 'bytes too many', 'f0 19 00 00', MALFORMED, SINCE_5],
-  ...both('AUTH', 'f0 19 ?', ['Authentication Method', 'Authentication Data', 'Reason String']),
+  ['4.12.1', 'an unknown method', 'f0 19 04 15000161', 0x8c, SINCE_5],
+  ['3.15.2.2.1', 'trailing bytes', 'f0 19 00 00', MALFORMED, SINCE_5],
+  ...invalidProperties('AUTH', 'f0 19 ?', ['Authentication Method', 'Authentication Data', 'Reason String']),
 ];
 
-const GREETINGS = {
+const VALID_CONNECTS = {
   3: packetOf('10 0006 4d5149736470 03 02 0000 0001 67', 3),
   4: packetOf('10 0004 4d515454 04 02 0000 0001 67', 4),
   5: packetOf('10 0004 4d515454 05 02 0000 00 0001 67', 5),
 } as const;
 const PINGREQ = packetOf('c0', 5);
 
-/** All that comes until the connection ends. What is sent behind the packet must not be dealt with any more. */
-async function answersOf(port: number, ...packets: readonly Buffer[]): Promise<Buffer> {
+/** Returns all bytes received until the connection closes. The broker must ignore the trailing PINGREQ. */
+async function exchange(port: number, ...packets: readonly Buffer[]): Promise<Buffer> {
   const socket = connect(port, '127.0.0.1');
   const chunks: Buffer[] = [];
   socket.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -299,40 +317,41 @@ async function answersOf(port: number, ...packets: readonly Buffer[]): Promise<B
   return Buffer.concat(chunks);
 }
 
-/** What comes behind CONNACK. */
-async function answersToConnected(port: number, version: 3 | 4 | 5, packet: Buffer): Promise<Buffer> {
-  const bytes = await answersOf(port, GREETINGS[version], packet);
+/** Returns the bytes received after CONNACK. */
+async function exchangeAfterConnect(port: number, version: 3 | 4 | 5, packet: Buffer): Promise<Buffer> {
+  const bytes = await exchange(port, VALID_CONNECTS[version], packet);
   return bytes.subarray(2 + bytes[1]!);
 }
 
-const isOnly = (bytes: Buffer, firstByte: number) => bytes[0] === firstByte && bytes.length === 2 + bytes[1]!;
+const isSinglePacket = (bytes: Buffer, firstByte: number) =>
+  bytes[0] === firstByte && bytes.length === 2 + bytes[1]!;
 
 const forEachVersion = (clauses: readonly Clause[]) =>
-  clauses.flatMap(([clause, what, packet, code, versions = BOTH]) =>
-    versions.map((version) => ({ clause, what, packet, code, version })),
+  clauses.flatMap(([clause, label, packet, code, versions = BOTH]) =>
+    versions.map((version) => ({ clause, label, packet, code, version })),
   );
 
-describe('a connected client is ended [FAULTS 49] for', () => {
+describe('a client is disconnected for', () => {
   it.each([
     ['a packet', FRAMES],
     ['PUBLISH', PUBLISHES],
     ['PUBACK, PUBREC, PUBREL or PUBCOMP', ACKNOWLEDGEMENTS],
-    ['acknowledgements of the wrong reason', REASONS],
+    ['an acknowledgement reason code', REASONS],
     ['SUBSCRIBE', SUBSCRIBES],
     ['UNSUBSCRIBE', UNSUBSCRIBES],
-    ['DISCONNECT', GOODBYES],
+    ['DISCONNECT', DISCONNECTS],
     ['AUTH', AUTHS],
-  ] as const)('%s that breaks a clause, with its reason code or in silence', async (_name, clauses) => {
-    const serving = await serve();
-    const wrong: string[] = [];
-    for (const { clause, what, packet, code, version } of forEachVersion(clauses)) {
-      const bytes = await answersToConnected(serving.port, version, packetOf(packet, version));
-      const isRight = version < 5 ? bytes.length === 0 : isOnly(bytes, 0xe0) && bytes[2] === code;
-      if (!isRight) wrong.push(`${clause} ${what}, version ${version}: ${bytes.toString('hex')}`);
+  ] as const)('%s that violates the specification, with a reason code in MQTT 5', async (_name, clauses) => {
+    const broker = await serve();
+    const failures: string[] = [];
+    for (const { clause, label, packet, code, version } of forEachVersion(clauses)) {
+      const bytes = await exchangeAfterConnect(broker.port, version, packetOf(packet, version));
+      const passed = version < 5 ? bytes.length === 0 : isSinglePacket(bytes, 0xe0) && bytes[2] === code;
+      if (!passed) failures.push(`${clause} ${label}, version ${version}: ${bytes.toString('hex')}`);
     }
-    expect(wrong).toEqual([]);
-    expect(serving.hub.log.events('error')).toEqual([]);
-    await serving.expectAlive();
+    expect(failures).toEqual([]);
+    expect(broker.hub.log.events('error')).toEqual([]);
+    await broker.expectAlive();
   });
 });
 
@@ -360,7 +379,7 @@ const CONNECTS: Clause[] = [
   ['3.1.2.8', 'no password', '# c2 0000 ~ 0001 63 0001 75', MALFORMED, [4, 5]],
   ['3.1.3.2', 'no will', '# 06 0000 ~ 0001 63 ~', MALFORMED],
   ['3.1.3.3', 'no will payload', '# 06 0000 ~ 0001 63 ~ 0001 77', MALFORMED],
-  ['3.1.3', 'bytes too many', '# 02 0000 ~ 0001 63 00', MALFORMED],
+  ['3.1.3', 'trailing bytes', '# 02 0000 ~ 0001 63 00', MALFORMED],
   ['3.1.3.1', 'no client identifier', '# 02 0000 ~', MALFORMED],
   ['3.1.2.10', 'no keep alive', '# 02', MALFORMED],
   ['[MQTT-3.3.2-2]', '+ in its will topic', '# 06 0000 ~ 0001 63 ~ 0001 2b 0001 78', TOPIC_NAME],
@@ -374,16 +393,16 @@ const CONNECTS: Clause[] = [
   ['3.1.2.11.6', 'Request Response Information 2', '# 02 0000 02 1902 0001 63', PROTOCOL, SINCE_5],
   ['3.1.2.11.7', 'Request Problem Information 2', '# 02 0000 02 1702 0001 63', PROTOCOL, SINCE_5],
   ['3.1.2.11.10', 'Authentication Data and no Method', '# 02 0000 04 160001ff 0001 63', PROTOCOL, SINCE_5],
-  ['4.12', 'a method that there is not', '# 02 0000 04 15000161 0001 63', 0x8c, SINCE_5],
+  ['4.12', 'an unknown method', '# 02 0000 04 15000161 0001 63', 0x8c, SINCE_5],
   ['[MQTT-1.5.5-1]', 'an overlong Property Length', '# 02 0000 8000 0001 63', MALFORMED, SINCE_5],
   ['3.1.2.11.1', 'properties beyond its end', '# 02 0000 7f 210001', MALFORMED, SINCE_5],
-  ...both('CONNECT', '# 02 0000 ? 0001 63', CONNECT_PROPERTIES).filter(
-    ([, what]) => !/Auth.*Data$/.test(what),
+  ...invalidProperties('CONNECT', '# 02 0000 ? 0001 63', CONNECT_PROPERTIES).filter(
+    ([, label]) => !/Auth.*Data$/.test(label),
   ),
   ['3.1.3.2.3', 'Payload Format Indicator 2', willWith('02 0102'), PROTOCOL, SINCE_5],
   ['[MQTT-3.3.2-14]', 'a will with # in its response topic', willWith('04 08000123'), PROTOCOL, SINCE_5],
   ['[MQTT-4.7.3-1]', 'a will with an empty response topic', willWith('03 080000'), PROTOCOL, SINCE_5],
-  ...both('a will', willWith('?'), [...MESSAGE, 'Will Delay Interval']),
+  ...invalidProperties('a will', willWith('?'), [...MESSAGE, 'Will Delay Interval']),
 ];
 
 function willWith(properties: string): string {
@@ -393,18 +412,18 @@ function willWith(properties: string): string {
 const HEADS = { 3: '10 0006 4d5149736470 03', 4: `${NAME} 04`, 5: `${NAME} 05` } as const;
 
 describe('CONNECT', () => {
-  it('that breaks a clause is refused with its reason code, or in silence', async () => {
-    const serving = await serve();
-    const wrong: string[] = [];
-    for (const { clause, what, packet, code, version } of forEachVersion(CONNECTS)) {
+  it('that violates the specification is rejected, with a reason code in MQTT 5', async () => {
+    const broker = await serve();
+    const failures: string[] = [];
+    for (const { clause, label, packet, code, version } of forEachVersion(CONNECTS)) {
       const text = packet.replace('# ', `${HEADS[version]} `);
-      const bytes = await answersOf(serving.port, packetOf(text, version));
-      const isRight = version < 5 ? bytes.length === 0 : isOnly(bytes, 0x20) && bytes[3] === code;
-      if (!isRight) wrong.push(`${clause} ${what}, version ${version}: ${bytes.toString('hex')}`);
+      const bytes = await exchange(broker.port, packetOf(text, version));
+      const passed = version < 5 ? bytes.length === 0 : isSinglePacket(bytes, 0x20) && bytes[3] === code;
+      if (!passed) failures.push(`${clause} ${label}, version ${version}: ${bytes.toString('hex')}`);
     }
-    expect(wrong).toEqual([]);
-    expect(serving.hub.log.events('error')).toEqual([]);
-    await serving.expectAlive();
+    expect(failures).toEqual([]);
+    expect(broker.hub.log.events('error')).toEqual([]);
+    await broker.expectAlive();
   });
 
   it.each([
@@ -418,18 +437,21 @@ describe('CONNECT', () => {
     ['0003 4d5154 04', ''],
     ['0000 04', ''],
     ['0001 ff 04', ''],
-  ])('of %s is answered "%s" [MQTT-3.1.2-1] [MQTT-3.1.2-2]', async (protocol, answer) => {
-    const serving = await serve();
-    const bytes = await answersOf(serving.port, packetOf(`10 ${protocol} 02 0000 0001 63`, 4));
-    expect(bytes.toString('hex')).toBe(answer);
-  });
+  ])(
+    'with protocol name and level %s gets the response "%s" [MQTT-3.1.2-1] [MQTT-3.1.2-2]',
+    async (protocol, response) => {
+      const broker = await serve();
+      const bytes = await exchange(broker.port, packetOf(`10 ${protocol} 02 0000 0001 63`, 4));
+      expect(bytes.toString('hex')).toBe(response);
+    },
+  );
 
   it.each([['0005 4d51545454'], ['0004 6d717474'], ['0000']])(
-    'of version 5 by the name %s is told so [MQTT-3.1.2-1]',
+    'at level 5 with protocol name %s gets 0x84 [MQTT-3.1.2-1]',
     async (name) => {
-      const serving = await serve();
-      const bytes = await answersOf(serving.port, packetOf(`10 ${name} 05 02 0000 00 0001 63`, 5));
-      expect(isOnly(bytes, 0x20)).toBe(true);
+      const broker = await serve();
+      const bytes = await exchange(broker.port, packetOf(`10 ${name} 05 02 0000 00 0001 63`, 5));
+      expect(isSinglePacket(bytes, 0x20)).toBe(true);
       expect(bytes[3]).toBe(0x84);
     },
   );
@@ -438,9 +460,9 @@ describe('CONNECT', () => {
     [3, '0000', 2],
     [4, '0000', 2],
   ] as const)('of version %i without an identifier is rejected [MQTT-3.1.3-8]', async (version, id, code) => {
-    const serving = await serve();
+    const broker = await serve();
     const text = `${HEADS[version]} 00 0000 ${id}`;
-    const bytes = await answersOf(serving.port, packetOf(text, version));
+    const bytes = await exchange(broker.port, packetOf(text, version));
     expect(bytes.toString('hex')).toBe(`2002000${code}`);
   });
 });

@@ -1,4 +1,4 @@
-// Connections over real sockets: CONNECT, taking over, keep alive, broken packets, stopping.
+// Connections over real sockets: CONNECT, takeover, keep alive, invalid packets and shutdown.
 import { Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
@@ -7,14 +7,14 @@ import { connectPacket, eventually, serve } from './front-end-fixture.ts';
 const SUCCESS = 0;
 
 describe('CONNECT', () => {
-  it.each([3, 4, 5] as const)('of version %i is accepted and says that nothing was kept', async (version) => {
+  it.each([3, 4, 5] as const)('at level %i is accepted with Session Present 0', async (version) => {
     const { client } = await serve();
     const { connack } = await client(version);
     expect(connack).toMatchObject({ sessionPresent: false });
     expect(connack.reasonCode ?? connack.returnCode).toBe(SUCCESS);
   });
 
-  it('tells a v5 client what this server does not do', async () => {
+  it('returns the server limits and capabilities in MQTT 5', async () => {
     const { client } = await serve({ receiveMaximum: 20, packetBytesMax: 5000 });
     const { connack } = await client(5, { clean: false, properties: { sessionExpiryInterval: 100 } });
     expect(connack.sessionPresent).toBe(false);
@@ -35,9 +35,9 @@ describe('CONNECT', () => {
   });
 
   it.each([
-    ['an empty identifier that is to be kept', 4, '10 0c 0004 4d515454 04 00 0000 0000', 2],
-    ['a level that is not served', 4, '10 0d 0004 4d515454 06 02 0000 0001 63', 1],
-  ] as const)('with %s gets return code', async (_what, version, hex, returnCode) => {
+    ['an empty client ID and a persistent session', 4, '10 0c 0004 4d515454 04 00 0000 0000', 2],
+    ['an unsupported protocol level', 4, '10 0d 0004 4d515454 06 02 0000 0001 63', 1],
+  ] as const)('with %s gets return code', async (_label, version, hex, returnCode) => {
     const { raw, expectAlive } = await serve();
     const client = await raw(version);
     client.send(hex);
@@ -50,9 +50,9 @@ describe('CONNECT', () => {
     ['reserved flags in its fixed header', '11 0e 0004 4d515454 05 02 0000 00 0001 63', 0x81],
     ['a reserved connect flag', '10 0e 0004 4d515454 05 03 0000 00 0001 63', 0x81],
     ['an authentication method', '10 12 0004 4d515454 05 02 0000 04 15000161 0001 63', 0x8c],
-    ['a property that stands twice', '10 14 0004 4d515454 05 02 0000 06 210001210001 0001 63', 0x82],
+    ['a duplicate property', '10 14 0004 4d515454 05 02 0000 06 210001210001 0001 63', 0x82],
     ['a will for $SYS', '10 16 0004 4d515454 05 06 0000 00 0001 63 00 0002 2477 0001 78', 0x90],
-  ] as const)('with %s gets a v5 reason code and the end', async (_what, hex, reasonCode) => {
+  ] as const)('with %s is rejected with an MQTT 5 reason code', async (_label, hex, reasonCode) => {
     const { raw, frontEnd } = await serve();
     const client = await raw(5);
     client.send(hex);
@@ -72,12 +72,12 @@ describe('CONNECT', () => {
     ['PUBLISH', '30 03 000174'],
     ['PINGREQ', 'c0 00'],
     ['packet type 0', '00 00'],
-    ['a CONNECT of what is not MQTT [MQTT-3.1.2-1]', '10 0d 0004 4d515458 04 02 0000 0001 63'],
+    ['a CONNECT with another protocol name [MQTT-3.1.2-1]', '10 0d 0004 4d515458 04 02 0000 0001 63'],
     ['an HTTP request', Buffer.from('GET / HTTP/1.1\r\n\r\n')],
-    ['an announcement of 256 MiB', '10 ffffff7f'],
-    ['a CONNECT of more than the limit', '10 81 80 04'],
-    ['an endless length', '10 ffffffff'],
-  ])('must come first and small: %s gets nothing and the end [FAULTS 50]', async (_what, bytes) => {
+    ['a Remaining Length of 256 MiB', '10 ffffff7f'],
+    ['an oversized CONNECT', '10 81 80 04'],
+    ['an unterminated Remaining Length', '10 ffffffff'],
+  ])('is required first: %s closes the connection without a response', async (_label, bytes) => {
     const { raw, expectAlive } = await serve();
     const client = await raw(4);
     client.send(bytes);
@@ -85,7 +85,7 @@ describe('CONNECT', () => {
     await expectAlive();
   });
 
-  it('must come in time', async () => {
+  it('must arrive within the connect timeout', async () => {
     const { raw, hub } = await serve({ connectTimeoutMs: 5000 });
     const client = await raw(4);
     client.send('10');
@@ -102,7 +102,7 @@ describe('CONNECT', () => {
     await connected.end();
   });
 
-  it('is followed at once by what came behind it', async () => {
+  it('can be pipelined with other packets', async () => {
     const { raw } = await serve();
     const client = await raw(4);
     client.send(
@@ -130,22 +130,22 @@ describe('CONNECT', () => {
   });
 });
 
-describe('a client identifier that is taken over', () => {
-  it('ends the old connection with 0x8E, and the new one is the client [FAULTS 38]', async () => {
+describe('session takeover', () => {
+  it('closes the old connection with 0x8E and serves the new one', async () => {
     const { client } = await serve();
     const old = await client(5, { clientId: 'same' });
     old.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 0 }] });
     await old.expect('suback');
-    const young = await client(5, { clientId: 'same' });
+    const newer = await client(5, { clientId: 'same' });
     expect(await old.expect('disconnect')).toMatchObject({ reasonCode: 0x8e });
     await old.end();
-    young.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'a', qos: 0 }] });
-    await young.expect('suback');
-    young.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 0, dup: false, retain: false });
-    expect(await young.expect('publish')).toMatchObject({ topic: 'a' });
+    newer.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'a', qos: 0 }] });
+    await newer.expect('suback');
+    newer.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 0, dup: false, retain: false });
+    expect(await newer.expect('publish')).toMatchObject({ topic: 'a' });
   });
 
-  it('is not given back by the late end of the old one', async () => {
+  it('is not undone when the old connection closes late', async () => {
     const { client } = await serve();
     const connections = [];
     for (let index = 0; index < 5; index++) connections.push(await client(4, { clientId: 'same' }));
@@ -159,7 +159,7 @@ describe('a client identifier that is taken over', () => {
     await next.expect('pingresp');
   });
 
-  it('is case-sensitive', async () => {
+  it('compares client IDs case-sensitively', async () => {
     const { client } = await serve();
     const [upper, lower] = [await client(4, { clientId: 'A' }), await client(4, { clientId: 'a' })];
     for (const connection of [upper, lower]) {
@@ -169,8 +169,8 @@ describe('a client identifier that is taken over', () => {
   });
 });
 
-describe('keep alive [FAULTS 48]', () => {
-  it('ends a connection after one and a half times the silence', async () => {
+describe('keep alive', () => {
+  it('closes a connection that is idle for 1.5 intervals', async () => {
     const { client, hub } = await serve();
     const quiet = await client(5, { keepalive: 10 });
     hub.clock.advance(14_999);
@@ -184,7 +184,7 @@ describe('keep alive [FAULTS 48]', () => {
     await quiet.end();
   });
 
-  it('of 0 never does', async () => {
+  it('of 0 never times out', async () => {
     const { client, hub } = await serve();
     const quiet = await client(4, { keepalive: 0 });
     hub.clock.advance(1e9);
@@ -192,11 +192,11 @@ describe('keep alive [FAULTS 48]', () => {
     await quiet.expect('pingresp');
   });
 
-  it('begins anew when a client that had to wait is read again', async () => {
+  it('restarts when reading resumes after backpressure', async () => {
     const { client, hub } = await serve({ receiveMaximum: 1 });
     hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
-    const partition = hub.topics.partition('t', 0) as FakePartition; // the fake's own
+    const partition = hub.topics.partition('t', 0) as FakePartition;
     const waiting = await client(5, { keepalive: 10 });
     waiting.send('32 07 000174 0001 00 78', '32 07 000174 0002 00 78');
     await eventually(() => partition.logEndOffset === 1);
@@ -212,30 +212,27 @@ describe('keep alive [FAULTS 48]', () => {
     expect(await waiting.expect('disconnect')).toMatchObject({ reasonCode: 0x8d });
   });
 
-  it.each([0, 61, 65_535])(
-    'of %i s is the server’s maximum for a v5 client, which is told',
-    async (keepalive) => {
-      const { client, hub } = await serve({ keepaliveMaxSeconds: 60 });
-      const quiet = await client(5, { keepalive });
-      expect(quiet.connack.properties?.serverKeepAlive).toBe(60);
-      hub.clock.advance(90_000);
-      expect(await quiet.expect('disconnect')).toMatchObject({ reasonCode: 0x8d });
-    },
-  );
+  it.each([0, 61, 65_535])('of %i s is overridden by Server Keep Alive in MQTT 5', async (keepalive) => {
+    const { client, hub } = await serve({ keepaliveMaxSeconds: 60 });
+    const quiet = await client(5, { keepalive });
+    expect(quiet.connack.properties?.serverKeepAlive).toBe(60);
+    hub.clock.advance(90_000);
+    expect(await quiet.expect('disconnect')).toMatchObject({ reasonCode: 0x8d });
+  });
 
-  it('within the maximum is the client’s own', async () => {
+  it('within the maximum is not overridden', async () => {
     const { client } = await serve({ keepaliveMaxSeconds: 60 });
     expect((await client(5, { keepalive: 60 })).connack.properties?.serverKeepAlive).toBeUndefined();
   });
 });
 
-describe('a connected client that breaks the protocol', () => {
+describe('a protocol violation', () => {
   it.each([
-    ['flags that its type has not', 'c1 00', 0x81],
+    ['invalid flags', 'c1 00', 0x81],
     ['packet type 0', '00 00', 0x82],
-    ['a packet of servers', 'd0 00', 0x82],
+    ['a server-only packet', 'd0 00', 0x82],
     ['AUTH', 'f0 00', 0x82],
-    ['an endless length', '30 ffffffff', 0x81],
+    ['an unterminated Remaining Length', '30 ffffffff', 0x81],
     ['PINGREQ with a body', 'c0 01 00', 0x81],
     ['a packet beyond the limit', '30 ffff7f', 0x95],
     ['QoS 3', '36 07 000174 0001 00 78', 0x81],
@@ -246,14 +243,14 @@ describe('a connected client that breaks the protocol', () => {
     ['U+0000 in a topic', '30 04 000100 00', 0x81],
     ['a topic alias above the maximum', '30 07 000174 03 230021', 0x94],
     ['a topic alias of 0', '30 07 000174 03 230000', 0x94],
-    ['a topic alias that stands for nothing', '30 06 0000 03 230001', 0x82],
+    ['an undefined topic alias', '30 06 0000 03 230001', 0x82],
     ['a misplaced property', '30 07 000174 03 210001', 0x81],
     ['a wildcard in a response topic', '30 08 000174 04 08000123', 0x82],
     ['a misplaced wildcard in a filter', '82 07 0001 00 0002 6123', 0x81],
     ['a broken filter', '82 08 0001 00 0002 6123 00', 0x8f],
     ['No Local on a shared subscription', '82 10 0001 00 000a 2473686172652f672f74 04', 0x82],
-    ['SUBSCRIBE of nothing', '82 03 0001 00', 0x82],
-  ] as const)('by %s is told why and ends, and nobody else notices', async (_what, hex, reasonCode) => {
+    ['SUBSCRIBE without filters', '82 03 0001 00', 0x82],
+  ] as const)('(%s) disconnects only that client, with a reason code', async (_label, hex, reasonCode) => {
     const { client, expectAlive } = await serve();
     const other = await client(4);
     const bad = await client(5);
@@ -265,7 +262,7 @@ describe('a connected client that breaks the protocol', () => {
     await expectAlive();
   });
 
-  it('is told why in a number alone where its packets must be small [MQTT-3.14.2-3]', async () => {
+  it('is reported without a Reason String if that would exceed Maximum Packet Size [MQTT-3.14.2-3]', async () => {
     const { client } = await serve();
     const bad = await client(5, { properties: { maximumPacketSize: 30 } });
     bad.send('c1 00');
@@ -273,14 +270,14 @@ describe('a connected client that breaks the protocol', () => {
     expect([reasonCode, properties?.reasonString]).toEqual([0x81, undefined]);
   });
 
-  it('below version 5 just ends', async () => {
+  it('closes an MQTT 3 connection without a response', async () => {
     const { client } = await serve();
     const bad = await client(4);
     bad.send('36 05 000174 0001', { cmd: 'pingreq' });
     expect(await bad.end()).toEqual([]);
   });
 
-  it('has none of what is behind the fault taken [MQTT-4.8.0-1]', async () => {
+  it('discards all later packets [MQTT-4.8.0-1]', async () => {
     const { client, hub } = await serve();
     hub.topics.getOrCreate('t');
     const bad = await client(4);
@@ -290,33 +287,33 @@ describe('a connected client that breaks the protocol', () => {
   });
 });
 
-describe('a client that does not read its answers', () => {
-  it('is read no further until it does, and everybody else is served', async () => {
+describe('a client that does not read responses', () => {
+  it('is paused until it does, without blocking other clients', async () => {
     const unreadBytesMax = 256 * 1024;
     const { client, expectAlive, port } = await serve({ unreadBytesMax });
     const pause = vi.spyOn(Socket.prototype, 'pause');
     onTestFinished(() => pause.mockRestore());
-    const paused = () => (pause.mock.contexts as Socket[]).find(({ localPort }) => localPort === port); // of that method
-    const deaf = await client(5);
-    deaf.socket.pause();
-    // More than the kernel takes on both sides; each is answered with five bytes.
+    const paused = () => (pause.mock.contexts as Socket[]).find(({ localPort }) => localPort === port);
+    const stalled = await client(5);
+    stalled.socket.pause();
+    // Enough to fill both kernel socket buffers. Each response is five bytes.
     const count = 2_000_000;
-    deaf.send(Buffer.alloc(4 * count, Buffer.from('62020001', 'hex')));
+    stalled.send(Buffer.alloc(4 * count, Buffer.from('62020001', 'hex')));
     await eventually(() => paused() !== undefined);
-    // One piece of requests more.
+    // Allow for the responses to one more input chunk.
     expect(paused()!.writableLength).toBeLessThan(unreadBytesMax + 128 * 1024);
     await expectAlive();
-    let answeredBytes = 0;
-    deaf.socket.removeAllListeners('data').on('data', (bytes: Buffer) => {
-      answeredBytes += bytes.length;
+    let responseBytes = 0;
+    stalled.socket.removeAllListeners('data').on('data', (bytes: Buffer) => {
+      responseBytes += bytes.length;
     });
-    deaf.socket.resume();
-    await eventually(() => answeredBytes === 5 * count);
+    stalled.socket.resume();
+    await eventually(() => responseBytes === 5 * count);
   });
 });
 
 describe('DISCONNECT', () => {
-  it('ends the connection; nothing behind it is looked at', async () => {
+  it('closes the connection and discards later packets', async () => {
     const { client, hub } = await serve();
     hub.topics.getOrCreate('t');
     const leaving = await client(4);
@@ -325,7 +322,7 @@ describe('DISCONNECT', () => {
     expect(hub.topics.partition('t', 0)?.logEndOffset).toBe(0);
   });
 
-  it('may not ask for a session that CONNECT did not ask for', async () => {
+  it('cannot set a session expiry if CONNECT had none', async () => {
     const { client } = await serve();
     const leaving = await client(5);
     leaving.send('e0 07 00 05 1100000001');
@@ -333,14 +330,14 @@ describe('DISCONNECT', () => {
   });
 });
 
-describe('a stop', () => {
-  it('says goodbye to v5 clients after answering what is under way', async () => {
+describe('shutdown', () => {
+  it('acknowledges pending publishes, then sends DISCONNECT to MQTT 5 clients', async () => {
     const { client, hub, frontEnd } = await serve();
     hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
-    const [four, five] = [await client(4), await client(5)];
-    for (const each of [four, five]) {
-      each.send({
+    const [v4Client, v5Client] = [await client(4), await client(5)];
+    for (const device of [v4Client, v5Client]) {
+      device.send({
         cmd: 'publish',
         topic: 't',
         payload: 'x',
@@ -349,24 +346,25 @@ describe('a stop', () => {
         dup: false,
         retain: false,
       });
-      each.send({ cmd: 'pingreq' });
-      await each.expect('pingresp');
+      device.send({ cmd: 'pingreq' });
+      await device.expect('pingresp');
     }
     const drained = frontEnd.drain();
     (hub.topics.partition('t', 0) as unknown as { flush(): void }).flush();
-    for (const each of [four, five]) expect(await each.expect('puback')).toMatchObject({ messageId: 5 });
-    expect(await five.expect('disconnect')).toMatchObject({ reasonCode: 0x8b });
-    expect(await four.end()).toEqual([]);
+    for (const device of [v4Client, v5Client])
+      expect(await device.expect('puback')).toMatchObject({ messageId: 5 });
+    expect(await v5Client.expect('disconnect')).toMatchObject({ reasonCode: 0x8b });
+    expect(await v4Client.end()).toEqual([]);
     await drained;
   });
 
-  it('accepts nobody new', async () => {
+  it('refuses new connections', async () => {
     const { frontEnd, raw } = await serve();
     await frontEnd.drain();
     await expect(raw(4)).rejects.toThrow();
   });
 
-  it('can be asked for twice, and at any time', async () => {
+  it('is idempotent', async () => {
     const { frontEnd, client } = await serve();
     const connected = await client(4);
     await Promise.all([frontEnd.close(), frontEnd.close(), frontEnd.drain()]);
@@ -376,7 +374,7 @@ describe('a stop', () => {
 });
 
 describe('listeners', () => {
-  it('are shown with the port that was taken and their connections', async () => {
+  it('report their bound port and connection count', async () => {
     const { frontEnd, port, client } = await serve();
     await client(4);
     expect(frontEnd.listeners()).toEqual([
@@ -384,7 +382,7 @@ describe('listeners', () => {
     ]);
   });
 
-  it('on a port that is taken are an error', async () => {
+  it('fail if the port is in use', async () => {
     const { frontEnd, port } = await serve();
     await expect(
       frontEnd.listen({ name: 'second', host: '127.0.0.1', port, connectionsMax: 1 }),

@@ -1,4 +1,4 @@
-// The front end on a port of its own over a hub in memory, and clients of raw bytes that have said CONNECT.
+// Runs the MQTT front end on an ephemeral port over an in-memory hub, with packet-level clients.
 import type { IConnackPacket, IConnectPacket } from 'mqtt-packet';
 import { onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../protocols/mqtt/front-end.ts';
@@ -14,17 +14,17 @@ export interface Serving {
   readonly hub: FakeHub;
   readonly frontEnd: MqttFrontEnd;
   readonly port: number;
-  /** A connection with nothing sent; at another listener's port when it is given. */
+  /** Opens a connection without sending CONNECT. */
   raw(version: 3 | 4 | 5, port?: number): Promise<RawMqtt>;
-  /** A client that is connected; its CONNACK is `connack`. */
+  /** Connects and waits for CONNACK. */
   client(version: 3 | 4 | 5, options?: Partial<IConnectPacket>, port?: number): Promise<Connected>;
-  /** Whether somebody new is still served. */
+  /** Asserts that a new client can connect and ping. */
   expectAlive(): Promise<void>;
 }
 
 export type Connected = RawMqtt & { readonly connack: IConnackPacket };
 
-/** Waits for what no packet tells, turn by turn of the event loop. */
+/** Polls a condition once per event loop iteration. */
 export async function eventually(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise<void>((resolve) => setImmediate(resolve));
 }
@@ -47,13 +47,13 @@ export async function serve(
     ...listener,
   });
   onTestFinished(() => frontEnd.close());
-  const raw = (version: 3 | 4 | 5, at = port) => rawMqtt(at, version);
+  const raw = (version: 3 | 4 | 5, targetPort = port) => rawMqtt(targetPort, version);
   const client = async (
     version: 3 | 4 | 5,
     connect: Partial<IConnectPacket> = {},
-    at = port,
+    targetPort = port,
   ): Promise<Connected> => {
-    const connection = await raw(version, at);
+    const connection = await raw(version, targetPort);
     connection.send(connectPacket(version, connect));
     const connack = await connection.expect('connack');
     return Object.assign(connection, { connack });

@@ -1,4 +1,4 @@
-// Bytes that nobody should send: random, mutated, cut anywhere.
+// Fuzzes the decoders and connections with random, mutated and fragmented input.
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import fc from 'fast-check';
@@ -19,7 +19,7 @@ import { readUnsubscribe } from '../../../protocols/mqtt/packets/unsubscribe.ts'
 import type { Serving } from './front-end-fixture.ts';
 import { connectPacket, serve } from './front-end-fixture.ts';
 
-/** One of each packet that a client sends, with everything that it may hold. */
+/** One sample of each client packet type, with its optional fields. */
 const PACKETS: readonly Packet[] = [
   {
     ...connectPacket(5, { clientId: 'fuzzed', username: 'u', password: Buffer.from('p') }),
@@ -79,7 +79,7 @@ const DECODERS: readonly Decoder[] = [
   (bytes, start, end) => readAuth(bytes, start, end),
 ];
 
-/** Bytes that are a packet's, with some of them changed, dropped or put in. */
+/** A valid packet with bytes replaced, removed or inserted. */
 const mutated = fc
   .record({
     packet: fc.constantFrom(...encoded),
@@ -101,7 +101,7 @@ const mutated = fc
 const random = fc.uint8Array({ minLength: 1, maxLength: 80 }).map((bytes) => Buffer.from(bytes));
 
 describe('decoders', () => {
-  it('take any bytes: they answer, or refuse with a reason', () => {
+  it('return a result or throw MqttError for any input', () => {
     fc.assert(
       fc.property(
         fc.oneof(random, mutated),
@@ -121,9 +121,9 @@ describe('decoders', () => {
     );
   });
 
-  it('never look behind the end they are given [FAULTS 51]', () => {
+  it('never read past the end offset', () => {
     fc.assert(
-      fc.property(random, random, fc.constantFrom<Version>(4, 5), (bytes, behind, version) => {
+      fc.property(random, random, fc.constantFrom<Version>(4, 5), (bytes, trailing, version) => {
         const outcome = (decode: Decoder, all: Buffer) => {
           try {
             return JSON.stringify(decode(all, 0, bytes.length, version));
@@ -132,9 +132,8 @@ describe('decoders', () => {
           }
         };
         for (const decode of DECODERS) {
-          // Whatever follows, the answer is the same.
           const alone = outcome(decode, bytes);
-          const followed = outcome(decode, Buffer.concat([bytes, behind]));
+          const followed = outcome(decode, Buffer.concat([bytes, trailing]));
           expect(followed).toBe(alone);
         }
       }),
@@ -143,8 +142,8 @@ describe('decoders', () => {
   });
 });
 
-async function send(serving: Serving, version: 4 | 5, connected: boolean, bytes: Buffer): Promise<void> {
-  const client = await serving.raw(version);
+async function send(broker: Serving, version: 4 | 5, connected: boolean, bytes: Buffer): Promise<void> {
+  const client = await broker.raw(version);
   if (connected) client.send(connectPacket(version));
   client.send(bytes);
   client.socket.end();
@@ -152,59 +151,78 @@ async function send(serving: Serving, version: 4 | 5, connected: boolean, bytes:
 }
 
 describe('a connection', () => {
-  it('that sends anything harms nobody, and no fault of ours comes of it', async () => {
-    const serving = await serve();
-    const bystander = await serving.client(5);
+  it('sending arbitrary bytes causes no internal error and affects no other client', async () => {
+    const broker = await serve();
+    const bystander = await broker.client(5);
     await fc.assert(
       fc.asyncProperty(
         fc.oneof(random, mutated),
         fc.constantFrom<4 | 5>(4, 5),
         fc.boolean(),
-        (bytes, version, connected) => send(serving, version, connected, bytes),
+        (bytes, version, connected) => send(broker, version, connected, bytes),
       ),
       { numRuns: 150 },
     );
     bystander.send({ cmd: 'pingreq' });
     await bystander.expect('pingresp');
-    expect(serving.hub.log.events('error')).toEqual([]);
-    await serving.expectAlive();
+    expect(broker.hub.log.events('error')).toEqual([]);
+    await broker.expectAlive();
   });
 
-  it.each([4, 5] as const)('of version %i is answered alike however its bytes are cut', async (version) => {
-    const { client, hub } = await serve();
-    hub.topics.getOrCreate('cut');
-    const session = Buffer.concat(
-      (
-        [
-          { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'cut/#', qos: 1 }] },
-          { cmd: 'publish', topic: 'cut/a', payload: 'one', qos: 1, messageId: 2, dup: false, retain: false },
-          { cmd: 'publish', topic: 'cut/b', payload: 'two', qos: 2, messageId: 3, dup: false, retain: false },
-          { cmd: 'pubrel', messageId: 3 },
-          { cmd: 'unsubscribe', messageId: 4, unsubscriptions: ['cut/#'] },
-          { cmd: 'pingreq' },
-        ] satisfies Packet[]
-      ).map((packet) => mqttPacket.generate(packet, { protocolVersion: version })),
-    );
-    for (let cut = 0; cut < session.length; cut++) {
-      const cutting = await client(version);
-      cutting.send(session.subarray(0, cut));
-      await new Promise<void>((resolve) => setImmediate(resolve));
-      cutting.send(session.subarray(cut));
-      const seen: string[] = [];
-      while (seen.length < 8) seen.push((await cutting.next()).cmd);
-      expect(seen.sort()).toEqual(
-        ['suback', 'puback', 'pubrec', 'pubcomp', 'unsuback', 'pingresp', 'publish', 'publish'].sort(),
+  it.each([4, 5] as const)(
+    'at level %i gets the same responses wherever its input is split',
+    async (version) => {
+      const { client, hub } = await serve();
+      hub.topics.getOrCreate('cut');
+      const session = Buffer.concat(
+        (
+          [
+            { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'cut/#', qos: 1 }] },
+            {
+              cmd: 'publish',
+              topic: 'cut/a',
+              payload: 'one',
+              qos: 1,
+              messageId: 2,
+              dup: false,
+              retain: false,
+            },
+            {
+              cmd: 'publish',
+              topic: 'cut/b',
+              payload: 'two',
+              qos: 2,
+              messageId: 3,
+              dup: false,
+              retain: false,
+            },
+            { cmd: 'pubrel', messageId: 3 },
+            { cmd: 'unsubscribe', messageId: 4, unsubscriptions: ['cut/#'] },
+            { cmd: 'pingreq' },
+          ] satisfies Packet[]
+        ).map((packet) => mqttPacket.generate(packet, { protocolVersion: version })),
       );
-      cutting.socket.destroy();
-    }
-  });
+      for (let cut = 0; cut < session.length; cut++) {
+        const device = await client(version);
+        device.send(session.subarray(0, cut));
+        await new Promise<void>((resolve) => setImmediate(resolve));
+        device.send(session.subarray(cut));
+        const seen: string[] = [];
+        while (seen.length < 8) seen.push((await device.next()).cmd);
+        expect(seen.sort()).toEqual(
+          ['suback', 'puback', 'pubrec', 'pubcomp', 'unsuback', 'pingresp', 'publish', 'publish'].sort(),
+        );
+        device.socket.destroy();
+      }
+    },
+  );
 
-  it('is answered alike when random packets, right or wrong, come byte by byte', async () => {
+  it('gets the same responses when fuzzed packets arrive byte by byte', async () => {
     const { port, expectAlive, hub } = await serve();
     hub.topics.getOrCreate('a');
-    const greeting = mqttPacket.generate(connectPacket(5, { clientId: 'cut' }), { protocolVersion: 5 });
-    /** All that is answered, in one connection that ends with bytes that nobody may send. */
-    const answers = async (pieces: readonly Buffer[]): Promise<string> => {
+    const connectBytes = mqttPacket.generate(connectPacket(5, { clientId: 'cut' }), { protocolVersion: 5 });
+    /** Sends the pieces, then an invalid packet to force a close. Returns all response bytes. */
+    const exchange = async (pieces: readonly Buffer[]): Promise<string> => {
       const socket = connect(port, '127.0.0.1').setNoDelay(true);
       const chunks: Buffer[] = [];
       socket.on('data', (chunk: Buffer) => chunks.push(chunk)).on('error', () => undefined);
@@ -219,10 +237,12 @@ describe('a connection', () => {
     };
     await fc.assert(
       fc.asyncProperty(fc.oneof(mutated, fc.constantFrom(...encoded.slice(2)), random), async (bytes) => {
-        // What a PUBLISH is answered with waits for the log: the end of the connection may come first.
+        // Exclude PUBLISH: its acknowledgement waits for a flush and races with the close.
         fc.pre(!bytes.some((byte) => byte >> 4 === 3));
-        const whole = await answers([Buffer.concat([greeting, bytes])]);
-        const cut = await answers([...Buffer.concat([greeting, bytes])].map((byte) => Buffer.from([byte])));
+        const whole = await exchange([Buffer.concat([connectBytes, bytes])]);
+        const cut = await exchange(
+          [...Buffer.concat([connectBytes, bytes])].map((byte) => Buffer.from([byte])),
+        );
         expect(cut).toBe(whole);
       }),
       { numRuns: 60 },
@@ -231,7 +251,7 @@ describe('a connection', () => {
     await expectAlive();
   });
 
-  it('is answered alike when they come one by one', async () => {
+  it('handles valid packets that arrive byte by byte', async () => {
     const { client } = await serve();
     const slow = await client(5);
     const packets = Buffer.concat(encoded.slice(6, 9));

@@ -1,4 +1,3 @@
-// Pages of names: whatever order the names are in, page behind page is the sorted list, each name once.
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect, it } from 'vitest';
 import { byCodeUnits, pageOfNames } from '../../../../protocols/mqtt/admin/name-page.ts';
@@ -14,32 +13,32 @@ function allPages(names: Iterable<string>, limit: number, search?: string): stri
   }
 }
 
-describe('pages of names', () => {
+describe('pageOfNames', () => {
   test.prop([
     fc.uniqueArray(fc.string({ maxLength: 4 }), { maxLength: 60 }),
     fc.integer({ min: 1, max: 20 }),
-  ])('are the sorted list', (names, limit) => {
+  ])('returns every name in sorted order across pages', (names, limit) => {
     expect(allPages(names, limit)).toEqual([...names].sort(byCodeUnits));
   });
 
   test.prop([fc.array(fc.constantFrom('Ab', 'aB', 'b', 'c', 'abc')), fc.integer({ min: 1, max: 4 })])(
-    'search without regard to case, and name nothing twice',
+    'searches case-insensitively and removes duplicates',
     (names, limit) => {
-      const wanted = [...new Set(names)].filter((name) => name.toLowerCase().includes('ab'));
-      expect(allPages(names, limit, 'AB')).toEqual(wanted.sort(byCodeUnits));
+      const expected = [...new Set(names)].filter((name) => name.toLowerCase().includes('ab'));
+      expect(allPages(names, limit, 'AB')).toEqual(expected.sort(byCodeUnits));
     },
   );
 
-  it('of 100,000 names look at each once and keep few', () => {
-    let looked = 0;
+  it('selects a page from 100,000 names in one pass', () => {
+    let visited = 0;
     function* names(): Generator<string> {
-      for (let at = 0; at < 100_000; at++) {
-        looked++;
-        yield `client-${String((at * 7919) % 100_000).padStart(6, '0')}`;
+      for (let index = 0; index < 100_000; index++) {
+        visited++;
+        yield `client-${String((index * 7919) % 100_000).padStart(6, '0')}`;
       }
     }
     const page = pageOfNames(names(), { limit: 3, after: 'client-050000' });
     expect(page).toEqual({ names: ['client-050001', 'client-050002', 'client-050003'], hasMore: true });
-    expect(looked).toBe(100_000);
+    expect(visited).toBe(100_000);
   });
 });

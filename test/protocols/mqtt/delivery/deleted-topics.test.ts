@@ -1,5 +1,5 @@
-// Kafka topics that come by the hundreds and are deleted again, while clients are subscribed to everything and sessions have
-// their cursors in them: nothing of other topics is lost, and nothing of those that are gone is held on to.
+// Creates and deletes hundreds of Kafka topics under `#` subscriptions. Other topics must lose no messages, and deleted
+// partitions must be garbage collected.
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
@@ -18,8 +18,8 @@ import {
 const TOPICS = 1000;
 const DELETED = 300;
 
-/** One publish to each topic, none of which exists; all answered. */
-async function storm(publisher: Connected, count = TOPICS): Promise<void> {
+/** Publishes once to each of `count` new topics and waits for the acknowledgements. */
+async function publishToNewTopics(publisher: Connected, count = TOPICS): Promise<void> {
   for (let index = 0; index < count; index++) {
     publisher.send(publishPacket(`storm-${index}/x`, `${index}`, { messageId: index + 1 }));
   }
@@ -28,7 +28,7 @@ async function storm(publisher: Connected, count = TOPICS): Promise<void> {
   }
 }
 
-async function takeAll(client: Connected, count: number): Promise<string[]> {
+async function receiveAll(client: Connected, count: number): Promise<string[]> {
   const topics: string[] = [];
   for (let index = 0; index < count; index++) {
     const packet = await message(client);
@@ -47,93 +47,93 @@ const collectGarbage = (): void => {
   (runInNewContext('gc') as () => void)();
 };
 
-async function pass({ hub }: Serving, seconds: number): Promise<void> {
+async function advanceSeconds({ hub }: Serving, seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     hub.clock.advance(1000);
     for (let turn = 0; turn < 3; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
   }
 }
 
-describe('a thousand topics that come at once', () => {
-  it('reach who is subscribed to everything, and a session that is away, each once', async () => {
-    const serving = await serve();
-    const away = await serving.client(5, { clientId: 'away', ...KEPT });
-    await subscribe(away, '#', 1);
-    await leave(away);
-    const [here, publisher] = [await serving.client(5), await serving.client(5)];
-    await subscribe(here, '#', 1);
-    await storm(publisher);
+describe('topics created in bulk', () => {
+  it('deliver each message once to online and offline # subscribers', async () => {
+    const broker = await serve();
+    const offline = await broker.client(5, { clientId: 'away', ...KEPT });
+    await subscribe(offline, '#', 1);
+    await leave(offline);
+    const [online, publisher] = [await broker.client(5), await broker.client(5)];
+    await subscribe(online, '#', 1);
+    await publishToNewTopics(publisher);
     const expected = Array.from({ length: TOPICS }, (_, index) => `storm-${index}/x`).sort();
-    expect((await takeAll(here, TOPICS)).sort()).toEqual(expected);
-    const back = await serving.client(5, { clientId: 'away', ...KEPT });
-    expect((await takeAll(back, TOPICS)).sort()).toEqual(expected);
-    await ping(back);
-    await ping(here);
+    expect((await receiveAll(online, TOPICS)).sort()).toEqual(expected);
+    const resumed = await broker.client(5, { clientId: 'away', ...KEPT });
+    expect((await receiveAll(resumed, TOPICS)).sort()).toEqual(expected);
+    await ping(resumed);
+    await ping(online);
   });
 
-  it('and are deleted leave nothing behind, and lose nothing of others', async () => {
-    const serving = await serve();
-    const { hub } = serving;
+  it('can be deleted without leaking memory or affecting other topics', async () => {
+    const broker = await serve();
+    const { hub } = broker;
     await hub.produce('stays', { value: 'before' });
     const options = { clientId: 'away', ...KEPT };
-    const away = await serving.client(5, options);
-    await subscribe(away, '#', 1);
-    await leave(away);
-    const slow = await serving.client(5, {
+    const offline = await broker.client(5, options);
+    await subscribe(offline, '#', 1);
+    await leave(offline);
+    const slow = await broker.client(5, {
       clientId: 'slow',
       ...KEPT,
       properties: { ...KEPT.properties, receiveMaximum: 1 },
     });
     await subscribe(slow, '#', 1);
-    const [here, publisher] = [
-      await serving.client(5, { clientId: 'here', ...KEPT }),
-      await serving.client(5, { clientId: 'publisher', ...KEPT }),
+    const [online, publisher] = [
+      await broker.client(5, { clientId: 'here', ...KEPT }),
+      await broker.client(5, { clientId: 'publisher', ...KEPT }),
     ];
-    await subscribe(here, '#', 1);
-    await storm(publisher, DELETED);
+    await subscribe(online, '#', 1);
+    await publishToNewTopics(publisher, DELETED);
     publisher.send(publishPacket('storm-7/x', 'exactly once', { qos: 2, messageId: 9 }));
     await publisher.expect('pubrec');
     publisher.send({ cmd: 'pubrel', messageId: 9 });
     await publisher.expect('pubcomp');
-    await takeAll(here, DELETED + 1);
+    await receiveAll(online, DELETED + 1);
     const inFlight = await message(slow);
     await hub.produce('stays', { value: 'meanwhile' });
-    await takeAll(here, 1);
-    const gone = hub.topics
+    await receiveAll(online, 1);
+    const deleted = hub.topics
       .list()
       .filter(({ name }) => name.startsWith('storm-'))
       .flatMap(({ partitions }) => partitions.map((partition) => new WeakRef(partition)));
-    expect(gone).toHaveLength(DELETED);
-    await deleteAll(serving, DELETED);
+    expect(deleted).toHaveLength(DELETED);
+    await deleteAll(broker, DELETED);
     slow.send({ cmd: 'puback', messageId: inFlight.messageId! });
     expect(`${(await message(slow)).payload}`).toBe('meanwhile');
     await hub.produce('stays', { value: 'after' });
-    expect(await takeAll(here, 1)).toEqual(['stays']);
-    const back = await serving.client(5, options);
-    expect(await takeAll(back, 2)).toEqual(['stays', 'stays']);
-    // What is written now and then is written without them.
-    await pass(serving, 75);
+    expect(await receiveAll(online, 1)).toEqual(['stays']);
+    const resumed = await broker.client(5, options);
+    expect(await receiveAll(resumed, 2)).toEqual(['stays', 'stays']);
+    // Let the periodic checkpoints drop the deleted partitions.
+    await advanceSeconds(broker, 75);
     await hub.produce('stays', { value: 'and after' });
-    await pass(serving, 75);
+    await advanceSeconds(broker, 75);
     collectGarbage();
-    const held = gone.filter((partition) => partition.deref() !== undefined);
-    // A reader stands where it has stood last.
-    expect(held.length).toBeLessThan(5);
+    const reachable = deleted.filter((partition) => partition.deref() !== undefined);
+    // Each reader still references the last partition it read.
+    expect(reachable.length).toBeLessThan(5);
   });
 
-  it('leave a session that was connected when the hub was killed with what is left', async () => {
-    const serving = await serve();
-    const publisher = await serving.client(5);
-    await storm(publisher, 100);
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it('can be deleted before a crash without breaking session recovery', async () => {
+    const broker = await serve();
+    const publisher = await broker.client(5);
+    await publishToNewTopics(publisher, 100);
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     await subscribe(client, '#', 1);
-    await serving.hub.produce('storm-3', { value: 'in flight' });
+    await broker.hub.produce('storm-3', { value: 'in flight' });
     await message(client);
-    await deleteAll(serving, 90);
-    const connect = await crash(serving);
-    await serving.hub.produce('storm-95', { value: 'left' });
-    const back = await connect('one');
-    expect(`${(await message(back)).payload}`).toBe('left');
-    await ping(back);
+    await deleteAll(broker, 90);
+    const connect = await crash(broker);
+    await broker.hub.produce('storm-95', { value: 'left' });
+    const resumed = await connect('one');
+    expect(`${(await message(resumed)).payload}`).toBe('left');
+    await ping(resumed);
   });
 });

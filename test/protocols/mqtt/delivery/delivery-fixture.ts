@@ -1,5 +1,5 @@
-// The delivering half of the front end without sockets: a hub in memory, sessions whose clients acknowledge and read when
-// the test says so, and what each of them has been sent.
+// The delivery path without sockets: an in-memory hub and fake clients whose reads and acknowledgements the test
+// controls.
 import type { IPublishPacket, Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
@@ -25,7 +25,7 @@ import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 export const LEVELS_MAX = 16;
 export const OUTPUT_BYTES_MAX = 128 * 1024;
 
-/** Lets everything that is under way come to rest. */
+/** Yields to the event loop so that pending deliveries finish. */
 export async function settle(): Promise<void> {
   for (let turn = 0; turn < 4; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
@@ -43,7 +43,7 @@ export class FakeClient implements Sink {
   readonly session: Session;
   /** Whether QoS 1 and 2 are acknowledged as they come. */
   acknowledges = true;
-  /** Largest amount that ever waited for this client. */
+  /** Peak number of unread bytes. */
   waitingMax = 0;
   #stalled = false;
   #waiting: { readonly chunk: Buffer; written(): void }[] = [];
@@ -53,11 +53,11 @@ export class FakeClient implements Sink {
 
   readonly #clock: Clock;
 
-  constructor(make: (sink: FakeClient) => Session, version: 4 | 5, clock: Clock) {
+  constructor(createSession: (sink: FakeClient) => Session, version: 4 | 5, clock: Clock) {
     this.#clock = clock;
     this.#parser = mqttPacket.parser({ protocolVersion: version });
-    this.#parser.on('packet', (packet) => this.#take(packet));
-    this.session = make(this);
+    this.#parser.on('packet', (packet) => this.#onPacket(packet));
+    this.session = createSession(this);
   }
 
   get publishes(): IPublishPacket[] {
@@ -80,20 +80,20 @@ export class FakeClient implements Sink {
     this.#waiting = [];
     this.#waitingBytes = 0;
     for (const { chunk, written } of waiting) {
-      // What is parsed refers to its bytes; the buffer is used again.
+      // Copy: parsed packets reference their input, and the output buffer is reused.
       this.#parser.parse(Buffer.from(chunk));
       written();
     }
     this.session.drained();
   }
 
-  /** Acknowledges what waits, and from now on all that comes. */
+  /** Acknowledges pending messages and enables automatic acknowledgement. */
   resumeAcknowledging(): void {
     this.acknowledges = true;
     this.acknowledge();
   }
 
-  /** Acknowledges what waits, at most so many, in one piece. */
+  /** Acknowledges up to `count` pending messages as one input chunk. */
   acknowledge(count = Number.POSITIVE_INFINITY): void {
     for (let done = 0; done < count; done++) {
       const packet = this.#unacknowledged.shift();
@@ -120,7 +120,7 @@ export class FakeClient implements Sink {
       this.waitingMax = Math.max(this.waitingMax, this.#waitingBytes);
       return false;
     }
-    // As if from a later turn: acknowledgements never come while a packet is being written.
+    // Deferred, because a real acknowledgement never arrives during a write.
     const copy = Buffer.from(chunk);
     setImmediate(() => {
       this.#parser.parse(copy);
@@ -132,7 +132,7 @@ export class FakeClient implements Sink {
   cork(): void {}
   uncork(): void {}
 
-  #take(packet: Packet): void {
+  #onPacket(packet: Packet): void {
     this.packets.push(packet);
     if (packet.cmd === 'pubrel') this.session.pubcomp(packet.messageId!);
     if (packet.cmd !== 'publish' || packet.qos === 0) return;
@@ -170,7 +170,7 @@ export class Delivering {
 
   readonly followBytesMax: number;
 
-  /** A client that has a subscription and acknowledges nothing until it is told to. */
+  /** Creates a subscribed client with automatic acknowledgement disabled. */
   holdingClient(
     clientId: string,
     filter: string,
@@ -233,10 +233,10 @@ export class Delivering {
   }
 
   partition(kafkaTopic: string, index = 0): FakePartition {
-    return this.hub.topics.getOrCreate(kafkaTopic).partitions[index] as FakePartition; // the fake's own
+    return this.hub.topics.getOrCreate(kafkaTopic).partitions[index] as FakePartition;
   }
 
-  /** As MQTT does. */
+  /** Appends the record that an MQTT PUBLISH would produce. */
   publish(
     kafkaTopic: string,
     mqttTopic: string,

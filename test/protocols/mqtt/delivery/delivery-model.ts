@@ -1,5 +1,5 @@
-// What clients are to be sent, by a linear scan of everything that was published: who was subscribed to what when a record
-// was written, by a matcher written again. Steps are counted: each publish, subscription and connection has its own.
+// Reference model of delivery: matches every record against the subscriptions active when it was written. Time is a
+// step counter, advanced by each publish, subscription and connection.
 import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 
 export type QoS = 0 | 1 | 2;
@@ -11,7 +11,7 @@ export interface ModelSubscription {
   readonly retainAsPublished: boolean;
   readonly identifier: number;
   readonly from: number;
-  /** Infinity: it is still there. */
+  /** The step of the UNSUBSCRIBE, or Infinity while subscribed. */
   to: number;
 }
 
@@ -24,7 +24,7 @@ export interface ModelRecord {
   readonly clientId: string;
 }
 
-/** One way in which a client may get a record. */
+/** One permitted delivery of a record. */
 export interface Expected {
   readonly qos: QoS;
   readonly retain: boolean;
@@ -34,44 +34,43 @@ export interface Expected {
 export class ModelClient {
   readonly clientId: string;
   readonly subscriptions: ModelSubscription[] = [];
-  /** Steps at which its connection ended. */
+  /** Step intervals during which the client was offline. */
   readonly absences: { readonly from: number; to: number }[] = [];
 
   constructor(clientId: string) {
     this.clientId = clientId;
   }
 
-  /** Whether its connection has lasted from a record on. */
-  #wasHereSince(step: number): boolean {
+  #wasConnectedSince(step: number): boolean {
     return this.absences.every(({ to }) => to < step);
   }
 
   /**
-   * How it may get a record; `undefined` among them: not at all. What ends after the record was written may be looked at
-   * or not: the record may have been on its way already.
+   * Returns the permitted outcomes; `undefined` means not delivered. A subscription removed after the record was
+   * written may or may not apply, because the record may already have been in flight.
    */
   expected(record: ModelRecord): readonly (Expected | undefined)[] {
     const matching = this.subscriptions.filter(
       ({ filter, from, to }) => from < record.step && record.step < to && naiveMatches(filter, record.topic),
     );
     const ends = [record.step, ...matching.map(({ to }) => to).filter((to) => to < Number.POSITIVE_INFINITY)];
-    const ways = ends.map((at) =>
+    const outcomes = ends.map((step) =>
       this.#merged(
         record,
-        matching.filter(({ to }) => to > at),
+        matching.filter(({ to }) => to > step),
       ),
     );
-    // Who is not there gets nothing at QoS 0.
-    const isLossy = ways.some((way) => way?.qos === 0) && !this.#wasHereSince(record.step);
-    return isLossy ? [...ways, undefined] : ways;
+    // Offline clients miss QoS 0 messages.
+    const isLossy = outcomes.some((outcome) => outcome?.qos === 0) && !this.#wasConnectedSince(record.step);
+    return isLossy ? [...outcomes, undefined] : outcomes;
   }
 
   #merged(record: ModelRecord, subscriptions: readonly ModelSubscription[]): Expected | undefined {
-    const counted = subscriptions.filter(({ noLocal }) => !(noLocal && record.clientId === this.clientId));
-    if (counted.length === 0) return undefined;
-    const qos = Math.min(record.qos, Math.max(...counted.map((each) => each.qos))) as QoS; // one of them
-    const retain = record.retain && counted.some(({ retainAsPublished }) => retainAsPublished);
-    const identifiers = counted.map(({ identifier }) => identifier).filter((identifier) => identifier > 0);
+    const applicable = subscriptions.filter(({ noLocal }) => !(noLocal && record.clientId === this.clientId));
+    if (applicable.length === 0) return undefined;
+    const qos = Math.min(record.qos, Math.max(...applicable.map((subscription) => subscription.qos))) as QoS;
+    const retain = record.retain && applicable.some(({ retainAsPublished }) => retainAsPublished);
+    const identifiers = applicable.map(({ identifier }) => identifier).filter((identifier) => identifier > 0);
     return { qos, retain, identifiers: identifiers.sort((left, right) => left - right) };
   }
 }

@@ -1,5 +1,4 @@
-// Deliveries are what a linear scan of the log through a naive matcher says, for any filters, options and QoS, while clients
-// subscribe, unsubscribe, acknowledge late, go and come back.
+// Compares deliveries with the reference model while clients subscribe, unsubscribe, acknowledge late and reconnect.
 import fc from 'fast-check';
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
@@ -14,20 +13,20 @@ const CLIENTS = 3;
 const MEMBERS = 2;
 const SHARED = '$share/group/jobs/#';
 
-/** The first time that a client gets a record. */
-type Got = Expected & { readonly topic: string; readonly payload: string };
+/** The first delivery of a record to a client. */
+type Delivery = Expected & { readonly topic: string; readonly payload: string };
 
-/** A client that keeps its half of the promises, at a pace of its own. */
+/** A conforming client that acknowledges only on request. */
 class Client {
   readonly model: ModelClient;
-  readonly got: Got[] = [];
+  readonly deliveries: Delivery[] = [];
   readonly #seen = new Set<string>();
-  /** QoS 2 messages that it has and that the hub has not released. */
-  readonly #taken = new Set<number>();
+  /** IDs of received QoS 2 messages awaiting PUBREL. */
+  readonly #awaitingPubrel = new Set<number>();
   #connection: RawMqtt | undefined;
-  #looked = 0;
+  #processedCount = 0;
   #unacknowledged: IPublishPacket[] = [];
-  readonly twice: string[] = [];
+  readonly duplicates: string[] = [];
   readonly #receiveMaximum: number;
 
   constructor(clientId: string, receiveMaximum: number) {
@@ -45,18 +44,18 @@ class Client {
       clean: false,
       properties: { sessionExpiryInterval: 3600, receiveMaximum: this.#receiveMaximum },
     });
-    this.#looked = 1;
+    this.#processedCount = 1;
     const absence = this.model.absences.at(-1);
     if (absence !== undefined) absence.to = step;
   }
 
-  /** Reads what has come up to now, then goes: with a word or without. */
+  /** Closes the connection, with or without DISCONNECT, and processes the remaining packets. */
   async leave(step: number, isAbrupt: boolean): Promise<void> {
-    const connection = this.#connection as RawMqtt; // the caller has looked
+    const connection = this.#connection as RawMqtt;
     if (isAbrupt) connection.socket.end();
     else connection.send({ cmd: 'disconnect' });
     await connection.until(() => connection.ended);
-    this.#look();
+    this.#processPackets();
     this.#unacknowledged = [];
     this.#connection = undefined;
     this.model.absences.push({ from: step, to: Number.POSITIVE_INFINITY });
@@ -65,7 +64,7 @@ class Client {
   async subscribe(subscription: ModelSubscription): Promise<void> {
     const { filter, qos, noLocal, retainAsPublished, identifier } = subscription;
     const isShared = filter.startsWith('$share/');
-    await this.#ask(
+    await this.#request(
       {
         cmd: 'subscribe',
         messageId: 1,
@@ -80,88 +79,91 @@ class Client {
   }
 
   async unsubscribe(subscription: ModelSubscription, step: number): Promise<void> {
-    await this.#ask({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [subscription.filter] }, 'unsuback');
+    await this.#request(
+      { cmd: 'unsubscribe', messageId: 1, unsubscriptions: [subscription.filter] },
+      'unsuback',
+    );
     subscription.to = step;
   }
 
   async publish({ topic, payload, qos, retain }: ModelRecord): Promise<void> {
     const packet = { cmd: 'publish', topic, payload, qos, retain, dup: false } as const;
-    if (qos === 0) await this.#ask(packet, undefined);
-    else await this.#ask({ ...packet, messageId: 1 }, qos === 1 ? 'puback' : 'pubcomp');
+    if (qos === 0) await this.#request(packet, undefined);
+    else await this.#request({ ...packet, messageId: 1 }, qos === 1 ? 'puback' : 'pubcomp');
   }
 
-  /** Acknowledges so many of what it has not. */
+  /** Acknowledges up to `count` pending messages. */
   acknowledge(count: number): void {
-    this.#look();
+    this.#processPackets();
     for (const { qos, messageId } of this.#unacknowledged.splice(0, count)) {
       this.#connection?.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId! });
     }
   }
 
-  /** Acknowledges all that comes until nothing has come for a while of the hub's own turns. */
+  /** Acknowledges messages until three consecutive pings bring no more. */
   async drain(): Promise<void> {
     for (let quiet = 0; quiet < 3; ) {
       this.acknowledge(Number.POSITIVE_INFINITY);
       const before = this.#connection?.received.length ?? 0;
-      await this.#ask({ cmd: 'pingreq' }, 'pingresp');
+      await this.#request({ cmd: 'pingreq' }, 'pingresp');
       for (let turn = 0; turn < 10; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
       const after = this.#connection?.received.length ?? 0;
       quiet = after - before <= 1 ? quiet + 1 : 0;
     }
   }
 
-  async #ask(packet: Parameters<RawMqtt['encode']>[0], answer: string | undefined): Promise<void> {
-    const connection = this.#connection as RawMqtt; // the caller has looked
+  async #request(packet: Parameters<RawMqtt['encode']>[0], response: string | undefined): Promise<void> {
+    const connection = this.#connection as RawMqtt;
     const from = connection.received.length;
     connection.send(packet);
-    if (answer === undefined) {
+    if (response === undefined) {
       connection.send({ cmd: 'pingreq' });
-      await this.#answered(connection, from, 'pingresp');
+      await this.#waitForResponse(connection, from, 'pingresp');
       return;
     }
-    if (answer === 'pubcomp') {
-      await this.#answered(connection, from, 'pubrec');
+    if (response === 'pubcomp') {
+      await this.#waitForResponse(connection, from, 'pubrec');
       connection.send({ cmd: 'pubrel', messageId: 1 });
     }
-    await this.#answered(connection, from, answer);
-    this.#look();
+    await this.#waitForResponse(connection, from, response);
+    this.#processPackets();
   }
 
-  async #answered(connection: RawMqtt, from: number, answer: string): Promise<void> {
+  async #waitForResponse(connection: RawMqtt, from: number, response: string): Promise<void> {
     await connection.until(
-      () => connection.ended || connection.received.slice(from).some(({ cmd }) => cmd === answer),
+      () => connection.ended || connection.received.slice(from).some(({ cmd }) => cmd === response),
     );
-    if (connection.ended) throw new Error(`the hub has ended the connection, not ${answer}`);
+    if (connection.ended) throw new Error(`connection closed while waiting for ${response}`);
   }
 
-  #look(): void {
-    const connection = this.#connection as RawMqtt; // the caller has looked
-    while (this.#looked < connection.received.length) {
-      const packet = connection.received[this.#looked++]!;
+  #processPackets(): void {
+    const connection = this.#connection as RawMqtt;
+    while (this.#processedCount < connection.received.length) {
+      const packet = connection.received[this.#processedCount++]!;
       if (packet.cmd === 'pubrel') {
-        this.#taken.delete(packet.messageId!);
+        this.#awaitingPubrel.delete(packet.messageId!);
         connection.send({ cmd: 'pubcomp', messageId: packet.messageId! });
       }
-      if (packet.cmd === 'publish') this.#take(packet);
+      if (packet.cmd === 'publish') this.#onPublish(packet);
     }
   }
 
-  #take(packet: IPublishPacket): void {
+  #onPublish(packet: IPublishPacket): void {
     const { topic, qos, retain, messageId, dup } = packet;
     const payload = packet.payload.toString();
     if (qos > 0) this.#unacknowledged.push(packet);
     if (qos === 2) {
-      if (this.#taken.has(messageId!)) return;
-      this.#taken.add(messageId!);
+      if (this.#awaitingPubrel.has(messageId!)) return;
+      this.#awaitingPubrel.add(messageId!);
     }
     if (this.#seen.has(payload)) {
-      if (!(qos === 1 && dup)) this.twice.push(payload);
+      if (!(qos === 1 && dup)) this.duplicates.push(payload);
       return;
     }
     this.#seen.add(payload);
     const given = packet.properties?.subscriptionIdentifier ?? [];
     const identifiers = [given].flat().sort((left, right) => left - right);
-    this.got.push({ topic, payload, qos, retain, identifiers });
+    this.deliveries.push({ topic, payload, qos, retain, identifiers });
   }
 }
 
@@ -189,10 +191,17 @@ const step = fc.oneof(
   { weight: 4, arbitrary: fc.record({ do: fc.constant('subscribe' as const), client, filter, options }) },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('unsubscribe' as const), client, which: fc.nat(3) }) },
   { weight: 4, arbitrary: fc.record({ do: fc.constant('acknowledge' as const), client, count: fc.nat(4) }) },
-  { weight: 2, arbitrary: fc.record({ do: fc.constant('turn' as const), client, isAbrupt: fc.boolean() }) },
   {
     weight: 2,
-    arbitrary: fc.record({ do: fc.constant('turnMember' as const), member, isAbrupt: fc.boolean() }),
+    arbitrary: fc.record({ do: fc.constant('toggleConnection' as const), client, isAbrupt: fc.boolean() }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({
+      do: fc.constant('toggleMemberConnection' as const),
+      member,
+      isAbrupt: fc.boolean(),
+    }),
   },
   {
     weight: 1,
@@ -201,7 +210,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer Value> ? Value : never;
 
-class World {
+class Simulation {
   readonly serving: Serving;
   readonly clients: readonly Client[];
   readonly members: readonly Client[];
@@ -222,9 +231,9 @@ class World {
   }
 
   async start(): Promise<void> {
-    for (const each of [...this.clients, ...this.members, this.publisher])
-      await each.connect(this.serving, 0);
-    for (const each of this.members) await each.subscribe(this.#subscription(SHARED, MEMBER_OPTIONS));
+    for (const device of [...this.clients, ...this.members, this.publisher])
+      await device.connect(this.serving, 0);
+    for (const device of this.members) await device.subscribe(this.#subscription(SHARED, MEMBER_OPTIONS));
   }
 
   async run(step: Step): Promise<void> {
@@ -240,10 +249,10 @@ class World {
         await this.#subscribe(this.clients[step.client]!, step.filter, step.options);
         return;
       case 'unsubscribe': {
-        const each = this.clients[step.client]!;
-        const there = each.model.subscriptions.filter(({ to }) => to === Number.POSITIVE_INFINITY);
-        const chosen = there[step.which];
-        if (each.isConnected && chosen !== undefined) await each.unsubscribe(chosen, this.#step);
+        const device = this.clients[step.client]!;
+        const active = device.model.subscriptions.filter(({ to }) => to === Number.POSITIVE_INFINITY);
+        const chosen = active[step.which];
+        if (device.isConnected && chosen !== undefined) await device.unsubscribe(chosen, this.#step);
         return;
       }
       case 'acknowledge':
@@ -252,11 +261,11 @@ class World {
       case 'acknowledgeMember':
         this.#acknowledge(this.members[step.member]!, step.count);
         return;
-      case 'turn':
-        await this.#turn(this.clients[step.client]!, step.isAbrupt);
+      case 'toggleConnection':
+        await this.#toggleConnection(this.clients[step.client]!, step.isAbrupt);
         return;
-      case 'turnMember':
-        await this.#turn(this.members[step.member]!, step.isAbrupt);
+      case 'toggleMemberConnection':
+        await this.#toggleConnection(this.members[step.member]!, step.isAbrupt);
         return;
       default:
         step satisfies never;
@@ -265,9 +274,9 @@ class World {
 
   async end(): Promise<void> {
     const everybody = [...this.clients, ...this.members];
-    for (const each of everybody) if (!each.isConnected) await each.connect(this.serving, ++this.#step);
-    // What one member frees may be another's.
-    for (let round = 0; round < 2; round++) for (const each of everybody) await each.drain();
+    for (const device of everybody) if (!device.isConnected) await device.connect(this.serving, ++this.#step);
+    // An acknowledgement by one member can unblock delivery to another.
+    for (let round = 0; round < 2; round++) for (const device of everybody) await device.drain();
   }
 
   async #publish(from: Client, topic: string, qos: QoS, retain: boolean): Promise<void> {
@@ -279,7 +288,9 @@ class World {
   }
 
   async #subscribe(to: Client, filter: string, options: SubscriptionOptions): Promise<void> {
-    const has = to.model.subscriptions.some((each) => each.filter === filter && each.to > this.#step);
+    const has = to.model.subscriptions.some(
+      (subscription) => subscription.filter === filter && subscription.to > this.#step,
+    );
     if (to.isConnected && !has) await to.subscribe(this.#subscription(filter, options));
   }
 
@@ -287,13 +298,13 @@ class World {
     return { filter, ...options, from: this.#step, to: Number.POSITIVE_INFINITY };
   }
 
-  #acknowledge(by: Client, count: number): void {
-    if (by.isConnected) by.acknowledge(count);
+  #acknowledge(device: Client, count: number): void {
+    if (device.isConnected) device.acknowledge(count);
   }
 
-  async #turn(each: Client, isAbrupt: boolean): Promise<void> {
-    if (each.isConnected) await each.leave(this.#step, isAbrupt);
-    else await each.connect(this.serving, this.#step);
+  async #toggleConnection(device: Client, isAbrupt: boolean): Promise<void> {
+    if (device.isConnected) await device.leave(this.#step, isAbrupt);
+    else await device.connect(this.serving, this.#step);
   }
 }
 
@@ -305,50 +316,54 @@ const MEMBER_OPTIONS: SubscriptionOptions = {
   identifier: 0,
 };
 
-function check({ clients, members, records }: World): void {
-  for (const { model, got, twice } of clients) {
-    expect(twice, `${model.clientId} twice`).toEqual([]);
-    const byPayload = new Map(got.map((each) => [each.payload, each]));
+function check({ clients, members, records }: Simulation): void {
+  for (const { model, deliveries, duplicates } of clients) {
+    expect(duplicates, `${model.clientId} duplicates`).toEqual([]);
+    const byPayload = new Map(deliveries.map((delivery) => [delivery.payload, delivery]));
     for (const record of records) {
-      const ways = model.expected(record);
-      const each = byPayload.get(record.payload);
-      const seen = each && { qos: each.qos, retain: each.retain, identifiers: each.identifiers };
-      expect(ways, `${model.clientId} ${JSON.stringify({ record, seen })}`).toContainEqual(seen);
+      const outcomes = model.expected(record);
+      const delivery = byPayload.get(record.payload);
+      const seen = delivery && {
+        qos: delivery.qos,
+        retain: delivery.retain,
+        identifiers: delivery.identifiers,
+      };
+      expect(outcomes, `${model.clientId} ${JSON.stringify({ record, seen })}`).toContainEqual(seen);
     }
-    expectInOrder(got);
+    expectInOrder(deliveries);
   }
-  const shared = members.map(({ got }) => new Set(got.map(({ payload }) => payload)));
+  const shared = members.map(({ deliveries }) => new Set(deliveries.map(({ payload }) => payload)));
   for (const { topic, payload, qos } of records) {
     if (!topic.startsWith('jobs/')) continue;
-    const count = shared.filter((got) => got.has(payload)).length;
+    const count = shared.filter((deliveries) => deliveries.has(payload)).length;
     if (qos > 0) expect(count, `job ${payload}`).toBeGreaterThan(0);
     if (qos === 2) expect(count, `job ${payload}`).toBe(1);
   }
 }
 
-/** Of each partition: the fake hub has one a topic, which is the first level. */
-function expectInOrder(got: readonly Got[]): void {
+/** Checks per-partition order. In the fake hub, each first topic level maps to one partition. */
+function expectInOrder(deliveries: readonly Delivery[]): void {
   const last = new Map<string, number>();
-  for (const { topic, payload } of got) {
+  for (const { topic, payload } of deliveries) {
     const [kafkaTopic] = topic.split('/') as [string];
     expect(Number(payload), `${topic} in order`).toBeGreaterThan(last.get(kafkaTopic) ?? -1);
     last.set(kafkaTopic, Number(payload));
   }
 }
 
-it('everybody gets what a linear scan of the log says, in order', { timeout: 240_000 }, async () => {
+it('every client receives the messages the model predicts, in order', { timeout: 240_000 }, async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(fc.constantFrom(1, 2, 5, 100), { minLength: CLIENTS, maxLength: CLIENTS }),
       fc.array(step, { minLength: 20, maxLength: 120, size: 'max' }),
       async (receiveMaximums, steps) => {
         const serving = await serve();
-        const world = new World(serving, receiveMaximums);
+        const simulation = new Simulation(serving, receiveMaximums);
         try {
-          await world.start();
-          for (const each of steps) await world.run(each);
-          await world.end();
-          check(world);
+          await simulation.start();
+          for (const action of steps) await simulation.run(action);
+          await simulation.end();
+          check(simulation);
         } finally {
           await serving.frontEnd.close();
         }

@@ -7,212 +7,210 @@ import type { FakeClient } from './delivery-fixture.ts';
 import { Delivering, settle } from './delivery-fixture.ts';
 
 describe('a dispatcher', () => {
-  it('sends what is published after a subscription, and nothing from before [FAULTS 56]', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
-    on.publish('t', 't/1', 'before');
+  it('delivers only messages published after the subscription', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c');
+    fixture.publish('t', 't/1', 'before');
     await settle();
-    on.subscribe(client, 't/#');
-    on.publish('t', 't/1', 'after');
+    fixture.subscribe(client, 't/#');
+    fixture.publish('t', 't/1', 'after');
     await settle();
     expect(client.payloads).toEqual(['after']);
   });
 
-  it('keeps a new subscription from what others are still waiting for', async () => {
-    const on = new Delivering();
-    const [old, young] = [on.client('old'), on.client('young')];
-    on.subscribe(old, 't/#');
-    on.publish('t', 't/1', 'committed, not yet sent');
-    // The record is committed in this turn; its range is read in a later one.
-    on.partition('t').flush();
-    on.subscribe(young, 't/#');
-    on.publish('t', 't/1', 'for both');
+  it('does not deliver an existing backlog to a new subscription', async () => {
+    const fixture = new Delivering();
+    const [old, newer] = [fixture.client('old'), fixture.client('young')];
+    fixture.subscribe(old, 't/#');
+    fixture.publish('t', 't/1', 'committed, not yet sent');
+    // The record is flushed now, but read in a later event loop iteration.
+    fixture.partition('t').flush();
+    fixture.subscribe(newer, 't/#');
+    fixture.publish('t', 't/1', 'for both');
     await settle();
     expect(old.payloads).toEqual(['committed, not yet sent', 'for both']);
-    expect(young.payloads).toEqual(['for both']);
+    expect(newer.payloads).toEqual(['for both']);
   });
 
   it('sends what was published before an UNSUBSCRIBE, and nothing after it', async () => {
-    const on = new Delivering();
-    on.hub.flushMode = 'manual';
-    const client = on.client('c');
-    on.subscribe(client, 't/#');
-    on.publish('t', 't/1', 'before');
-    expect(on.unsubscribe(client, 't/#')).toBe(true);
-    on.publish('t', 't/1', 'after');
-    on.partition('t').flush();
+    const fixture = new Delivering();
+    fixture.hub.flushMode = 'manual';
+    const client = fixture.client('c');
+    fixture.subscribe(client, 't/#');
+    fixture.publish('t', 't/1', 'before');
+    expect(fixture.unsubscribe(client, 't/#')).toBe(true);
+    fixture.publish('t', 't/1', 'after');
+    fixture.partition('t').flush();
     await settle();
     expect(client.payloads).toEqual(['before']);
   });
 
   it('replaces a subscription without losing or repeating a message [MQTT-3.8.4-3]', async () => {
-    const on = new Delivering();
-    on.hub.flushMode = 'manual';
-    const client = on.client('c');
-    on.subscribe(client, 't/#');
-    on.publish('t', 't/1', '1');
-    on.subscribe(client, 't/#', { qos: 0 });
-    on.publish('t', 't/1', '2');
-    on.partition('t').flush();
+    const fixture = new Delivering();
+    fixture.hub.flushMode = 'manual';
+    const client = fixture.client('c');
+    fixture.subscribe(client, 't/#');
+    fixture.publish('t', 't/1', '1');
+    fixture.subscribe(client, 't/#', { qos: 0 });
+    fixture.publish('t', 't/1', '2');
+    fixture.partition('t').flush();
     await settle();
     expect(client.payloads).toEqual(['1', '2']);
   });
 
-  it('picks up topics that are made later, from their first record on [FAULTS 56]', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
-    on.subscribe(client, '#');
-    await on.hub.produce('made-by-kafka', { value: 'first' });
+  it('delivers newly created topics from their first record', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c');
+    fixture.subscribe(client, '#');
+    await fixture.hub.produce('made-by-kafka', { value: 'first' });
     await settle();
     expect(client.payloads).toEqual(['first']);
   });
 
-  it('sends nothing of internal topics', async () => {
-    const on = new Delivering();
-    on.hub.topics.getOrCreate('__consumer_offsets', true);
-    const client = on.client('c');
-    on.subscribe(client, '#');
-    await on.hub.produce('__consumer_offsets', { value: 'internal' });
+  it('skips internal topics', async () => {
+    const fixture = new Delivering();
+    fixture.hub.topics.getOrCreate('__consumer_offsets', true);
+    const client = fixture.client('c');
+    fixture.subscribe(client, '#');
+    await fixture.hub.produce('__consumer_offsets', { value: 'internal' });
     await settle();
     expect(client.payloads).toEqual([]);
   });
 
   it('reads nothing while nobody is subscribed', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
-    on.subscribe(client, '#');
-    on.unsubscribe(client, '#');
-    on.publish('t', 't/1', 'x');
+    const fixture = new Delivering();
+    const client = fixture.client('c');
+    fixture.subscribe(client, '#');
+    fixture.unsubscribe(client, '#');
+    fixture.publish('t', 't/1', 'x');
     await settle();
-    expect(on.partition('t').reads).toBe(0);
+    expect(fixture.partition('t').reads).toBe(0);
   });
 
-  it('delivers one copy at the highest QoS with all identifiers [FAULTS 41]', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
-    on.subscribe(client, 't/#', { qos: 0, identifier: 1 });
-    on.subscribe(client, 't/1', { qos: 1, identifier: 2 });
-    on.publish('t', 't/1', 'x', { qos: 2 });
+  it('delivers one copy at the highest QoS with all identifiers', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c');
+    fixture.subscribe(client, 't/#', { qos: 0, identifier: 1 });
+    fixture.subscribe(client, 't/1', { qos: 1, identifier: 2 });
+    fixture.publish('t', 't/1', 'x', { qos: 2 });
     await settle();
     expect(client.publishes).toMatchObject([{ qos: 1, properties: { subscriptionIdentifier: [1, 2] } }]);
   });
 
-  it('keeps a client’s own messages from it where it asked for that', async () => {
-    const on = new Delivering();
-    const client = on.client('me');
-    on.subscribe(client, 't/#', { noLocal: true });
-    on.publish('t', 't/1', 'own', { clientId: 'me' });
-    on.publish('t', 't/1', 'other', { clientId: 'mé' });
+  it('honours No Local', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('me');
+    fixture.subscribe(client, 't/#', { noLocal: true });
+    fixture.publish('t', 't/1', 'own', { clientId: 'me' });
+    fixture.publish('t', 't/1', 'other', { clientId: 'mé' });
     await settle();
     expect(client.payloads).toEqual(['other']);
   });
 
-  it('passes the retain flag on only where it was asked for [MQTT-3.3.1-12]', async () => {
-    const on = new Delivering();
-    const [plain, asPublished] = [on.client('a'), on.client('b')];
-    on.subscribe(plain, '#');
-    on.subscribe(asPublished, '#', { retainAsPublished: true });
-    on.publish('t', 't', 'x', { retain: true });
+  it('forwards RETAIN only with Retain As Published [MQTT-3.3.1-12]', async () => {
+    const fixture = new Delivering();
+    const [plain, asPublished] = [fixture.client('a'), fixture.client('b')];
+    fixture.subscribe(plain, '#');
+    fixture.subscribe(asPublished, '#', { retainAsPublished: true });
+    fixture.publish('t', 't', 'x', { retain: true });
     await settle();
     expect([plain.publishes[0]?.retain, asPublished.publishes[0]?.retain]).toEqual([false, true]);
   });
 
-  it('skips a message that is larger than its client takes, and counts it [MQTT-3.1.2-24]', async () => {
-    const on = new Delivering();
-    const client = on.client('c', { packetBytesMax: 50 });
-    on.subscribe(client, '#');
-    on.publish('t', 't', 'x'.repeat(100));
-    on.publish('t', 't', 'fits');
+  it('skips a message above Maximum Packet Size, and counts it [MQTT-3.1.2-24]', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c', { packetBytesMax: 50 });
+    fixture.subscribe(client, '#');
+    fixture.publish('t', 't', 'x'.repeat(100));
+    fixture.publish('t', 't', 'fits');
     await settle();
     expect(client.payloads).toEqual(['fits']);
-    expect(on.counters.droppedTooLarge).toBe(1);
-    expect(on.hub.log.events('warn')).toEqual(['mqtt-message-dropped']);
+    expect(fixture.counters.droppedTooLarge).toBe(1);
+    expect(fixture.hub.log.events('warn')).toEqual(['mqtt-message-dropped']);
   });
 
-  it('sends nothing to who may not read the topic', async () => {
-    const on = new Delivering();
-    on.hub.denied.add('read secret');
-    const client = on.client('c');
-    on.subscribe(client, '#');
-    on.publish('secret', 'secret/1', 'x');
-    on.publish('open', 'open/1', 'y');
+  it('skips clients without read access to the topic', async () => {
+    const fixture = new Delivering();
+    fixture.hub.denied.add('read secret');
+    const client = fixture.client('c');
+    fixture.subscribe(client, '#');
+    fixture.publish('secret', 'secret/1', 'x');
+    fixture.publish('open', 'open/1', 'y');
     await settle();
     expect(client.payloads).toEqual(['y']);
   });
 
-  it('goes on where retention has removed what it was to read, and counts it', async () => {
-    const on = new Delivering();
-    on.hub.flushMode = 'manual';
-    const client = on.client('c');
-    on.subscribe(client, '#');
-    for (const payload of ['1', '2', '3']) on.publish('t', 't', payload);
-    const partition = on.partition('t');
+  it('skips and counts records deleted by retention', async () => {
+    const fixture = new Delivering();
+    fixture.hub.flushMode = 'manual';
+    const client = fixture.client('c');
+    fixture.subscribe(client, '#');
+    for (const payload of ['1', '2', '3']) fixture.publish('t', 't', payload);
+    const partition = fixture.partition('t');
     partition.logStartOffset = 2;
     partition.flush();
     await settle();
     expect(client.payloads).toEqual(['3']);
-    expect(on.counters.droppedRetention).toBe(2);
+    expect(fixture.counters.droppedRetention).toBe(2);
   });
 
-  it('lets others have their turn within a range whose topics take long to match', async () => {
-    const on = new Delivering(1 << 20);
-    on.hub.flushMode = 'manual';
-    const client = on.client('c');
+  it('yields to the event loop during expensive matching', async () => {
+    const fixture = new Delivering(1 << 20);
+    fixture.hub.flushMode = 'manual';
+    const client = fixture.client('c');
     const levels = 12;
     for (let bits = 0; bits < 2 ** levels; bits++) {
       const filter = Array.from({ length: levels }, (_, level) => ((bits >> level) & 1 ? '+' : 't'));
-      on.subscribe(client, filter.join('/'));
+      fixture.subscribe(client, filter.join('/'));
     }
-    const all = 10;
+    const total = 10;
     const start = 't/'.repeat(levels - 1);
-    for (let index = 0; index < all; index++) on.publish('t', `${start}${index}`, String(index));
-    on.partition('t').flush();
-    const turns: number[] = [];
-    while (on.counters.messagesDelivered < all) {
+    for (let index = 0; index < total; index++) fixture.publish('t', `${start}${index}`, String(index));
+    fixture.partition('t').flush();
+    const progress: number[] = [];
+    while (fixture.counters.messagesDelivered < total) {
       await new Promise<void>((resolve) => setImmediate(resolve));
-      turns.push(on.counters.messagesDelivered);
+      progress.push(fixture.counters.messagesDelivered);
     }
-    expect(turns.filter((delivered) => delivered > 0 && delivered < all).length).toBeGreaterThan(0);
+    expect(progress.filter((delivered) => delivered > 0 && delivered < total).length).toBeGreaterThan(0);
     await settle();
-    expect(client.payloads).toEqual(Array.from({ length: all }, (_, index) => String(index)));
+    expect(client.payloads).toEqual(Array.from({ length: total }, (_, index) => String(index)));
   });
 
-  it('lets others have their turn within a range that goes to very many', async () => {
-    const on = new Delivering(1 << 20);
-    on.hub.flushMode = 'manual';
-    const clients = Array.from({ length: 300 }, (_, index) => on.client(`c${index}`));
-    for (const client of clients) on.subscribe(client, '#', { qos: 1 });
-    for (let index = 0; index < 100; index++) on.publish('t', 't', String(index));
-    on.partition('t').flush();
-    const turns: number[] = [];
-    const all = 300 * 100;
-    while (on.counters.messagesDelivered < all) {
+  it('yields to the event loop during a large fan-out', async () => {
+    const fixture = new Delivering(1 << 20);
+    fixture.hub.flushMode = 'manual';
+    const clients = Array.from({ length: 300 }, (_, index) => fixture.client(`c${index}`));
+    for (const client of clients) fixture.subscribe(client, '#', { qos: 1 });
+    for (let index = 0; index < 100; index++) fixture.publish('t', 't', String(index));
+    fixture.partition('t').flush();
+    const progress: number[] = [];
+    const total = 300 * 100;
+    while (fixture.counters.messagesDelivered < total) {
       await new Promise<void>((resolve) => setImmediate(resolve));
-      turns.push(on.counters.messagesDelivered);
+      progress.push(fixture.counters.messagesDelivered);
     }
-    expect(turns.filter((delivered) => delivered > 0 && delivered < all).length).toBeGreaterThan(0);
+    expect(progress.filter((delivered) => delivered > 0 && delivered < total).length).toBeGreaterThan(0);
     await settle();
     const expected = Array.from({ length: 100 }, (_, index) => String(index));
     for (const client of clients) expect(client.payloads).toEqual(expected);
   });
 
-  it('forgets a topic that is deleted, and serves the one that is made again', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
-    on.subscribe(client, '#');
-    on.publish('t', 't', 'old');
+  it('delivers from a topic that is deleted and recreated', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c');
+    fixture.subscribe(client, '#');
+    fixture.publish('t', 't', 'old');
     await settle();
-    await on.hub.topics.delete('t');
-    on.publish('t', 't', 'new');
+    await fixture.hub.topics.delete('t');
+    fixture.publish('t', 't', 'new');
     await settle();
     expect(client.payloads).toEqual(['old', 'new']);
   });
 });
 
-// ------------------------------------------------------------------------------- against a linear scan
-
 const TOPICS = ['a', 'b'] as const;
-// Few, so that they meet.
+// Small sets, so that topics and filters often match.
 const names = fc.constantFrom('a', 'b', 'a/b', 'b/b', '/', 'a/b/c');
 const filters = fc.constantFrom('#', '+', 'a', 'a/#', '+/b', 'a/+', '/', 'a/b/c', '+/+/+');
 const qos = fc.constantFrom<QoS>(0, 1, 2);
@@ -233,10 +231,10 @@ const subscribeStep = fc.record({
   identifier: fc.nat(3),
   noLocal: fc.boolean(),
 });
-/** Of one of those that there are. */
+/** `pick` selects an active subscription. */
 const unsubscribeStep = fc.record({ kind: fc.constant('unsubscribe' as const), pick: fc.nat(20) });
-const commitStep = fc.record({
-  kind: fc.constant('commit' as const),
+const flushStep = fc.record({
+  kind: fc.constant('flush' as const),
   kafkaTopic: fc.constantFrom(...TOPICS),
 });
 const settleStep = fc.constant({ kind: 'settle' as const });
@@ -246,7 +244,7 @@ const liveSteps = fc.array(
     { weight: 5, arbitrary: publishStep },
     { weight: 3, arbitrary: subscribeStep },
     { weight: 1, arbitrary: unsubscribeStep },
-    { weight: 3, arbitrary: commitStep },
+    { weight: 3, arbitrary: flushStep },
     { weight: 2, arbitrary: settleStep },
   ),
   { maxLength: 60 },
@@ -261,7 +259,7 @@ interface Interval {
   readonly noLocal: boolean;
 }
 
-/** What the standard says, by looking at every record and every subscription there ever was. */
+/** Reference model: checks every record against every past and present subscription. */
 class LinearScan {
   readonly #intervals: Interval[] = [];
   readonly #records: {
@@ -271,12 +269,12 @@ class LinearScan {
     readonly payload: string;
   }[][] = [[], []];
 
-  /** One that is replaced goes on. */
-  subscribe(client: number, filter: string, noLocal: boolean, committed: readonly number[]): void {
+  /** Replacing a subscription keeps its interval. */
+  subscribe(client: number, filter: string, noLocal: boolean, highWatermarks: readonly number[]): void {
     const open = this.#intervals.some(
       (interval) => interval.client === client && interval.filter === filter && interval.ends === undefined,
     );
-    if (!open) this.#intervals.push({ client, filter, starts: committed, ends: undefined, noLocal });
+    if (!open) this.#intervals.push({ client, filter, starts: highWatermarks, ends: undefined, noLocal });
   }
 
   unsubscribe(pick: number): Interval | undefined {
@@ -293,7 +291,7 @@ class LinearScan {
   /** Payloads of one partition that a client gets, in order. */
   payloadsFor(client: number, partition: number): string[] {
     return this.#records[partition]!.flatMap((record, offset) => {
-      const heard = this.#intervals.some(
+      const matches = this.#intervals.some(
         (interval) =>
           interval.client === client &&
           interval.starts[partition]! <= offset &&
@@ -301,51 +299,51 @@ class LinearScan {
           naiveMatches(interval.filter, record.topic) &&
           !(interval.noLocal && record.from === client),
       );
-      return heard ? [record.payload] : [];
+      return matches ? [record.payload] : [];
     });
   }
 }
 
-describe('what is delivered live', () => {
-  it('is what a linear scan over all subscriptions finds, in order, once', async () => {
+describe('live delivery', () => {
+  it('matches the reference model, in order and without duplicates', async () => {
     await fc.assert(
       fc.asyncProperty(liveSteps, async (steps) => {
-        const on = new Delivering();
-        on.hub.flushMode = 'manual';
+        const fixture = new Delivering();
+        fixture.hub.flushMode = 'manual';
         const scan = new LinearScan();
-        const fleet = [0, 1, 2].map((index) =>
-          on.client(`client-${index}`, { version: index === 0 ? 4 : 5 }),
+        const subscribers = [0, 1, 2].map((index) =>
+          fixture.client(`client-${index}`, { version: index === 0 ? 4 : 5 }),
         );
-        const partitions = TOPICS.map((topic) => on.partition(topic));
+        const partitions = TOPICS.map((topic) => fixture.partition(topic));
         let count = 0;
         for (const step of steps) {
           if (step.kind === 'publish') {
             const partition = TOPICS.indexOf(step.kafkaTopic);
             const payload = `${step.kafkaTopic}${count++}`;
             scan.publish(partition, { topic: step.mqttTopic, qos: step.qos, from: step.from, payload });
-            on.publish(step.kafkaTopic, step.mqttTopic, payload, {
+            fixture.publish(step.kafkaTopic, step.mqttTopic, payload, {
               qos: step.qos,
               clientId: `client-${step.from}`,
             });
           } else if (step.kind === 'subscribe') {
-            const committed = partitions.map(({ highWatermark }) => highWatermark);
+            const highWatermarks = partitions.map(({ highWatermark }) => highWatermark);
             const { client, filter, qos: subscribed, identifier } = step;
-            // Of the filter, so that a replacement does not change what was sent before it.
+            // Derived from the filter, so that replacing a subscription does not affect earlier records.
             const noLocal = filter.length % 2 === 0;
-            scan.subscribe(client, filter, noLocal, committed);
-            on.subscribe(fleet[client]!, filter, { qos: subscribed, identifier, noLocal });
+            scan.subscribe(client, filter, noLocal, highWatermarks);
+            fixture.subscribe(subscribers[client]!, filter, { qos: subscribed, identifier, noLocal });
           } else if (step.kind === 'unsubscribe') {
             const ended = scan.unsubscribe(step.pick);
-            if (ended) on.unsubscribe(fleet[ended.client]!, ended.filter);
-          } else if (step.kind === 'commit') {
-            on.partition(step.kafkaTopic).flush();
+            if (ended) fixture.unsubscribe(subscribers[ended.client]!, ended.filter);
+          } else if (step.kind === 'flush') {
+            fixture.partition(step.kafkaTopic).flush();
           } else {
             await settle();
           }
         }
         for (const partition of partitions) partition.flush();
         await settle();
-        fleet.forEach((client, index) => {
+        subscribers.forEach((client, index) => {
           TOPICS.forEach((topic, partition) => {
             const seen = client.payloads.filter((payload) => payload.startsWith(topic));
             expect(seen).toEqual(scan.payloadsFor(index, partition));
@@ -356,25 +354,25 @@ describe('what is delivered live', () => {
     );
   });
 
-  it('has the QoS and the identifiers that the subscriptions in force say', async () => {
+  it('uses the QoS and identifiers of the active subscriptions', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(subscribeStep, { minLength: 1, maxLength: 12 }),
         fc.array(publishStep, { minLength: 1, maxLength: 12 }),
         async (subscriptions, publishes) => {
-          const on = new Delivering();
-          const client = on.client('client-0');
-          const inForce = new Map<string, (typeof subscriptions)[number]>();
+          const fixture = new Delivering();
+          const client = fixture.client('client-0');
+          const active = new Map<string, (typeof subscriptions)[number]>();
           for (const step of subscriptions) {
-            inForce.set(step.filter, step);
-            on.subscribe(client, step.filter, step);
+            active.set(step.filter, step);
+            fixture.subscribe(client, step.filter, step);
           }
           const expected = publishes.flatMap((step, index) => {
-            on.publish('a', step.mqttTopic, String(index), {
+            fixture.publish('a', step.mqttTopic, String(index), {
               qos: step.qos,
               clientId: `client-${step.from}`,
             });
-            const matching = [...inForce.values()].filter(
+            const matching = [...active.values()].filter(
               ({ filter, noLocal }) => naiveMatches(filter, step.mqttTopic) && !(noLocal && step.from === 0),
             );
             if (matching.length === 0) return [];
@@ -391,7 +389,7 @@ describe('what is delivered live', () => {
             ];
           });
           await settle();
-          expect(client.publishes.map(seenOf)).toEqual(expected);
+          expect(client.publishes.map(summarize)).toEqual(expected);
         },
       ),
       { numRuns: 100 },
@@ -399,7 +397,7 @@ describe('what is delivered live', () => {
   });
 });
 
-function seenOf(packet: FakeClient['publishes'][number]) {
+function summarize(packet: FakeClient['publishes'][number]) {
   const identifiers = packet.properties?.subscriptionIdentifier ?? [];
   return {
     payload: packet.payload.toString(),

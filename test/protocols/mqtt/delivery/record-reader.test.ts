@@ -1,4 +1,4 @@
-// A record that is like the one before is read the short way: it must say what it says when it is read by itself.
+// The fast path for a record that resembles its predecessor must give the same result as a full decode.
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect } from 'vitest';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
@@ -20,7 +20,7 @@ import { BatchWriter } from '../../../../storage/write/batch-writer.ts';
 const attributes = (topic: string, clientId: string, qos: 0 | 1 | 2, retain = false, packetId = 0) =>
   encodeAttributes({ topic: Buffer.from(topic), clientId: Buffer.from(clientId), qos, retain, packetId });
 
-/** A foreign record, one with an expiry of 60 s among its attributes, and such as only differ in a byte. */
+/** Kafka records, MQTT records that differ only slightly, and a record with a 60 s expiry. */
 const SHAPES = [
   { attributes: null, header: undefined },
   { attributes: null, header: ['mqtt.topic', 'a/c'] },
@@ -33,19 +33,19 @@ const SHAPES = [
   { attributes: Buffer.from('\x92\xabmqtt.expiry\xc4\x0260', 'latin1'), header: undefined },
 ] as const;
 
-const source = { name: NO_MAPPINGS.nameOf('t'), partition: {} } as LogSource; // a reader looks at no more
+const source = { name: NO_MAPPINGS.nameOf('t'), partition: {} } as LogSource; // only these fields are read
 const EMPTY = Buffer.alloc(0);
 
 function rangeOf(shapes: readonly number[]): RecordRange {
   const chunk = new Chunk(Buffer.alloc(64 * 1024), { evict: () => {} });
-  const writer = new BatchWriter(chunk, () => expect.fail('it is large enough'));
+  const writer = new BatchWriter(chunk, () => expect.fail('unexpected chunk overflow'));
   writer.begin(chunk, 0, 1, NO_OPTIONS);
   for (const [offset, index] of shapes.entries()) {
-    const { attributes: encoded, header } = SHAPES[index]!; // below their number
+    const { attributes: encoded, header } = SHAPES[index]!;
     writer.startRecord(SYSTEM_CLOCK.now(), EMPTY, -1, -1, header === undefined ? 0 : 1);
     const [name, text] = header ?? ['', ''];
-    const both = Buffer.from(name + text);
-    if (header !== undefined) writer.header(both, 0, name.length, name.length, both.length);
+    const headerBytes = Buffer.from(name + text);
+    if (header !== undefined) writer.header(headerBytes, 0, name.length, name.length, headerBytes.length);
     const value = Buffer.from(`payload ${offset}`);
     writer.endRecord(value, 0, value.length, encoded);
   }
@@ -63,8 +63,8 @@ function newReader(): RecordReader {
   });
 }
 
-/** @param isRead nobody may be subscribed to it */
-function see(reader: RecordReader, isRead: boolean): unknown {
+/** @param isRead false simulates a record without subscribers, which is matched but not decoded */
+function decode(reader: RecordReader, isRead: boolean): unknown {
   const match = reader.match(source);
   if (!isRead) return match.topic;
   reader.read(match);
@@ -81,20 +81,20 @@ function see(reader: RecordReader, isRead: boolean): unknown {
   ];
 }
 
-describe('a reader of records', () => {
+describe('RecordReader', () => {
   const record = fc.record({ shape: fc.nat(SHAPES.length - 1), isRead: fc.boolean() });
 
   test.prop([fc.array(record, { minLength: 1, maxLength: 40 })])(
-    'sees each as if it stood alone, whatever came before',
+    'decodes each record independently of the previous ones',
     (records) => {
       const range = rangeOf(records.map(({ shape }) => shape));
       const reader = newReader();
       reader.open(range);
       for (const [offset, { isRead }] of records.entries()) {
-        const alone = newReader();
-        alone.open(range);
-        expect(alone.next(offset) && reader.next(0)).toBe(true);
-        expect(see(reader, isRead)).toEqual(see(alone, isRead));
+        const freshReader = newReader();
+        freshReader.open(range);
+        expect(freshReader.next(offset) && reader.next(0)).toBe(true);
+        expect(decode(reader, isRead)).toEqual(decode(freshReader, isRead));
       }
     },
   );

@@ -1,19 +1,19 @@
-// AUTH where no method was agreed on: enhanced authentication is not offered (section 4.12).
+// AUTH on a connection that negotiated no authentication method (section 4.12).
 import { once } from 'node:events';
 import { expect, it } from 'vitest';
 import { serve } from '../front-end-fixture.ts';
 
 it.each([
-  ['to authenticate again is told that there is no such method', 'f0 06 19 04 15 0001 61', 0x8c],
-  ['with nothing in it breaks the protocol [MQTT-4.12.0-6]', 'f0 00', 0x82],
-  ['to go on with what never began breaks the protocol', 'f0 02 18 00', 0x82],
-  ['with a reason that there is not breaks the protocol', 'f0 02 17 00', 0x82],
-  ['with bytes behind its properties is malformed', 'f0 03 19 00 00', 0x81],
-  ['cut short is malformed', 'f0 02 19 04', 0x81],
-] as const)('AUTH %s', async (_what, hex, reasonCode) => {
+  ['for re-authentication gets Bad Authentication Method', 'f0 06 19 04 15 0001 61', 0x8c],
+  ['with an empty body is a protocol error [MQTT-4.12.0-6]', 'f0 00', 0x82],
+  ['continuing an exchange that never started is a protocol error', 'f0 02 18 00', 0x82],
+  ['with an unknown reason code is a protocol error', 'f0 02 17 00', 0x82],
+  ['with trailing bytes is malformed', 'f0 03 19 00 00', 0x81],
+  ['that is truncated is malformed', 'f0 02 19 04', 0x81],
+] as const)('AUTH %s', async (_label, hex, reasonCode) => {
   const { client, expectAlive } = await serve();
   const connected = await client(5);
-  // mqtt-packet knows no DISCONNECT 0x8C, which section 2.4 has and section 3.14.2.1 has not.
+  // mqtt-packet cannot parse DISCONNECT 0x8C, which is listed in section 2.4 but not in 3.14.2.1.
   const received = once(connected.socket, 'data');
   connected.send(hex);
   const [bytes] = await received;

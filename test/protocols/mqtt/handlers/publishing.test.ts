@@ -1,4 +1,4 @@
-// From a PUBLISH on a socket to a record, and back to its answer: mapping, order, QoS 2, floods, wills.
+// PUBLISH over real sockets: record mapping, acknowledgement order, QoS 2, backpressure and wills.
 import { describe, expect, it } from 'vitest';
 import type { RecordCursor, RecordRange } from '../../../../protocols/port/index.ts';
 import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
@@ -6,10 +6,10 @@ import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 
 function partitionOf(hub: FakeHub, topic: string, index = 0): FakePartition {
-  return hub.topics.partition(topic, index) as FakePartition; // the fake's own
+  return hub.topics.partition(topic, index) as FakePartition;
 }
 
-const NO_ROOM = { error: 'limit', message: 'no' } as const;
+const LIMIT_ERROR = { error: 'limit', message: 'no' } as const;
 
 interface StoredRecord {
   readonly key: string;
@@ -56,7 +56,7 @@ async function ping(client: RawMqtt): Promise<void> {
 }
 
 describe('a publish becomes a record', () => {
-  it('with the topic as its key, the hub’s time, and what MQTT says of it', async () => {
+  it('with the topic as key, the broker timestamp and MQTT attributes', async () => {
     const { client, hub } = await serve();
     const device = await client(4, { clientId: 'device' });
     publish(device, 'plant/1/temp', '21.5', 1, 1);
@@ -76,7 +76,7 @@ describe('a publish becomes a record', () => {
     ]);
   });
 
-  it('with user properties as headers in order, duplicates kept, and none of the hub’s own names', async () => {
+  it('with user properties as headers in order, duplicates kept, and reserved names removed', async () => {
     const { client, hub } = await serve();
     const device = await client(5, { clientId: 'device' });
     device.send(
@@ -110,7 +110,7 @@ describe('a publish becomes a record', () => {
     ]);
   });
 
-  it('of each its own, however much attributes are alike', async () => {
+  it('with its own attributes, even after a similar publish', async () => {
     const { client, hub } = await serve();
     const [a, b] = [await client(4, { clientId: 'a' }), await client(4, { clientId: 'b' })];
     for (const [index, device] of [a, b, a, b].entries()) {
@@ -149,7 +149,7 @@ describe('a publish becomes a record', () => {
     expect(recordsOf(hub, 't')).toMatchObject([{ value: '' }]);
   });
 
-  it('whether or not anybody is subscribed [FAULTS 54]', async () => {
+  it('whether or not anybody is subscribed', async () => {
     const { client, hub } = await serve();
     const device = await client(5);
     for (const qos of [0, 1, 2] as const) publish(device, 't', String(qos), qos, qos);
@@ -159,8 +159,8 @@ describe('a publish becomes a record', () => {
   });
 });
 
-describe('an answer', () => {
-  it('comes when the record is durable, in the order of the publishes', async () => {
+describe('a publish', () => {
+  it('is acknowledged in order once it is durable', async () => {
     const { client, hub } = await serve();
     hub.flushMode = 'manual';
     for (const topic of ['a', 'b']) hub.topics.getOrCreate(topic);
@@ -181,22 +181,19 @@ describe('an answer', () => {
     ['disk-full', 0x97],
     ['storage', 0x83],
     ['too-large', 0x97],
-  ] as const)(
-    'to one that the log refuses (%s) is a reason code in version 5',
-    async (refused, reasonCode) => {
-      const { client, hub } = await serve();
-      hub.topics.getOrCreate('t');
-      partitionOf(hub, 't').rejection = { refused, message: 'no' };
-      const device = await client(5);
-      publish(device, 't', 'x', 1, 1);
-      expect(await device.expect('puback')).toMatchObject({ reasonCode });
-      publish(device, 't', 'x', 2, 2);
-      expect(await device.expect('pubrec')).toMatchObject({ reasonCode });
-      await ping(device);
-    },
-  );
+  ] as const)('rejected by storage (%s) gets a reason code in MQTT 5', async (refused, reasonCode) => {
+    const { client, hub } = await serve();
+    hub.topics.getOrCreate('t');
+    partitionOf(hub, 't').rejection = { refused, message: 'no' };
+    const device = await client(5);
+    publish(device, 't', 'x', 1, 1);
+    expect(await device.expect('puback')).toMatchObject({ reasonCode });
+    publish(device, 't', 'x', 2, 2);
+    expect(await device.expect('pubrec')).toMatchObject({ reasonCode });
+    await ping(device);
+  });
 
-  it('to one that is larger than its topic takes is "quota exceeded" [FAULTS 23]', async () => {
+  it('above the topic size limit gets Quota Exceeded', async () => {
     const { client, hub } = await serve();
     hub.topics.maxMessageBytes = 100;
     const device = await client(5);
@@ -211,7 +208,7 @@ describe('an answer', () => {
     expect(partitionOf(hub, 't').logEndOffset).toBe(1);
   });
 
-  it('to one that the log refuses is the end below version 5 [MQTT-3.3.5-2]', async () => {
+  it('rejected by storage closes an MQTT 3 connection [MQTT-3.3.5-2]', async () => {
     const { client, hub, frontEnd } = await serve();
     hub.topics.getOrCreate('t');
     partitionOf(hub, 't').rejection = { refused: 'disk-full', message: 'no' };
@@ -223,7 +220,7 @@ describe('an answer', () => {
     expect(frontEnd.counters.publishesRefused).toBe(2);
   });
 
-  it('is refused when the flush that was to cover it fails', async () => {
+  it('is rejected if its flush fails', async () => {
     const { client, hub } = await serve();
     hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
@@ -235,7 +232,7 @@ describe('an answer', () => {
   });
 
   it.each(['$SYS/broker', '$x', '__consumer_offsets', '__x/y'])(
-    'to %s is "topic name invalid" [FAULTS 46]',
+    'to %s gets Topic Name Invalid',
     async (topic) => {
       const { client, hub } = await serve();
       const device = await client(5);
@@ -247,7 +244,7 @@ describe('an answer', () => {
     },
   );
 
-  it('to a topic of too many levels is "topic name invalid" [FAULTS 52]', async () => {
+  it('with too many topic levels gets Topic Name Invalid', async () => {
     const { client } = await serve({ topicLevelsMax: 4 });
     const device = await client(5);
     publish(device, 'a/b/c/d', 'x', 1, 1);
@@ -256,7 +253,7 @@ describe('an answer', () => {
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x90 });
   });
 
-  it('to who may not write there is "not authorised"', async () => {
+  it('without write access gets Not Authorized', async () => {
     const { client, hub } = await serve();
     hub.denied.add('write secret');
     const device = await client(5);
@@ -265,13 +262,13 @@ describe('an answer', () => {
   });
 });
 
-describe('a topic that is not there yet', () => {
-  it('is made, and no publish overtakes the one that waits for it [FAULTS 53]', async () => {
+describe('topic auto-creation', () => {
+  it('preserves publish order', async () => {
     const { client, hub } = await serve();
     hub.topics.getOrCreate('old');
-    let open: () => void = () => undefined;
+    let release: () => void = () => undefined;
     hub.topics.ensureBarrier = new Promise((resolve) => {
-      open = resolve;
+      release = resolve;
     });
     const device = await client(4);
     publish(device, 'new/1', '1', 1, 1);
@@ -279,17 +276,17 @@ describe('a topic that is not there yet', () => {
     publish(device, 'new/2', '3', 1, 3);
     await eventually(() => hub.topics.ensureCalls > 0);
     expect(partitionOf(hub, 'old').logEndOffset).toBe(0);
-    open();
+    release();
     for (const messageId of [1, 2, 3]) expect(await device.expect('puback')).toMatchObject({ messageId });
     expect(recordsOf(hub, 'new').map(({ value }) => value)).toEqual(['1', '3']);
     expect(hub.topics.ensureCalls).toBe(1);
   });
 
-  it('is made for a publish at QoS 0 of a client that has gone meanwhile, and its goodbye counts', async () => {
+  it('completes QoS 0 publishes and DISCONNECT from a client that has already closed', async () => {
     const { client, hub } = await serve();
-    let open: () => void = () => undefined;
+    let release: () => void = () => undefined;
     hub.topics.ensureBarrier = new Promise((resolve) => {
-      open = resolve;
+      release = resolve;
     });
     const will = { topic: 'will', payload: Buffer.from('gone'), qos: 1 as const, retain: false };
     const device = await client(4, { will });
@@ -298,11 +295,11 @@ describe('a topic that is not there yet', () => {
     device.send({ cmd: 'disconnect' });
     device.socket.end();
     await eventually(() => hub.topics.ensureCalls > 0);
-    // Its end has been seen when that of one that came later has.
+    // Once a later connection has closed, the broker has also seen the first one close.
     const later = await client(4);
     later.socket.end();
     await later.end();
-    open();
+    release();
     await device.end();
     await eventually(() => partitionOf(hub, 'new').highWatermark === 2);
     expect(recordsOf(hub, 'new').map(({ value }) => value)).toEqual(['1', '2']);
@@ -314,7 +311,7 @@ describe('a topic that is not there yet', () => {
     ['invalid-name', 0x90],
     ['unknown-topic', 0x90],
     ['storage', 0x83],
-  ] as const)('and cannot be made (%s) is a refusal, of this publish alone', async (error, reasonCode) => {
+  ] as const)('failure (%s) rejects only the triggering publish', async (error, reasonCode) => {
     const { client, hub } = await serve();
     hub.topics.ensureError = { error, message: 'no' };
     const device = await client(5);
@@ -325,7 +322,7 @@ describe('a topic that is not there yet', () => {
     expect(await device.expect('puback')).toMatchObject({ messageId: 2, reasonCode: 0 });
   });
 
-  it('and may not be made is "not authorised"', async () => {
+  it('without create access gets Not Authorized', async () => {
     const { client, hub } = await serve();
     hub.denied.add('create t');
     const device = await client(5);
@@ -334,7 +331,7 @@ describe('a topic that is not there yet', () => {
     expect(hub.topics.ensureCalls).toBe(0);
   });
 
-  it('because it was deleted is made again', async () => {
+  it('recreates a deleted topic', async () => {
     const { client, hub } = await serve();
     const device = await client(4);
     publish(device, 't', '1', 1, 1);
@@ -346,8 +343,8 @@ describe('a topic that is not there yet', () => {
   });
 });
 
-describe('QoS 2 [FAULTS 37]', () => {
-  it('stores once what comes until PUBREL, whatever DUP says', async () => {
+describe('QoS 2', () => {
+  it('deduplicates until PUBREL, regardless of DUP', async () => {
     const { client, hub } = await serve();
     const device = await client(4);
     for (const dup of [false, true, false]) {
@@ -371,7 +368,7 @@ describe('QoS 2 [FAULTS 37]', () => {
     expect(recordsOf(hub, 't').map(({ value }) => value)).toEqual(['1', '2', '3']);
   });
 
-  it('answers PUBREL again, and says in version 5 that it knows nothing of it', async () => {
+  it('responds to an unknown PUBREL with 0x92 in MQTT 5', async () => {
     const { client } = await serve();
     const device = await client(5);
     device.send({ cmd: 'pubrel', messageId: 9 });
@@ -390,8 +387,8 @@ describe('QoS 2 [FAULTS 37]', () => {
   });
 });
 
-describe('a client that floods', () => {
-  it('is read no further than the log has stored, and everybody else is served', async () => {
+describe('publish backpressure', () => {
+  it('pauses a client with too many unflushed messages without blocking others', async () => {
     const { client, hub, expectAlive } = await serve({ receiveMaximum: 10 });
     hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
@@ -402,13 +399,13 @@ describe('a client that floods', () => {
     await eventually(() => partition.logEndOffset > 0);
     await expectAlive();
     expect(partition.logEndOffset).toBe(10);
-    const commitAll = setInterval(() => partition.flush(), 1);
+    const flushTimer = setInterval(() => partition.flush(), 1);
     await device.expect('puback');
-    clearInterval(commitAll);
+    clearInterval(flushTimer);
     expect(partition.logEndOffset).toBe(1001);
   });
 
-  it('is bounded in bytes as well, alone and with all others', async () => {
+  it('limits unflushed bytes per client and in total', async () => {
     const { client, hub } = await serve({ unstoredBytesMax: 3000, unstoredBytesTotalMax: 5000 });
     hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
@@ -420,28 +417,28 @@ describe('a client that floods', () => {
     await eventually(() => partition.logEndOffset >= 3);
     await eventually(() => partition.logEndOffset >= 5);
     expect(partition.logEndOffset).toBe(5);
-    const commitAll = setInterval(() => partition.flush(), 1);
+    const flushTimer = setInterval(() => partition.flush(), 1);
     for (const device of [a, b]) {
       for (let index = 0; index < 10; index++) await device.expect('puback');
     }
-    clearInterval(commitAll);
+    clearInterval(flushTimer);
     expect(partition.logEndOffset).toBe(20);
   });
 });
 
 describe('a disk that hangs', () => {
-  it('stops who publishes, not who listens, pings or acknowledges', async () => {
+  it('blocks publishers but not other clients', async () => {
     const { client, hub } = await serve({ unstoredBytesTotalMax: 1000 });
     hub.topics.getOrCreate('t');
-    const listener = await client(5);
-    listener.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
-    await listener.expect('suback');
+    const subscriber = await client(5);
+    subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
+    await subscriber.expect('suback');
     hub.flushMode = 'manual';
     const device = await client(5, { keepalive: 10 });
     publish(device, 't', 'x'.repeat(1000), 1, 1);
     publish(device, 't', 'y', 1, 2);
     await eventually(() => partitionOf(hub, 't').logEndOffset === 1);
-    await ping(listener);
+    await ping(subscriber);
     hub.clock.advance(60_000);
     expect(device.ended).toBe(false);
     partitionOf(hub, 't').flush();
@@ -470,7 +467,7 @@ describe('a will', () => {
     ['a protocol error', (device: RawMqtt) => device.send('c1 00')],
     ['DISCONNECT with will', (device: RawMqtt) => device.send('e0 01 04')],
     ['DISCONNECT that is malformed', (device: RawMqtt) => device.send('e0 06 00 04 1f0001ff')],
-  ])('is published after %s', async (_what, end) => {
+  ])('is published after %s', async (_label, end) => {
     expect(await willsAfter(end)).toEqual(['gone']);
   });
 
@@ -478,7 +475,7 @@ describe('a will', () => {
     expect(await willsAfter((device) => device.send({ cmd: 'disconnect' }))).toEqual([]);
   });
 
-  it('is published when the client identifier is taken over [FAULTS 38]', async () => {
+  it('is published when the client identifier is taken over', async () => {
     const { client, hub } = await serve();
     hub.topics.getOrCreate('wills');
     await client(4, { clientId: 'same', will });
@@ -513,11 +510,11 @@ describe('a will', () => {
   });
 
   it.each([
-    ['whose topic cannot be made', (hub: FakeHub) => (hub.topics.ensureError = NO_ROOM)],
-    ['that is larger than its topic takes', (hub: FakeHub) => (hub.topics.maxMessageBytes = 3)],
-  ])('%s is counted', async (_what, refuse) => {
+    ['whose topic cannot be created', (hub: FakeHub) => (hub.topics.ensureError = LIMIT_ERROR)],
+    ['above the topic size limit', (hub: FakeHub) => (hub.topics.maxMessageBytes = 3)],
+  ])('%s is counted as rejected', async (_label, injectFailure) => {
     const { client, hub, frontEnd } = await serve();
-    refuse(hub);
+    injectFailure(hub);
     const device = await client(4, { will });
     device.socket.destroy();
     await frontEnd.close();
@@ -526,14 +523,14 @@ describe('a will', () => {
   });
 });
 
-it('a payload that says it is UTF-8 is not looked at: it reaches subscribers as it is, with what it says', async () => {
+it('a payload marked as UTF-8 is forwarded without validation', async () => {
   const { client } = await serve();
-  const one = await client(5);
-  one.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'a', qos: 0 }] });
-  await one.expect('suback');
+  const device = await client(5);
+  device.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'a', qos: 0 }] });
+  await device.expect('suback');
   const payload = Buffer.from([0xff, 0xfe]);
   const properties = { payloadFormatIndicator: true };
-  one.send({
+  device.send({
     cmd: 'publish',
     topic: 'a',
     payload,
@@ -543,7 +540,7 @@ it('a payload that says it is UTF-8 is not looked at: it reaches subscribers as 
     retain: false,
     properties,
   });
-  const packets = [await one.next(), await one.next()];
+  const packets = [await device.next(), await device.next()];
   expect(packets.find(({ cmd }) => cmd === 'puback')).toMatchObject({ reasonCode: 0 });
   expect(packets.find(({ cmd }) => cmd === 'publish')).toMatchObject({ payload, properties });
 });
