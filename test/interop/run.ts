@@ -13,6 +13,7 @@ import { groupCases } from './groups.ts';
 import { imageCases } from './image.ts';
 import { secureInit } from './init.ts';
 import { javaClients } from './java-clients.ts';
+import { kafkaSecurity } from './kafka-security.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { logFiles } from './log-files.ts';
 import { mqttClients } from './mqtt-clients.ts';
@@ -51,6 +52,7 @@ const cases: readonly InteropCase[] = [
   ...pythonClients,
   ...goClients,
   ...javaClients,
+  ...kafkaSecurity,
   ...streamsCases,
   ...connectCases,
   ...transactionCases,
