@@ -118,7 +118,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   infoRoutes(server, target, version);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);
-  loggerRoutes(server, operations);
+  loggerRoutes(server, target, operations);
   topicRoutes(server, target);
   topicOffsetRoutes(server, target);
   topicPartitionRoutes(server, target);
@@ -170,6 +170,11 @@ function guardEveryRequest(
       throw error;
     }
     if (request.is404) checkMethod(request, reply, routeMethods);
+  });
+  // A slow upload must not outlast its credential or role.
+  server.addHook('preValidation', async (request) => {
+    if (request.body !== undefined)
+      await admitRequest(target.hub, auth, request, request.routeOptions.config.role ?? 'user');
   });
 }
 

@@ -15,7 +15,7 @@ declare module 'fastify' {
   }
 }
 
-/** @throws AdminError */
+/** Can be repeated to check that the request is still admitted. @throws AdminError */
 export async function admitRequest(
   hub: Hub,
   auth: HttpAuthenticator,
@@ -24,12 +24,16 @@ export async function admitRequest(
 ): Promise<void> {
   if (role === 'anyone' || !auth.isEnforced) return;
   const caller = await auth.identify(request);
+  // Routes release their limits on `close`, which they would miss if the client left during the login.
+  if (request.socket.destroyed) throw new AdminError('request_timeout', 'the client has disconnected');
   if (caller !== undefined) {
     if (caller.session !== undefined) checkCsrfToken(request, caller.session);
     request.caller = caller;
     // Rules apply to the address of this request, which may differ from that of the login.
     request.principal = { ...request.principal, name: caller.login.principal.name };
-  } else if (!auth.admitsAnonymous) throw authenticationRequired();
+  } else if (!auth.admitsAnonymous || request.caller !== undefined) {
+    throw authenticationRequired();
+  }
 
   const { principal, method, routeOptions } = request;
   if (hasRole(hub.users.get(principal.name)?.role, role)) return;

@@ -1,9 +1,12 @@
 // Routes that read and change log levels at run time.
+
 import * as z from 'zod';
 import { LEVEL_NAMES, LEVELS, type LevelView } from '../../logging/levels.ts';
+import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { type ProcessControls, requireLogLevels } from '../http/process-controls.ts';
 import { errorResponses, milliseconds } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
 
 const OVERRIDE_SECONDS_MAX = 7 * 86_400;
 
@@ -44,7 +47,7 @@ const changeSchema = z
     examples: [{ level: 'debug', forSeconds: 600 }],
   });
 
-export function loggerRoutes(server: HttpServer, operations: ProcessControls): void {
+export function loggerRoutes(server: HttpServer, { hub }: AdminTarget, operations: ProcessControls): void {
   server.get('/api/v1/loggers', {
     config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
@@ -85,6 +88,7 @@ export function loggerRoutes(server: HttpServer, operations: ProcessControls): v
       response: { 200: loggerSchema, ...errorResponses },
     },
     handler: (request) => {
+      requireAccess(hub.access, request.principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
       const { level, forSeconds } = request.body;
       const durationMs = forSeconds === undefined ? undefined : forSeconds * 1_000;
       return loggerOf(requireLogLevels(operations).set(request.params.name, level ?? undefined, durationMs));

@@ -6,6 +6,7 @@ import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 
 const FILE_MIB_MAX = 64;
+const ERRORS_SHOWN_MAX = 20;
 
 interface LineMessage {
   readonly line: number;
@@ -38,6 +39,7 @@ async function readBounded(file: string, io: CliIo): Promise<Buffer> {
 /** @throws CommandError listing the errors, if there are any */
 export function rejectInvalidLines(file: string, errors: readonly LineMessage[]): void {
   if (errors.length === 0) return;
-  const lines = errors.map(({ line, message }) => `${file}:${line}: ${message}\n`);
+  const lines = errors.slice(0, ERRORS_SHOWN_MAX).map(({ line, message }) => `${file}:${line}: ${message}\n`);
+  if (errors.length > lines.length) lines.push('Further errors are not shown.\n');
   throw new CommandError(`${lines.join('')}Nothing was imported.`);
 }

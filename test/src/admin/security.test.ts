@@ -1,4 +1,6 @@
 // Authentication, roles and access rules of the admin API.
+import { once } from 'node:events';
+import { request as httpRequest } from 'node:http';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -168,6 +170,16 @@ describe('cookie sessions', () => {
     expect(await status(session, 'GET users')).toBe(403);
     await call('admin', 'PATCH users/maria', { password: 'another password' });
     expect([await status(session, 'GET info'), await status('maria', 'GET info')]).toEqual([401, 401]);
+  });
+
+  it('refuses a write whose session ended during the upload', async () => {
+    const session = await logIn('operator');
+    const headers = { ...session, expect: '100-continue', 'content-type': 'application/json' };
+    const upload = httpRequest(`${hub.url}/api/v1/topics`, { method: 'POST', headers });
+    await once(upload, 'continue');
+    await call(session, 'POST auth/logout');
+    const [response] = await once(upload.end('{"topic":"late"}'), 'response');
+    expect(response.resume().statusCode).toBe(401);
   });
 
   it('limits the number and lifetime of sessions', () => {
