@@ -12,7 +12,8 @@ const LAYERS = {
   'storage/':
     'inspect state compaction partition recovery read write producers indexes cache segments leveldb files format base',
   'protocols/': 'kafka mqtt net port',
-  'protocols/kafka/': 'network handlers requests configs fetch groups transactions records messages wire',
+  'protocols/kafka/':
+    'network handlers requests quotas configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
     'admin handlers transports system share retained persistence delivery publish session state-records subscriptions output mapping records packets',
   'src/admin/': 'openapi node mqtt transactions groups tail records topics http',

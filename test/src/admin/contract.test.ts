@@ -11,6 +11,7 @@ import { groupsArea } from './contract/groups-area.ts';
 import { hubArea } from './contract/hub-area.ts';
 import { metricsArea } from './contract/metrics-area.ts';
 import { MQTT_TOML, mqttArea } from './contract/mqtt-area.ts';
+import { quotasArea } from './contract/quotas-area.ts';
 import { recordsArea } from './contract/records-area.ts';
 import { securityArea } from './contract/security-area.ts';
 import { TOPICS_TOML, topicsArea } from './contract/topics-area.ts';
@@ -26,6 +27,7 @@ const AREAS: readonly Area[] = [
   transactionsArea,
   mqttArea,
   metricsArea,
+  quotasArea,
   securityArea,
 ];
 const ROUTES = Object.fromEntries(AREAS.flatMap(({ routes }) => Object.entries(routes)));
