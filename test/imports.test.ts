@@ -15,7 +15,7 @@ const LAYERS = {
   'protocols/kafka/':
     'network handlers requests quotas configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin handlers transports system share retained persistence delivery publish session state-records subscriptions output mapping records packets',
+    'admin handlers transports system security share retained persistence delivery publish session state-records subscriptions output mapping records packets',
   'src/admin/': 'openapi node mqtt transactions groups tail records topics http',
   'src/cli/': 'bench log messages admin init server terminal',
 };
