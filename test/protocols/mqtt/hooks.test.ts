@@ -1,4 +1,3 @@
-// A policy at each of the places where one may look; what it refuses, and what happens without one.
 import { describe, expect, it } from 'vitest';
 import { guardHooks } from '../../../protocols/mqtt/guarded-hooks.ts';
 import type { HookClient, HookPublish, Hooks } from '../../../protocols/mqtt/hooks.ts';
@@ -15,14 +14,14 @@ const subscribe = (...topics: string[]) =>
     subscriptions: topics.map((topic) => ({ topic, qos: 1 as const })),
   }) as const;
 
-it('without a policy everything is allowed', async () => {
+it('allows everything without hooks', async () => {
   expect(ALLOW_ALL).toEqual({});
   const { client, frontEnd } = await serveWith(ALLOW_ALL);
-  const one = await client(5, { username: 'anybody', password: Buffer.from('anything') });
-  one.send(subscribe('#'));
-  expect((await one.expect('suback')).granted).toEqual([1]);
-  one.send(message('a', 0));
-  expect(await one.expect('publish')).toMatchObject({ topic: 'a' });
+  const device = await client(5, { username: 'anybody', password: Buffer.from('anything') });
+  device.send(subscribe('#'));
+  expect((await device.expect('suback')).granted).toEqual([1]);
+  device.send(message('a', 0));
+  expect(await device.expect('publish')).toMatchObject({ topic: 'a' });
   expect(frontEnd.counters.hookRefusals).toBe(0);
 });
 
@@ -33,44 +32,47 @@ describe('CONNECT', () => {
     ['authenticate', 5, 0x86, { reasonCode: 0x86 }],
     ['authenticate', 4, 0x86, { returnCode: 4 }],
     ['authenticate', 3, 0x87, { returnCode: 5 }],
-  ] as const)('is refused by %s, in version %i with 0x%s', async (hook, version, refusal, connack) => {
-    const hooks: Hooks =
-      hook === 'preConnect' ? { preConnect: () => refusal } : { authenticate: async () => ({ refusal }) };
-    const { client, frontEnd } = await serveWith(hooks);
-    const refused = await client(version);
-    expect(refused.connack).toMatchObject(connack);
-    await refused.end();
-    expect(frontEnd.counters).toMatchObject({ hookRefusals: 1, connectionsAccepted: 0 });
-  });
+  ] as const)(
+    'is rejected by %s at protocol level %i with reason code %i',
+    async (hook, version, refusal, connack) => {
+      const hooks: Hooks =
+        hook === 'preConnect' ? { preConnect: () => refusal } : { authenticate: async () => ({ refusal }) };
+      const { client, frontEnd } = await serveWith(hooks);
+      const rejected = await client(version);
+      expect(rejected.connack).toMatchObject(connack);
+      await rejected.end();
+      expect(frontEnd.counters).toMatchObject({ hookRefusals: 1, connectionsAccepted: 0 });
+    },
+  );
 
-  it('is asked about in order, and may wait', async () => {
-    const asked: string[] = [];
+  it('awaits preConnect, then authenticate', async () => {
+    const calls: string[] = [];
     const { client } = await serveWith({
       preConnect: async ({ clientId, listener }) => {
-        asked.push(`preConnect ${clientId} ${listener}`);
+        calls.push(`preConnect ${clientId} ${listener}`);
         await new Promise((resolve) => setImmediate(resolve));
         return undefined;
       },
       authenticate: (_client, { userName, password }) => {
-        asked.push(`authenticate ${userName} ${password}`);
+        calls.push(`authenticate ${userName} ${password}`);
         return { principal: 'somebody' };
       },
     });
-    const one = await client(5, { clientId: 'c', username: 'u', password: Buffer.from('p') });
-    expect(one.connack.reasonCode).toBe(0);
-    expect(asked).toEqual(['preConnect c mqtt', 'authenticate u p']);
+    const device = await client(5, { clientId: 'c', username: 'u', password: Buffer.from('p') });
+    expect(device.connack.reasonCode).toBe(0);
+    expect(calls).toEqual(['preConnect c mqtt', 'authenticate u p']);
   });
 
-  it('whose client is gone when the answer comes leaves nothing behind', async () => {
-    let answer = (_verdict: undefined) => {};
+  it('is abandoned if the connection is reset while a hook is pending', async () => {
+    let resolveHook = (_verdict: undefined) => {};
     const { raw, frontEnd } = await serveWith({
       preConnect: () =>
         new Promise((resolve) => {
-          answer = resolve;
+          resolveHook = resolve;
         }),
     });
-    const one = await raw(4);
-    one.send({
+    const device = await raw(4);
+    device.send({
       cmd: 'connect',
       protocolId: 'MQTT',
       protocolVersion: 4,
@@ -78,43 +80,43 @@ describe('CONNECT', () => {
       clean: true,
       keepalive: 0,
     });
-    await eventually(() => answer.length === 1 && answer.name !== 'answer');
-    one.socket.resetAndDestroy();
+    await eventually(() => resolveHook.length === 1 && resolveHook.name !== 'resolveHook');
+    device.socket.resetAndDestroy();
     await eventually(() => frontEnd.listeners()[0]?.connections === 0);
-    answer(undefined);
+    resolveHook(undefined);
     await new Promise((resolve) => setImmediate(resolve));
     expect(frontEnd.counters.connectionsAccepted).toBe(0);
   });
 
-  it('whose client has said all that it wanted, and waits for no answer, is dealt with when there is one', async () => {
-    let answer = (_verdict: undefined) => {};
+  it('and pipelined packets are processed if the client half-closes while a hook is pending', async () => {
+    let resolveHook = (_verdict: undefined) => {};
     const { raw, frontEnd, hub } = await serveWith({
       preConnect: () =>
         new Promise((resolve) => {
-          answer = resolve;
+          resolveHook = resolve;
         }),
     });
-    const one = await raw(4);
+    const device = await raw(4);
     const id = { protocolId: 'MQTT', protocolVersion: 4, clientId: 'c', clean: true, keepalive: 0 } as const;
-    one.send({ cmd: 'connect', ...id });
-    one.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 0, dup: false, retain: false });
-    one.socket.end();
-    await eventually(() => answer.length === 1 && answer.name !== 'answer');
-    answer(undefined);
+    device.send({ cmd: 'connect', ...id });
+    device.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 0, dup: false, retain: false });
+    device.socket.end();
+    await eventually(() => resolveHook.length === 1 && resolveHook.name !== 'resolveHook');
+    resolveHook(undefined);
     await eventually(() => frontEnd.listeners()[0]?.connections === 0);
     await eventually(() => hub.topics.partition('a', 0)?.highWatermark === 1);
   });
 
-  it('is refused when a policy throws, and others are served', async () => {
-    let fault = true;
-    const serving = await serveWith({
+  it('is rejected if a hook throws, without affecting other clients', async () => {
+    let shouldThrow = true;
+    const broker = await serveWith({
       preConnect: () => {
-        if (fault) throw new Error('the policy is broken');
+        if (shouldThrow) throw new Error('the policy is broken');
         return undefined;
       },
     });
-    const one = await serving.raw(5);
-    one.send({
+    const device = await broker.raw(5);
+    device.send({
       cmd: 'connect',
       protocolId: 'MQTT',
       protocolVersion: 5,
@@ -122,37 +124,37 @@ describe('CONNECT', () => {
       clean: true,
       keepalive: 0,
     });
-    await one.end();
-    fault = false;
-    await serving.expectAlive();
+    await device.end();
+    shouldThrow = false;
+    await broker.expectAlive();
   });
 });
 
 describe('a publish', () => {
-  it('is refused with the policy’s reason, and nothing is stored', async () => {
-    const asked: HookPublish[] = [];
+  it('is rejected with the reason code from authorizePublish and not stored', async () => {
+    const calls: HookPublish[] = [];
     const { client, hub, frontEnd } = await serveWith({
       authorizePublish: (_client, publish) => {
-        asked.push(publish);
+        calls.push(publish);
         return publish.topic === 'no' ? 0x87 : undefined;
       },
     });
-    const one = await client(5);
-    one.send(message('no'));
-    expect(await one.expect('puback')).toMatchObject({ reasonCode: 0x87 });
-    one.send(message('yes'));
-    expect(await one.expect('puback')).toMatchObject({ reasonCode: 0 });
-    expect(asked[0]).toEqual({ topic: 'no', qos: 1, retain: false });
+    const device = await client(5);
+    device.send(message('no'));
+    expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x87 });
+    device.send(message('yes'));
+    expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
+    expect(calls[0]).toEqual({ topic: 'no', qos: 1, retain: false });
     expect(hub.topics.get('no')).toBeUndefined();
     expect(frontEnd.counters.hookRefusals).toBe(1);
   });
 
-  it('is announced when it is stored', async () => {
+  it('calls the published hook once stored', async () => {
     const stored: [HookClient, HookPublish][] = [];
-    const { client } = await serveWith({ published: (...announced) => stored.push(announced) });
-    const one = await client(4, { clientId: 'c' });
-    one.send(message('a/b'));
-    await one.expect('puback');
+    const { client } = await serveWith({ published: (...args) => stored.push(args) });
+    const device = await client(4, { clientId: 'c' });
+    device.send(message('a/b'));
+    await device.expect('puback');
     await eventually(() => stored.length === 1);
     expect(stored[0]).toEqual([
       { clientId: 'c', listener: 'mqtt', remoteAddress: '127.0.0.1' },
@@ -160,21 +162,21 @@ describe('a publish', () => {
     ]);
   });
 
-  it('as a will is asked about too', async () => {
-    const asked: string[] = [];
+  it('of a will also goes through authorizePublish', async () => {
+    const calls: string[] = [];
     const { client, hub } = await serveWith({
       authorizePublish: ({ clientId }, { topic }) => {
-        asked.push(`${clientId} ${topic}`);
+        calls.push(`${clientId} ${topic}`);
         return 0x87;
       },
     });
-    const one = await client(4, {
+    const device = await client(4, {
       clientId: 'c',
       will: { topic: 'w', payload: Buffer.from('x'), qos: 0, retain: false },
     });
-    one.socket.destroy();
-    await eventually(() => asked.length === 1);
-    expect(asked).toEqual(['c w']);
+    device.socket.destroy();
+    await eventually(() => calls.length === 1);
+    expect(calls).toEqual(['c w']);
     expect(hub.topics.get('w')).toBeUndefined();
   });
 });
@@ -183,34 +185,34 @@ it.each([
   [5, [1, 0x87]],
   [4, [1, 0x80]],
 ] as const)(
-  'a filter is refused, and the others of its packet are not, in version %i',
+  'authorizeSubscribe rejects individual filters at protocol level %i',
   async (version, granted) => {
     const { client } = await serveWith({
       authorizeSubscribe: (_client, { filter }) => (filter === 'no/#' ? 0x87 : undefined),
     });
-    const one = await client(version);
-    one.send(subscribe('yes', 'no/#'));
-    expect((await one.expect('suback')).granted).toEqual(granted);
+    const device = await client(version);
+    device.send(subscribe('yes', 'no/#'));
+    expect((await device.expect('suback')).granted).toEqual(granted);
   },
 );
 
-it('a message is passed over for those who may not have it', async () => {
+it('authorizeForward withholds a message from individual subscribers', async () => {
   const { client, frontEnd } = await serveWith({
     authorizeForward: ({ clientId }, topic) => !(clientId === 'two' && topic === 'a/1'),
   });
-  const [one, two] = [await client(5, { clientId: 'one' }), await client(5, { clientId: 'two' })];
-  for (const each of [one, two]) {
-    each.send(subscribe('a/#'));
-    await each.expect('suback');
+  const [device, otherDevice] = [await client(5, { clientId: 'one' }), await client(5, { clientId: 'two' })];
+  for (const subscriber of [device, otherDevice]) {
+    subscriber.send(subscribe('a/#'));
+    await subscriber.expect('suback');
   }
   const publisher = await client(5);
   for (const topic of ['a/1', 'a/2']) {
     publisher.send(message(topic));
     await publisher.expect('puback');
   }
-  expect(await one.expect('publish')).toMatchObject({ topic: 'a/1' });
-  expect(await one.expect('publish')).toMatchObject({ topic: 'a/2' });
-  expect(await two.expect('publish')).toMatchObject({ topic: 'a/2' });
+  expect(await device.expect('publish')).toMatchObject({ topic: 'a/1' });
+  expect(await device.expect('publish')).toMatchObject({ topic: 'a/2' });
+  expect(await otherDevice.expect('publish')).toMatchObject({ topic: 'a/2' });
   expect(frontEnd.counters.hookRefusals).toBe(1);
 });
 

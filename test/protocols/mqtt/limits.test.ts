@@ -1,4 +1,4 @@
-// Every limit of a client, with the reason code that it gets and the counter that says so.
+// Client limits, with their reason codes and counters.
 import { describe, expect, it } from 'vitest';
 import type { MqttCounters } from '../../../protocols/mqtt/counters.ts';
 import { TokenBucket } from '../../../protocols/net/token-bucket.ts';
@@ -35,8 +35,8 @@ describe('a publish', () => {
       'userPropertiesRefused',
     ],
   ] as const)(
-    'with %s is refused, and the next one is taken',
-    async (_what, options, publish, reasonCode, counter) => {
+    'with %s is rejected, and the next is accepted',
+    async (_label, options, publish, reasonCode, counter) => {
       const { client, frontEnd } = await serve(options);
       const publisher = await client(5);
       publisher.send(publish);
@@ -47,7 +47,7 @@ describe('a publish', () => {
     },
   );
 
-  it('comes no faster than a client may, and none is lost', async () => {
+  it('above the rate limit is delayed, not dropped', async () => {
     const { client, frontEnd, hub } = await serve({ publishRateMax: 3 });
     const publisher = await client(5);
     for (let messageId = 1; messageId <= 7; messageId++) publisher.send({ ...message('a'), messageId });
@@ -66,19 +66,22 @@ describe('a filter', () => {
     ['is too long', { topicBytesMax: 4 }, 'a/bcd', 0x8f, 'topicsRefused'],
     ['has too many levels', { topicLevelsMax: 2 }, 'a/b/c', 0x8f, 'topicsRefused'],
     ['has too many wildcards', { wildcardsMax: 2 }, '+/+/#', 0x8f, 'topicsRefused'],
-    ['is one too many', { subscriptionsMax: 1 }, 'b', 0x97, 'subscriptionsRefused'],
-  ] as const)('that %s is refused, and others stay', async (_what, options, topic, code, counter) => {
-    const { client, frontEnd } = await serve(options);
-    const subscriber = await client(5);
-    const subscribe = (filter: string) =>
-      subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: filter, qos: 0 }] });
-    subscribe('a');
-    expect((await subscriber.expect('suback')).granted).toEqual([0]);
-    subscribe(topic);
-    expect((await subscriber.expect('suback')).granted).toEqual([code]);
-    expect(frontEnd.counters[counter]).toBe(1);
-    expect(frontEnd.counters.subscriptionsRefused).toBe(1);
-  });
+    ['exceeds the subscription limit', { subscriptionsMax: 1 }, 'b', 0x97, 'subscriptionsRefused'],
+  ] as const)(
+    'that %s is rejected without affecting other subscriptions',
+    async (_label, options, topic, code, counter) => {
+      const { client, frontEnd } = await serve(options);
+      const subscriber = await client(5);
+      const subscribe = (filter: string) =>
+        subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: filter, qos: 0 }] });
+      subscribe('a');
+      expect((await subscriber.expect('suback')).granted).toEqual([0]);
+      subscribe(topic);
+      expect((await subscriber.expect('suback')).granted).toEqual([code]);
+      expect(frontEnd.counters[counter]).toBe(1);
+      expect(frontEnd.counters.subscriptionsRefused).toBe(1);
+    },
+  );
 });
 
 describe('a connection', () => {
@@ -87,7 +90,7 @@ describe('a connection', () => {
     [4, { returnCode: 3 }],
     [3, { returnCode: 3 }],
   ] as const)(
-    'one more of an address is told when it says CONNECT, and one that goes makes room, version %i',
+    'above the per-address limit is rejected until another closes (protocol level %i)',
     async (version, connack) => {
       const { client, frontEnd } = await serve({ connectionsPerAddressMax: 2 });
       const first = await client(4);
@@ -103,7 +106,7 @@ describe('a connection', () => {
     },
   );
 
-  it('beyond the limit of an address, no more than a few may wait to be told: the rest are closed unread', async () => {
+  it('is closed without being read if too many from its address already await rejection', async () => {
     const { raw, frontEnd } = await serve({ connectionsPerAddressMax: 1 });
     for (let count = 0; count < 9; count++) await raw(4);
     await eventually(() => frontEnd.listeners()[0]?.connections === 9);
@@ -111,13 +114,13 @@ describe('a connection', () => {
     expect(frontEnd.counters.addressLimitRefused).toBe(1);
   });
 
-  it('begins when its turn comes, where more come than may in a second: all are let in', async () => {
+  it('above the connect rate is queued, then accepted', async () => {
     const { frontEnd, hub, raw } = await serve({}, 1000, { connectRateMax: 2 });
     const clients = [];
     for (let count = 0; count < 6; count++) {
-      const one = await raw(5);
-      one.send(connectPacket(5));
-      clients.push(one);
+      const device = await raw(5);
+      device.send(connectPacket(5));
+      clients.push(device);
     }
     await eventually(() => frontEnd.counters.connectionsAccepted === 2 && hub.clock.timerCount > 0);
     await eventually(() => frontEnd.listeners()[0]?.connections === 6);
@@ -125,27 +128,30 @@ describe('a connection', () => {
       hub.clock.advance(500);
       await eventually(() => frontEnd.counters.connectionsAccepted === accepted);
     }
-    for (const one of clients) expect((await one.expect('connack')).reasonCode).toBe(0);
+    for (const device of clients) expect((await device.expect('connack')).reasonCode).toBe(0);
     expect(frontEnd.counters.connectRateRefused).toBe(0);
   });
 
   it.each([
     [5, { reasonCode: 0x9f }],
     [4, { returnCode: 3 }],
-  ] as const)('is told to come back where the line is too long, in version %i', async (version, connack) => {
-    const { frontEnd, raw, client } = await serve({}, 1000, { connectRateMax: 2 });
-    // Two at once, and a line of five seconds; some that go while they wait leave nobody waiting longer.
-    for (let count = 0; count < 12; count++) {
-      await raw(version);
-      await eventually(() => frontEnd.listeners()[0]?.connections === count + 1);
-    }
-    const late = await client(version);
-    expect(late.connack).toMatchObject(connack);
-    await late.end();
-    expect(frontEnd.counters.connectRateRefused).toBe(1);
-  });
+  ] as const)(
+    'is rejected if the connect rate queue is full (protocol level %i)',
+    async (version, connack) => {
+      const { frontEnd, raw, client } = await serve({}, 1000, { connectRateMax: 2 });
+      // A burst of two, plus a queue of five seconds at two per second.
+      for (let count = 0; count < 12; count++) {
+        await raw(version);
+        await eventually(() => frontEnd.listeners()[0]?.connections === count + 1);
+      }
+      const late = await client(version);
+      expect(late.connack).toMatchObject(connack);
+      await late.end();
+      expect(frontEnd.counters.connectRateRefused).toBe(1);
+    },
+  );
 
-  it('that says nothing is closed in time', async () => {
+  it('that sends no CONNECT times out', async () => {
     const { raw, frontEnd, hub } = await serve({ connectTimeoutMs: 5000 });
     const { timerCount } = hub.clock;
     const silent = await raw(5);
@@ -163,7 +169,7 @@ describe('a connection', () => {
     expect(frontEnd.counters.packetsTooLarge).toBe(1);
   });
 
-  it('with a will of too many user properties is refused with 0x97', async () => {
+  it('with a will of too many user properties is rejected with 0x97', async () => {
     const { client, frontEnd } = await serve({ userPropertiesMax: 1 });
     const properties = { userProperties: { a: ['1', '2'] } };
     const { connack } = await client(5, {
@@ -174,8 +180,8 @@ describe('a connection', () => {
   });
 });
 
-describe('a bucket of tokens', () => {
-  it('gives as many at once as in a second, and then one after another', () => {
+describe('TokenBucket', () => {
+  it('allows a one-second burst, then refills at a steady rate', () => {
     const bucket = new TokenBucket(4, 0);
     expect([0, 0, 0, 0].map((nowMs) => bucket.take(nowMs))).toEqual([0, 0, 0, 0]);
     expect(bucket.take(0)).toBe(250);

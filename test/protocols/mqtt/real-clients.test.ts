@@ -46,7 +46,7 @@ async function start(directory = temporaryDirectory(), partitions = 1) {
   return { broker, log, client };
 }
 
-/** Messages as they come; `take` waits for so many. */
+/** Collects messages; `take` waits for `count` of them. */
 function collect(client: MqttClient) {
   const packets: IPublishPacket[] = [];
   let wake: () => void = () => undefined;
@@ -66,7 +66,7 @@ function collect(client: MqttClient) {
 }
 
 describe.each([4, 5] as const)('MQTT.js %i over the real hub', (version) => {
-  it('gets at each QoS what another one sends, byte for byte', async () => {
+  it('receives payloads unchanged at each QoS', async () => {
     const { client } = await start();
     const [subscriber, publisher] = [await client(version), await client(version)];
     const { take } = collect(subscriber);
@@ -81,7 +81,7 @@ describe.each([4, 5] as const)('MQTT.js %i over the real hub', (version) => {
     }
   });
 
-  it('gets a burst of every publisher in that publisher’s order', async () => {
+  it('receives concurrent bursts in per-publisher order', async () => {
     const { client } = await start(temporaryDirectory(), 3);
     const subscriber = await client(version);
     const { take } = collect(subscriber);
@@ -90,41 +90,39 @@ describe.each([4, 5] as const)('MQTT.js %i over the real hub', (version) => {
     const count = 300;
     await Promise.all(
       publishers.flatMap((publisher, index) =>
-        Array.from(
-          { length: count },
-          (_, sequence) =>
-            publisher.publishAsync(`burst/${index}`, String(sequence), { qos: (sequence % 3) as 0 | 1 | 2 }), // 0 to 2
+        Array.from({ length: count }, (_, sequence) =>
+          publisher.publishAsync(`burst/${index}`, String(sequence), { qos: (sequence % 3) as 0 | 1 | 2 }),
         ),
       ),
     );
     const packets = await take(publishers.length * count);
     for (const index of publishers.keys()) {
-      const own = packets.filter(({ topic }) => topic === `burst/${index}`);
-      const sequence = own.map(({ payload }) => Number(payload));
+      const fromPublisher = packets.filter(({ topic }) => topic === `burst/${index}`);
+      const sequence = fromPublisher.map(({ payload }) => Number(payload));
       expect(sequence).toEqual(Array.from({ length: count }, (_, position) => position));
     }
   });
 
-  it('sees what Kafka wrote, in topics made before and after it subscribed', async () => {
+  it('receives Kafka records from topics created before and after subscribing', async () => {
     const { broker, client } = await start();
-    const make = async (name: string) => {
+    const createTopic = async (name: string) => {
       await broker.hub.topics.create({ name, partitions: 2, replicationFactor: -1, config: {} });
       return broker.hub.topics.partition(name, 1)!;
     };
-    const before = await make('before');
+    const before = await createTopic('before');
     await append(before, 'history');
     const subscriber = await client(version);
     const { take } = collect(subscriber);
     await subscriber.subscribeAsync('#', { qos: 1 });
     await append(before, 'b1', 'b2');
-    await append(await make('after'), 'a1');
+    await append(await createTopic('after'), 'a1');
     const packets = await take(3);
     const seen = packets.map(({ topic, payload }) => `${topic} ${payload}`);
     expect(seen.filter((text) => text.startsWith('before'))).toEqual(['before b1', 'before b2']);
     expect(seen).toContain('after a1');
   });
 
-  it('is served at once while another one does not read', async () => {
+  it('is not delayed by a stalled subscriber', async () => {
     const { client, log } = await start();
     const stalled = await client(version);
     await stalled.subscribeAsync('flood', { qos: 1 });
@@ -171,22 +169,22 @@ describe('MQTT.js 5 over the real hub', () => {
       subscriptionIdentifier: 9,
       userProperties: { b: ['1', '3'], a: '2' },
     });
-    // What is left of it, on a slow machine too.
+    // The remaining interval, with a margin for slow machines.
     expect(packet?.properties?.messageExpiryInterval).toBeGreaterThan(900);
     expect(packet?.properties?.messageExpiryInterval).toBeLessThanOrEqual(1000);
   });
 
-  it('is told goodbye when the hub stops', async () => {
+  it('receives DISCONNECT on shutdown', async () => {
     const { broker, client } = await start();
     const connected = await client(5);
-    const said = new Promise((resolve) => connected.once('disconnect', resolve));
+    const disconnected = new Promise((resolve) => connected.once('disconnect', resolve));
     await broker.stop();
-    expect(await said).toMatchObject({ reasonCode: 0x8b });
+    expect(await disconnected).toMatchObject({ reasonCode: 0x8b });
   });
 });
 
-describe('what was acknowledged', () => {
-  it('is there after the hub has stopped and started', async () => {
+describe('acknowledged messages', () => {
+  it('survive a restart', async () => {
     const directory = temporaryDirectory();
     const first = await start(directory);
     const publisher = await first.client(4);
@@ -195,10 +193,10 @@ describe('what was acknowledged', () => {
     await first.broker.stop();
     const second = await start(directory);
     expect(second.broker.hub.topics.partition('kept', 0)?.logEndOffset).toBe(3);
-    const again = await second.client(5);
-    const { take } = collect(again);
-    await again.subscribeAsync('kept/#', { qos: 1 });
-    await again.publishAsync('kept/x', '4', { qos: 1 });
+    const device = await second.client(5);
+    const { take } = collect(device);
+    await device.subscribeAsync('kept/#', { qos: 1 });
+    await device.publishAsync('kept/x', '4', { qos: 1 });
     expect((await take(1))[0]?.payload.toString()).toBe('4');
   });
 });

@@ -1,4 +1,4 @@
-// Subscriptions that ask for history: polylog.from on SUBSCRIBE, $replay below version 5.
+// Replay through the `polylog.from` user property or the `$replay` filter prefix.
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import { parseReplayStart, splitReplayFilter } from '../../../protocols/mqtt/replay.ts';
@@ -8,7 +8,7 @@ import { serve } from './front-end-fixture.ts';
 
 const NOW_MS = 1_700_000_000_000;
 
-describe('where history begins', () => {
+describe('the replay start', () => {
   it.each([
     ['earliest', { offset: 0 }],
     ['0', { offset: 0 }],
@@ -22,12 +22,12 @@ describe('where history begins', () => {
     ['2023-11-14T22:13:20Z', { timeMs: NOW_MS }],
     ['2023-11-14T23:13:20.5+01:00', { timeMs: NOW_MS + 500 }],
     ['2023-11-14', { timeMs: 1_699_920_000_000 }],
-  ])('%s is understood', (text, start) => {
+  ])('%s is parsed', (text, start) => {
     expect(parseReplayStart(text, NOW_MS)).toEqual(start);
   });
 
   it.each(['', '-1', '-1y', '1h', '-', '1e3', '9999999999999999', '2023-99-99', 'x', '2023', '-1h '])(
-    '%j is not, unless it is an offset',
+    '%j is invalid unless it is an offset',
     (text) => {
       const start = parseReplayStart(text, NOW_MS);
       expect(start).toEqual(text === '2023' ? { offset: 2023 } : undefined);
@@ -39,20 +39,20 @@ describe('where history begins', () => {
     ['$replay/earliest/#', '#', 'earliest'],
     ['$replay/earliest', '$replay/earliest', undefined],
     ['a/$replay/x', 'a/$replay/x', undefined],
-  ])('the filter %s is taken apart', (filter, rest, from) => {
+  ])('is split from the filter %s', (filter, rest, from) => {
     expect(splitReplayFilter(filter)).toEqual({ filter: rest, from });
   });
 });
 
-/** Ten messages, one a minute, `a/0` and `a/1` in turns; the last is a minute old. */
+/** Produces ten messages a minute apart, alternating between `a/0` and `a/1`. The last is a minute old. */
 async function history(): Promise<Serving> {
-  const serving = await serve();
-  const { hub } = serving;
+  const broker = await serve();
+  const { hub } = broker;
   for (let number = 0; number < 10; number++) {
     await hub.produce('a', { key: `a/${number % 2}`, value: `${number}` });
     hub.clock.advance(60_000);
   }
-  return serving;
+  return broker;
 }
 
 async function subscribe(client: Connected, topic: string, from?: string, qos: 0 | 1 = 1): Promise<number> {
@@ -81,7 +81,7 @@ async function expectNothingMore(client: Connected): Promise<void> {
   await client.expect('pingresp');
 }
 
-describe('a subscription with history', () => {
+describe('a replay subscription', () => {
   it.each([
     ['2023-11-01T10:00', ['mqtt-replay-zone-assumed']],
     ['2023-11-01T10:00Z', []],
@@ -103,7 +103,7 @@ describe('a subscription with history', () => {
     [String(NOW_MS + 8 * 60_000), '89'],
     ['-1s', ''],
     ['-1h', '0123456789'],
-  ])('from %s gets it in order, then what comes, without a gap or a repeat', async (from, expected) => {
+  ])('from %s receives history, then live messages, without gaps or duplicates', async (from, expected) => {
     const { hub, client } = await history();
     const reader = await client(5);
     expect(await subscribe(reader, 'a/#', from)).toBe(1);
@@ -120,7 +120,7 @@ describe('a subscription with history', () => {
     await expectNothingMore(reader);
   });
 
-  it('is had below version 5 by $replay', async () => {
+  it('is available in MQTT 3 through $replay', async () => {
     const { hub, client } = await history();
     const reader = await client(4);
     expect(await subscribe(reader, '$replay/-3m/a/1', undefined, 0)).toBe(0);
@@ -147,7 +147,7 @@ describe('a subscription with history', () => {
     await expectNothingMore(reader);
   });
 
-  it('can be asked for again, and from further back while it is being read', async () => {
+  it('can be restarted from an earlier offset during replay', async () => {
     const { client } = await history();
     const reader = await client(5, { properties: { receiveMaximum: 1 } });
     await subscribe(reader, 'a/#', '8');
@@ -159,7 +159,7 @@ describe('a subscription with history', () => {
     await expectNothingMore(reader);
   });
 
-  it('begins where retention has left something', async () => {
+  it('starts at the log start offset after records are deleted', async () => {
     const { hub, client } = await history();
     await (hub.topics.partition('a', 0) as FakePartition).deleteRecords(6);
     const reader = await client(5);
@@ -167,7 +167,7 @@ describe('a subscription with history', () => {
     expect(await values(reader, 4)).toBe('6789');
   });
 
-  it('goes on after it with an empty history', async () => {
+  it('receives live messages if there is no history', async () => {
     const { hub, client } = await serve();
     hub.topics.getOrCreate('a');
     const reader = await client(5);
@@ -178,9 +178,9 @@ describe('a subscription with history', () => {
   });
 
   it.each([
-    ['that is not understood', 'a/#', 'yesterday', 0x83],
-    ['of a group', '$share/g/a', 'earliest', 0x9e],
-  ])('%s is refused', async (_what, topic, from, code) => {
+    ['with an invalid start', 'a/#', 'yesterday', 0x83],
+    ['that is shared', '$share/g/a', 'earliest', 0x9e],
+  ])('%s is rejected', async (_label, topic, from, code) => {
     const { client } = await history();
     const reader = await client(5);
     expect(await subscribe(reader, topic, from)).toBe(code);
@@ -188,7 +188,7 @@ describe('a subscription with history', () => {
   });
 });
 
-it('where a mapping rule forbids it, history is refused with 0x9E', async () => {
+it('replay is rejected with 0x9E if a mapping rule forbids it', async () => {
   const { client } = await serve({
     mappings: [
       {

@@ -1,4 +1,4 @@
-// Mapping rules at work: what is published and what Kafka wrote, through one front end. The examples are those of the README.
+// Mapping rules applied by a running front end, in both directions.
 import { describe, expect, it } from 'vitest';
 import type { RecordCursor } from '../../../../protocols/port/index.ts';
 import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
@@ -10,7 +10,7 @@ const STATE = mappingRule({ match: 'device/{id}/state', topic: 'states', key: '{
 const BY_CLIENT = mappingRule({ match: 'log/#', topic: 'logs', key: '{clientId}' });
 
 function keysOf(hub: FakeHub, topic: string): string[] {
-  const partition = hub.topics.partition(topic, 0) as FakePartition; // the fake's own
+  const partition = hub.topics.partition(topic, 0) as FakePartition;
   const cursor: RecordCursor = hub.cursor();
   cursor.reset(partition.rangeFrom(0, 1 << 30));
   const keys: string[] = [];
@@ -20,11 +20,11 @@ function keysOf(hub: FakeHub, topic: string): string[] {
   return keys;
 }
 
-/** A record of a Kafka client. */
+/** Appends a record as a Kafka producer would. */
 async function produce(hub: FakeHub, topic: string, key: string, value: string): Promise<void> {
   await hub.topics.ensure(topic);
   const bytes = Buffer.from(key + value);
-  const partition = hub.topics.partition(topic, 0) as FakePartition; // the fake's own
+  const partition = hub.topics.partition(topic, 0) as FakePartition;
   await hub.publish(partition, (writer) => {
     writer.startRecord(1000, bytes, 0, key.length, 0);
     writer.endRecord(bytes, key.length, bytes.length, null);
@@ -35,7 +35,7 @@ const message = (topic: string, qos: 0 | 1 | 2 = 1, messageId = 1) =>
   ({ cmd: 'publish', topic, payload: 'x', qos, messageId, dup: false, retain: false }) as const;
 
 describe('a publish', () => {
-  it('is stored where the rule says, and delivered under its own name', async () => {
+  it('is stored in the mapped Kafka topic and delivered under its original MQTT topic', async () => {
     const { client, hub } = await serve({ mappings: [TELEMETRY, STATE] });
     const subscriber = await client(5);
     subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'device/+/state', qos: 1 }] });
@@ -50,17 +50,17 @@ describe('a publish', () => {
     expect(await subscriber.expect('publish')).toMatchObject({ topic: 'device/42/state' });
   });
 
-  it('of each client has its own key where the rule says so', async () => {
+  it('is keyed by client ID with a {clientId} template', async () => {
     const { client, hub } = await serve({ mappings: [BY_CLIENT] });
-    const [one, other] = [await client(4, { clientId: 'one' }), await client(4, { clientId: 'other' })];
-    for (const publisher of [one, other, one]) {
+    const [first, second] = [await client(4, { clientId: 'one' }), await client(4, { clientId: 'other' })];
+    for (const publisher of [first, second, first]) {
       publisher.send(message('log/a'));
       await publisher.expect('puback');
     }
     expect(keysOf(hub, 'logs')).toEqual(['one', 'other', 'one']);
   });
 
-  it('to a topic that leads out alone is refused, at QoS 0 too', async () => {
+  it('matching a direction = "out" rule is rejected, even at QoS 0', async () => {
     const { client, hub, frontEnd } = await serve({ mappings: [{ ...STATE, direction: 'out' }] });
     const publisher = await client(5);
     publisher.send(message('device/1/state', 0));
@@ -70,7 +70,7 @@ describe('a publish', () => {
     expect(hub.topics.get('states')).toBeUndefined();
   });
 
-  it('that makes no legal name is refused', async () => {
+  it('that maps to an invalid Kafka topic name is rejected', async () => {
     const { client } = await serve({ mappings: [mappingRule({ match: 'x/{a}', topic: '{a}' })] });
     const publisher = await client(5);
     publisher.send(message('x/..'));
@@ -78,8 +78,8 @@ describe('a publish', () => {
   });
 });
 
-describe('a record of Kafka', () => {
-  it('is delivered under the topic that topic and key tell', async () => {
+describe('a Kafka record', () => {
+  it('is delivered under the MQTT topic derived from its topic and key', async () => {
     const { client, hub } = await serve({
       mappings: [TELEMETRY, STATE, mappingRule({ match: '#', preset: 'dotted' })],
     });
@@ -96,7 +96,7 @@ describe('a record of Kafka', () => {
     }
   });
 
-  it.each([0, 1, 2] as const)('has QoS %i if the rule says so', async (qos) => {
+  it.each([0, 1, 2] as const)("is delivered at the rule's QoS %i", async (qos) => {
     const { client, hub } = await serve({ mappings: [{ ...STATE, qos }] });
     const subscriber = await client(4);
     subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 2 }] });
@@ -105,7 +105,7 @@ describe('a record of Kafka', () => {
     expect(await subscriber.expect('publish')).toMatchObject({ topic: 'device/1/state', qos });
   });
 
-  it('and a publish are not delivered where the rule leads in alone', async () => {
+  it('stored by a direction = "in" rule is not delivered', async () => {
     const { client, hub } = await serve({ mappings: [{ ...STATE, direction: 'in' }] });
     const subscriber = await client(4);
     subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'device/#', qos: 1 }] });
@@ -120,8 +120,8 @@ describe('a record of Kafka', () => {
   });
 });
 
-describe('rules that take the place of others while clients are connected', () => {
-  it('decide where the next publish is stored, by name and by topic alias', async () => {
+describe('reloaded rules', () => {
+  it('apply to the next publish, including one that uses a topic alias', async () => {
     const { client, hub, frontEnd } = await serve({ mappings: [STATE] });
     const publisher = await client(5);
     const aliased = (topic: string) => ({ ...message(topic), properties: { topicAlias: 1 } });
@@ -139,7 +139,7 @@ describe('rules that take the place of others while clients are connected', () =
     expect(keysOf(hub, 'elsewhere')).toEqual([clientId, clientId]);
   });
 
-  it('decide what the next record of Kafka is, and who gets it', async () => {
+  it('apply to the next Kafka record', async () => {
     const { client, hub, frontEnd } = await serve();
     const subscriber = await client(5);
     subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });

@@ -1,4 +1,4 @@
-// Which Kafka topics a filter reads: none is left out that has a message for it.
+// A filter must read every Kafka topic that can hold a matching message.
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect, it } from 'vitest';
 import { Mappings } from '../../../../protocols/mqtt/mapping/mappings.ts';
@@ -23,21 +23,23 @@ const level = fc.constantFrom('a', 'b', 'c', 'd', '');
 const topic = fc.array(level, { minLength: 1, maxLength: 4 }).map((levels) => levels.join('/'));
 const filter = fc
   .tuple(fc.array(fc.oneof(level, fc.constant('+')), { maxLength: 4 }), fc.boolean())
-  .map(([levels, isOpen]) => [...levels, ...(isOpen || levels.length === 0 ? ['#'] : [])].join('/'))
+  .map(([levels, endsWithHash]) =>
+    [...levels, ...(endsWithHash || levels.length === 0 ? ['#'] : [])].join('/'),
+  )
   .filter((text) => text !== '');
 
 describe('a filter', () => {
   test.prop([topic.filter((text) => text !== ''), filter])(
     'reads the topic of every message that it matches',
-    (text, asked) => {
-      fc.pre(naiveMatches(asked, text));
+    (text, topicFilter) => {
+      fc.pre(naiveMatches(topicFilter, text));
       const mappings = new Mappings(RULES);
       const { rule, kafkaTopic } = mappings.map(text);
       fc.pre(kafkaTopic !== undefined && rule?.rule.direction !== 'in');
-      // Two empty levels in front are as good as one: the list of topics is the same.
+      // Two leading empty levels reach the same Kafka topics as one.
       fc.pre(!text.startsWith('//'));
       const index = rule === undefined ? -1 : mappings.rules.indexOf(rule);
-      expect(reached(asked, kafkaTopic)).toContain(index);
+      expect(reached(topicFilter, kafkaTopic)).toContain(index);
     },
   );
 
@@ -52,7 +54,7 @@ describe('a filter', () => {
     ['d/#', 'd', [-1, 4]],
     ['#', 'anything', [-1, 4]],
     ['#', 'of-1', [-1, 0, 4]],
-  ])('%s reads %s by rules %j', (asked, kafkaTopic, rules) => {
-    expect([...reached(asked, kafkaTopic)].sort()).toEqual([...rules].sort());
+  ])('%s reads %s by rules %j', (topicFilter, kafkaTopic, rules) => {
+    expect([...reached(topicFilter, kafkaTopic)].sort()).toEqual([...rules].sort());
   });
 });

@@ -1,4 +1,4 @@
-// Mapping rules there and back, without a hub: what a topic is stored as, which topic a record has, what conflicts.
+// Unit tests of forward mapping, reverse mapping and rule validation.
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect, it } from 'vitest';
 import { mappingConflicts } from '../../../../protocols/mqtt/mapping/conflicts.ts';
@@ -20,20 +20,20 @@ import {
 import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 import { mappingRule } from './rule-fixture.ts';
 
-function there(rules: readonly MappingRule[], mqttTopic: string, clientId = 'c1') {
+function toKafka(rules: readonly MappingRule[], mqttTopic: string, clientId = 'c1') {
   const mapped = new Mappings(rules).map(mqttTopic);
   return [mapped.kafkaTopic, mapped.keyOf(clientId)];
 }
 
-function back(rules: readonly MappingRule[], kafkaTopic: string, key: string | null): string | undefined {
+function toMqtt(rules: readonly MappingRule[], kafkaTopic: string, key: string | null): string | undefined {
   const mappings = new Mappings(rules);
-  const way = mappings.nameOf(kafkaTopic).reverseMapping;
-  if (way === undefined) return undefined;
+  const reverseMapping = mappings.nameOf(kafkaTopic).reverseMapping;
+  if (reverseMapping === undefined) return undefined;
   const bytes = Buffer.from(key ?? '');
   const [start, end] = key === null ? [-1, -1] : [0, bytes.length];
-  const first = mappings.mqttTopicOf(way, bytes, start, end)?.toString();
-  // Remembered, it is the same.
-  expect(mappings.mqttTopicOf(way, bytes, start, end)?.toString()).toBe(first);
+  const first = mappings.mqttTopicOf(reverseMapping, bytes, start, end)?.toString();
+  // The cached result must match.
+  expect(mappings.mqttTopicOf(reverseMapping, bytes, start, end)?.toString()).toBe(first);
   return first;
 }
 
@@ -62,7 +62,7 @@ describe('from MQTT to Kafka', () => {
       ['telemetry-berlin', 'plant/berlin/7/telemetry/temp'],
     ],
     [
-      '# matches no level too',
+      '# also matches the parent level',
       [TELEMETRY],
       'plant/berlin/7/telemetry',
       ['telemetry-berlin', 'plant/berlin/7/telemetry'],
@@ -71,7 +71,7 @@ describe('from MQTT to Kafka', () => {
     ['a capture in the key', [STATE], 'device/42/state', ['states', '42']],
     ['the client in the key', [ALARM], 'berlin/alarm/3', ['alarm.berlin.x', 'c1/3']],
     [
-      'what is no letter of Kafka’s',
+      'characters that Kafka does not allow',
       [TELEMETRY],
       'plant/Köln 1/7/telemetry',
       ['telemetry-K_c3_b6ln_201', 'plant/Köln 1/7/telemetry'],
@@ -83,22 +83,27 @@ describe('from MQTT to Kafka', () => {
     ['dots within levels', [DOTTED], 'a.b/c', ['a_2eb.c', 'a.b/c']],
     ['empty levels', [DOTTED], '/a//b', ['.a..b', '/a//b']],
     ['nothing but a slash', [DOTTED], '/', ['_2f', '/']],
-    ['no topic, another key', [mappingRule({ match: 'a/{x}', key: '{x}' })], 'a/1', ['a', '1']],
+    [
+      'a key template without a topic template',
+      [mappingRule({ match: 'a/{x}', key: '{x}' })],
+      'a/1',
+      ['a', '1'],
+    ],
     ['an illegal name', [mappingRule({ match: 'x/{a}', topic: '{a}' })], 'x/..', [undefined, 'x/..']],
     [
-      'a name of the hub’s own',
+      'a reserved name',
       [mappingRule({ match: 'x/{a}', topic: '{a}' })],
       'x/__state',
       [undefined, 'x/__state'],
     ],
-  ] as const)('%s', (_what, rules, mqttTopic, stored) => {
-    expect(there(rules, mqttTopic)).toEqual(stored);
+  ] as const)('%s', (_label, rules, mqttTopic, stored) => {
+    expect(toKafka(rules, mqttTopic)).toEqual(stored);
   });
 
   it('a name that would be too long ends in a digest', () => {
-    const [name] = there([DOTTED], `${'x'.repeat(300)}/a`);
+    const [name] = toKafka([DOTTED], `${'x'.repeat(300)}/a`);
     expect(name).toMatch(/^x{216}_[0-9a-f]{32}$/);
-    expect(name).not.toBe(there([DOTTED], `${'x'.repeat(300)}/b`)[0]);
+    expect(name).not.toBe(toKafka([DOTTED], `${'x'.repeat(300)}/b`)[0]);
   });
 });
 
@@ -111,8 +116,14 @@ describe('from Kafka to MQTT', () => {
       'plant/berlin/7/telemetry/temp',
       'plant/berlin/7/telemetry/temp',
     ],
-    ['of another site', [TELEMETRY], 'telemetry-berlin', 'plant/paris/7/telemetry/temp', undefined],
-    ['a key that is no such topic', [TELEMETRY], 'telemetry-berlin', 'temp', undefined],
+    [
+      'a key that contradicts the topic capture',
+      [TELEMETRY],
+      'telemetry-berlin',
+      'plant/paris/7/telemetry/temp',
+      undefined,
+    ],
+    ['a key that does not match the pattern', [TELEMETRY], 'telemetry-berlin', 'temp', undefined],
     ['no key', [TELEMETRY], 'telemetry-berlin', null, undefined],
     ['the key is a capture', [STATE], 'states', '42', 'device/42/state'],
     ['a capture that would be two levels', [STATE], 'states', '4/2', undefined],
@@ -120,20 +131,20 @@ describe('from Kafka to MQTT', () => {
     ['null is not empty', [STATE], 'states', null, undefined],
     ['topic and key together', [ALARM], 'alarm.a_2eb.x', 'anybody/3', 'a.b/alarm/3'],
     ['another topic', [ALARM], 'alarms', 'anybody/3', undefined],
-    ['an escape that nobody writes', [ALARM], 'alarm._41.x', 'c/3', undefined],
+    ['a non-canonical escape', [ALARM], 'alarm._41.x', 'c/3', undefined],
     ['escapes that are not UTF-8', [ALARM], 'alarm._ff.x', 'c/3', undefined],
     ['dots', [DOTTED], 'a.b.c', null, 'a/b/c'],
     ['dots, whatever the key', [DOTTED], 'a.b.c', 'k', 'a/b/c'],
     ['dots, an escape', [DOTTED], 'a_2eb.c', null, 'a.b/c'],
-    ['dots, an escape that nobody writes', [DOTTED], 'a_41', null, undefined],
+    ['dots, a non-canonical escape', [DOTTED], 'a_41', null, undefined],
     ['dots, the slash', [DOTTED], '_2f', null, '/'],
-    ['what an earlier rule takes', [STATE, DOTTED], 'device.42.state', null, undefined],
+    ['a topic matched by an earlier rule', [STATE, DOTTED], 'device.42.state', null, undefined],
     ['a rule that delivers nothing', [{ ...STATE, direction: 'in' }], 'states', '42', undefined],
-  ] as const)('%s', (_what, rules, kafkaTopic, key, mqttTopic) => {
-    expect(back(rules, kafkaTopic, key)).toBe(mqttTopic);
+  ] as const)('%s', (_label, rules, kafkaTopic, key, mqttTopic) => {
+    expect(toMqtt(rules, kafkaTopic, key)).toBe(mqttTopic);
   });
 
-  it('a topic that no rule has to do with costs nothing', () => {
+  it('a topic unrelated to any rule has no reverse mapping', () => {
     expect(new Mappings([STATE, TELEMETRY]).nameOf('orders').reverseMapping).toBeUndefined();
   });
 
@@ -146,36 +157,39 @@ describe('from Kafka to MQTT', () => {
     .map((levels) => levels.join('/'))
     .filter((name) => name !== '');
 
-  test.prop([topicName])('dots are one to one, and legal', (topic) => {
+  test.prop([topicName])('dotted names are valid and reversible', (topic) => {
     const name = dottedName(topic);
     expect(name).toMatch(/^(?!\.{1,2}$)[A-Za-z0-9._-]+$/);
     expect(topicOfDottedName(name)).toBe(topic);
     const rules = [DOTTED];
-    if (there(rules, topic)[0] === name) expect(back(rules, name, null)).toBe(topic);
+    if (toKafka(rules, topic)[0] === name) expect(toMqtt(rules, name, null)).toBe(topic);
   });
 
   test.prop([fc.string({ unit: 'binary', maxLength: 20 }), fc.constantFrom('', '.', '-', 'x')])(
-    'an escaped part is read again',
-    (text, also) => {
-      const whole = Buffer.from(text).toString();
-      expect(unescapeTopicPart(escapeTopicPart(whole, also))).toBe(whole);
+    'escaping round-trips',
+    (text, extraEscapes) => {
+      const wellFormed = Buffer.from(text).toString();
+      expect(unescapeTopicPart(escapeTopicPart(wellFormed, extraEscapes))).toBe(wellFormed);
     },
   );
 
-  test.prop([level, level, fc.uuid()])('there and back is where one began', (site, line, clientId) => {
-    const topic = `${site}/alarm/${line}`;
-    const [kafkaTopic, key] = there([ALARM], topic, clientId);
-    if (kafkaTopic !== undefined) expect(back([ALARM], kafkaTopic, key ?? '')).toBe(topic);
-  });
+  test.prop([level, level, fc.uuid()])(
+    'reverse mapping restores the original topic',
+    (site, line, clientId) => {
+      const topic = `${site}/alarm/${line}`;
+      const [kafkaTopic, key] = toKafka([ALARM], topic, clientId);
+      if (kafkaTopic !== undefined) expect(toMqtt([ALARM], kafkaTopic, key ?? '')).toBe(topic);
+    },
+  );
 });
 
 describe('patterns', () => {
   const level = fc.constantFrom('a', 'b', '', '+', '{x}');
   const filter = fc
     .tuple(fc.array(level, { minLength: 1, maxLength: 4 }), fc.boolean())
-    .map(([levels, isOpen]) => {
-      const once = levels.map((text, at) => (text === '{x}' && levels.indexOf(text) < at ? '+' : text));
-      return [...once, ...(isOpen ? ['#'] : [])].join('/');
+    .map(([levels, endsWithHash]) => {
+      const once = levels.map((text, index) => (text === '{x}' && levels.indexOf(text) < index ? '+' : text));
+      return [...once, ...(endsWithHash ? ['#'] : [])].join('/');
     })
     .filter((text) => text !== '');
   const topics = fc.array(
@@ -184,25 +198,30 @@ describe('patterns', () => {
       .map((levels) => levels.join('/')),
     { minLength: 20, maxLength: 60 },
   );
-  const plain = (text: string) => text.replaceAll('{x}', '+');
+  const toFilter = (text: string) => text.replaceAll('{x}', '+');
 
   test.prop([filter, topics])('match as filters do', (text, names) => {
     for (const name of names) {
       const matches = matchPattern(patternOf(text), name.split('/')) !== undefined;
-      expect([text, name, matches]).toEqual([text, name, naiveMatches(plain(text), name)]);
+      expect([text, name, matches]).toEqual([text, name, naiveMatches(toFilter(text), name)]);
     }
   });
 
-  test.prop([filter, filter, topics])('cover and intersect as their topics do', (left, right, names) => {
-    const [one, other] = [patternOf(left), patternOf(right)];
-    for (const name of names) {
-      const [inOne, inOther] = [naiveMatches(plain(left), name), naiveMatches(plain(right), name)];
-      if (inOne && inOther) expect([left, right, intersects(one, other)]).toEqual([left, right, true]);
-      if (inOther && !inOne) expect([left, right, covers(one, other)]).toEqual([left, right, false]);
-    }
-  });
+  test.prop([filter, filter, topics])(
+    'covers and intersects agree with the naive matcher',
+    (left, right, names) => {
+      const [leftPattern, rightPattern] = [patternOf(left), patternOf(right)];
+      for (const name of names) {
+        const [inLeft, inRight] = [naiveMatches(toFilter(left), name), naiveMatches(toFilter(right), name)];
+        if (inLeft && inRight)
+          expect([left, right, intersects(leftPattern, rightPattern)]).toEqual([left, right, true]);
+        if (inRight && !inLeft)
+          expect([left, right, covers(leftPattern, rightPattern)]).toEqual([left, right, false]);
+      }
+    },
+  );
 
-  it('intersect means that there is a topic of both', () => {
+  it('intersect if some topic matches both', () => {
     expect(intersects(patternOf('a/+/c'), patternOf('+/b/#'))).toBe(true);
     expect(intersects(patternOf('a/b'), patternOf('a/b/c'))).toBe(false);
     expect(intersects(patternOf('a/#'), patternOf('a'))).toBe(true);
@@ -210,8 +229,8 @@ describe('patterns', () => {
   });
 });
 
-describe('what a rule says of its topics', () => {
-  it('replay is refused to a filter that reaches a topic without', () => {
+describe('rule options', () => {
+  it('replay is rejected for a filter that overlaps a replay = false rule', () => {
     const mappings = new Mappings([mappingRule({ match: 'secret/{x}/log', replay: false })]);
     expect(
       ['secret/#', 'secret/1/log', '+/+/log', '#'].map((filter) => mappings.allowsReplay(filter)),
@@ -239,7 +258,7 @@ describe('what a rule says of its topics', () => {
 });
 
 describe('conflicts', () => {
-  const told = (...rules: MappingRule[]) =>
+  const conflictsOf = (...rules: MappingRule[]) =>
     mappingConflicts(rules, (index) => `rule ${index}`).map(
       ({ index, key, message }) => `${index} ${key}: ${message}`,
     );
@@ -257,7 +276,7 @@ describe('conflicts', () => {
       ['0 match: + and # must each occupy a whole level, and # must be last'],
     ],
     [
-      'half a capture',
+      'a capture within a level',
       [mappingRule({ match: 'a/x{b}' })],
       [
         '0 match: invalid capture "x{b}": {name} must occupy a whole level and use only letters, digits and _',
@@ -265,11 +284,11 @@ describe('conflicts', () => {
     ],
     ['a capture twice', [mappingRule({ match: '{a}/{a}' })], ['0 match: duplicate capture {a}']],
     [
-      'a name that is taken',
+      'a reserved capture name',
       [mappingRule({ match: '{clientId}/a' })],
       ['0 match: {clientId} is reserved for templates'],
     ],
-    ['topics of the hub', [mappingRule({ match: '$SYS/#' })], ['0 match: "$SYS" is reserved']],
+    ['a system topic', [mappingRule({ match: '$SYS/#' })], ['0 match: "$SYS" is reserved']],
     [
       'an unknown capture',
       [mappingRule({ match: 'a/{b}', topic: 't-{c}' })],
@@ -292,7 +311,7 @@ describe('conflicts', () => {
       ['0 topic: "a b" is not a valid topic name'],
     ],
     [
-      'a name of the hub’s own',
+      'a reserved name',
       [mappingRule({ match: 'a', topic: '__a' })],
       ['0 topic: names starting with __ are reserved'],
     ],
@@ -302,22 +321,22 @@ describe('conflicts', () => {
       ['0 topic: cannot be combined with preset "dotted"'],
     ],
     [
-      'values side by side',
+      'adjacent captures',
       [mappingRule({ match: '{a}/{b}', topic: '{a}{b}' })],
       ['0 topic: {a} needs a delimiter for reverse mapping'],
     ],
     [
-      'a separator that escapes have',
+      'the escape character as delimiter',
       [mappingRule({ match: '{a}/{b}', topic: '{a}_{b}' })],
       ['0 topic: {a} needs a delimiter for reverse mapping'],
     ],
     [
-      'the same, but nothing goes back',
+      'an ambiguous delimiter on an inbound-only rule',
       [mappingRule({ match: '{a}/{b}', topic: '{a}_{b}', direction: 'in' })],
       [],
     ],
     [
-      'a rule behind a wider one',
+      'a rule shadowed by a broader one',
       [DOTTED, STATE],
       ['1 match: "device/{id}/state" is unreachable: rule 0 comes first and matches all of its topics'],
     ],
@@ -337,21 +356,21 @@ describe('conflicts', () => {
       [],
     ],
     [
-      'two topics in topics that differ',
+      'two patterns in different Kafka topics',
       [STATE, mappingRule({ match: 'sensor/{id}/state', topic: 's.{id}.x', key: '{id}' })],
       [],
     ],
     [
-      'the same key, but nothing goes back',
+      'the same key on an inbound-only rule',
       [STATE, mappingRule({ match: 'sensor/{id}/state', topic: 'states', key: '{id}', direction: 'in' })],
       [],
     ],
     [
-      'the same topic, whole keys',
+      'the same Kafka topic, keyed by full MQTT topic',
       [mappingRule({ match: 'a/{x}', topic: 't' }), mappingRule({ match: 'b/{x}', topic: 't' })],
       [],
     ],
-  ] as const)('%s', (_what, rules, lines) => {
-    expect(told(...rules)).toEqual(lines);
+  ] as const)('%s', (_label, rules, lines) => {
+    expect(conflictsOf(...rules)).toEqual(lines);
   });
 });

@@ -1,10 +1,9 @@
-// What is written to a socket: one write a turn, every byte in its order.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 
-/** A socket that keeps what it is given, and says that it is written when told. */
+/** A socket that records writes and completes them on request. */
 class FakeSink implements Sink {
   readonly writes: Buffer[] = [];
   readonly #callbacks: (() => void)[] = [];
@@ -15,7 +14,7 @@ class FakeSink implements Sink {
   }
 
   write(chunk: Buffer, written: () => void): boolean {
-    // The bytes themselves: whoever changes them later is found out.
+    // Not copied, so that premature buffer reuse is detected.
     this.writes.push(chunk);
     this.#callbacks.push(written);
     return true;
@@ -29,7 +28,7 @@ class FakeSink implements Sink {
     this.corked--;
   }
 
-  writtenAll(): void {
+  completeWrites(): void {
     for (const written of this.#callbacks.splice(0)) written();
   }
 
@@ -38,7 +37,7 @@ class FakeSink implements Sink {
   }
 }
 
-function outputOf() {
+function createOutput() {
   const sink = new FakeSink();
   const flushes: (() => void)[] = [];
   const buffers = new OutputBuffers();
@@ -49,9 +48,9 @@ function outputOf() {
   return { sink, output, endTurn, buffers };
 }
 
-describe('the output of a connection', () => {
-  it('is one write in a turn of the event loop', () => {
-    const { sink, output, endTurn } = outputOf();
+describe('Output', () => {
+  it('coalesces writes within an event loop iteration', () => {
+    const { sink, output, endTurn } = createOutput();
     for (const text of ['a', 'b', 'c']) output.write(Buffer.from(text));
     expect(sink.writes).toHaveLength(0);
     endTurn();
@@ -59,8 +58,8 @@ describe('the output of a connection', () => {
     expect(sink.text).toBe('abc');
   });
 
-  it('refers to a shared packet that is alone, and copies it when it is not', () => {
-    const { sink, output, endTurn } = outputOf();
+  it('copies a shared packet only to coalesce it with other output', () => {
+    const { sink, output, endTurn } = createOutput();
     const shared = Buffer.from('shared');
     output.writeShared(shared);
     endTurn();
@@ -72,15 +71,15 @@ describe('the output of a connection', () => {
     expect(sink.text).toBe('sharedshared!');
   });
 
-  it('does not wait for the end of the turn when there is much', () => {
-    const { sink, output } = outputOf();
+  it('flushes early when the buffer fills', () => {
+    const { sink, output } = createOutput();
     for (let written = 0; written < 100_000; written += 1000) output.write(Buffer.alloc(1000, 'x'));
     expect(sink.writes.length).toBeGreaterThan(0);
     expect(output.pendingBytes).toBeLessThan(65_536);
   });
 
-  it('says nothing more once it is closed, and holds nothing', () => {
-    const { sink, output, endTurn } = outputOf();
+  it('discards writes after close', () => {
+    const { sink, output, endTurn } = createOutput();
     output.write(Buffer.from('before'));
     output.close();
     for (let written = 0; written < 300_000; written += 1000) output.write(Buffer.alloc(1000));
@@ -102,36 +101,37 @@ describe('the output of a connection', () => {
     { maxLength: 60 },
   );
 
-  it('keeps every byte in its order, whatever is written how, and reuses no buffer too early', () => {
+  it('preserves byte order across write methods and reuses no buffer too early', () => {
     fc.assert(
       fc.property(steps, (sequence) => {
-        const { sink, output, endTurn } = outputOf();
+        const { sink, output, endTurn } = createOutput();
         let expected = '';
         let seen = '';
-        // The memory of a range is used again for the next one.
+        // Consecutive ranges reuse one buffer.
         const range = Buffer.alloc(64 * 1024);
         let rangeNumber = 0;
         const writeRange = (length: number) => {
-          for (let at = 0; at < range.length; at += 4) range.writeUInt32BE(at * 16 + rangeNumber, at);
+          for (let offset = 0; offset < range.length; offset += 4)
+            range.writeUInt32BE(offset * 16 + rangeNumber, offset);
           rangeNumber++;
-          const place = { payload: range, rangeBytes: range, rangeEnd: 60_000, rangeNumber };
-          // The last ones lie behind the range.
+          const source = { payload: range, rangeBytes: range, rangeEnd: 60_000, rangeNumber };
+          // The last payloads lie beyond rangeEnd.
           for (let start = 0; start + length <= range.length; start += length + 500) {
-            const at = output.reserve(length);
-            output.copy({ ...place, payloadStart: start, payloadEnd: start + length }, at);
+            const offset = output.reserve(length);
+            output.copy({ ...source, payloadStart: start, payloadEnd: start + length }, offset);
             output.commit(length);
             expected += range.toString('latin1', start, start + length);
           }
         };
-        // What the socket was given is looked at only when it says that it has been written.
-        const look = () => {
+        // Inspect the bytes as late as possible: just before the writes complete.
+        const drainSink = () => {
           seen += sink.text;
           sink.writes.length = 0;
-          sink.writtenAll();
+          sink.completeWrites();
         };
         for (const [index, { kind, length }] of sequence.entries()) {
           if (kind === 'turn') endTurn();
-          if (kind === 'written') look();
+          if (kind === 'written') drainSink();
           if (kind === 'range') writeRange(length);
           if (kind === 'turn' || kind === 'written' || kind === 'range') continue;
           const bytes = Buffer.alloc(length, 97 + (index % 26));
@@ -141,7 +141,7 @@ describe('the output of a connection', () => {
           else output.writeReference(bytes);
         }
         endTurn();
-        look();
+        drainSink();
         expect(seen.length).toBe(expected.length);
         expect(seen === expected).toBe(true);
         expect(sink.corked).toBe(0);

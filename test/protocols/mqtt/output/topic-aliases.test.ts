@@ -8,7 +8,7 @@ const aliased = (topic: string, alias: number) => ({
   properties: { topicAlias: alias },
 });
 
-it('an alias stands for the topic that it was given last [MQTT-3.3.2-12]', async () => {
+it('an alias resolves to its most recently assigned topic [MQTT-3.3.2-12]', async () => {
   const { client, hub } = await serve();
   const publisher = await client(5);
   for (const packet of [
@@ -34,7 +34,7 @@ it('aliases end with their connection [MQTT-3.3.2-7]', async () => {
   expect(await second.expect('disconnect')).toMatchObject({ reasonCode: 0x82 });
 });
 
-it('a client that takes aliases gets as many as it takes, and the name with the first use of each', async () => {
+it('outbound aliases respect Topic Alias Maximum and include the topic on first use', async () => {
   const { client, hub } = await serve();
   const subscriber = await client(5, { properties: { topicAliasMaximum: 1 } });
   await subscribe(subscriber, '#', 1);

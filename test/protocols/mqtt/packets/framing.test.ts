@@ -1,4 +1,3 @@
-// Frames in a stream of bytes, however it is cut.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { FRAME, findFrame, hasValidFlags } from '../../../../protocols/mqtt/packets/framing.ts';
@@ -25,26 +24,26 @@ describe('a frame', () => {
     expect(find(hex(text))).toEqual({ outcome: FRAME.COMPLETE, bodyStart, bodyEnd });
   });
 
-  it('ends where its length says, whatever comes behind', () => {
+  it('ends at its Remaining Length, ignoring later bytes', () => {
     expect(find(hex('c000 c000'))).toEqual({ outcome: FRAME.COMPLETE, bodyStart: 2, bodyEnd: 2 });
   });
 
-  it.each(['30', '30 80', '30 ffff', '30 ffffff', '30 05 0000'])('%s needs more', (text) => {
+  it.each(['30', '30 80', '30 ffff', '30 ffffff', '30 05 0000'])('%s is incomplete', (text) => {
     expect(find(hex(text)).outcome).toBe(FRAME.NEED_MORE);
   });
 
   it.each(['30 ffffffff', '30 80808080 00', '30 8000', '30 808000', '30 80808000'])(
-    '%s has no length',
+    '%s has a malformed Remaining Length',
     (text) => {
       expect(find(hex(text)).outcome).toBe(FRAME.MALFORMED);
     },
   );
 
-  it('is judged by its length alone, before any of it has come', () => {
+  it('is rejected as too large before its body arrives', () => {
     expect(find(hex('30 ffffff7f'), 1024).outcome).toBe(FRAME.TOO_LARGE);
   });
 
-  it('may be exactly as large as allowed, its header counted', () => {
+  it('may equal the size limit, including its header', () => {
     expect(find(hex('30 03 616263'), 5).outcome).toBe(FRAME.COMPLETE);
     expect(find(hex('30 03 616263'), 4).outcome).toBe(FRAME.TOO_LARGE);
   });
@@ -64,12 +63,12 @@ describe('flags of a fixed header', () => {
     [0xc1, false],
     [0xe8, false],
     [0xf0, true],
-  ])('0x%s are legal: %s', (firstByte, legal) => {
+  ])('first byte %i is valid: %s', (firstByte, legal) => {
     expect(hasValidFlags(firstByte, 5)).toBe(legal);
     expect(hasValidFlags(firstByte, 4)).toBe(legal);
   });
 
-  it('of 3.1 may say DUP on more than PUBLISH, and what has no meaning is not looked at (3.1 section 2.1)', () => {
+  it('allow DUP outside PUBLISH and ignore unused bits in MQTT 3.1 (section 2.1)', () => {
     for (const firstByte of [0x62, 0x6a, 0x8a, 0xaa, 0xc1]) expect(hasValidFlags(firstByte, 3)).toBe(true);
   });
 });
@@ -93,24 +92,24 @@ describe('the input buffer', () => {
 
   const frames = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 12 });
 
-  it('finds the same frames however they are cut', () => {
+  it('yields the same frames for any fragmentation', () => {
     fc.assert(
       fc.property(frames, fc.array(fc.nat(400)), (bodies, cuts) => {
         const packets = bodies.map((body) => frameOf(Buffer.from(body)));
         const stream = Buffer.concat(packets);
         const pieces: Buffer[] = [];
-        let at = 0;
+        let offset = 0;
         for (const cut of cuts) {
-          pieces.push(stream.subarray(at, at + cut));
-          at += cut;
+          pieces.push(stream.subarray(offset, offset + cut));
+          offset += cut;
         }
-        pieces.push(stream.subarray(at));
+        pieces.push(stream.subarray(offset));
         expect(framesOf(pieces)).toEqual(packets.map((packet) => packet.toString('hex')));
       }),
     );
   });
 
-  it('finds them byte by byte', () => {
+  it('reassembles frames that arrive byte by byte', () => {
     const packets = [
       frameOf(Buffer.alloc(200, 1)),
       frameOf(Buffer.alloc(0)),
@@ -120,7 +119,7 @@ describe('the input buffer', () => {
     expect(framesOf(pieces)).toEqual(packets.map((packet) => packet.toString('hex')));
   });
 
-  it('takes no more than twice what has come of a packet, however much that has announced', () => {
+  it('allocates at most twice the bytes received, regardless of the declared length', () => {
     const input = new InputBuffer();
     input.push(hex('30 ffffff7f'));
     for (let received = 5; received < 1 << 20; received += 1000) {
@@ -130,7 +129,7 @@ describe('the input buffer', () => {
     }
   });
 
-  it('keeps a few unread bytes, not the piece they came in', () => {
+  it('copies a small remainder to release its large chunk', () => {
     const input = new InputBuffer();
     input.push(Buffer.alloc(65_536));
     input.start = 65_530;

@@ -1,5 +1,4 @@
-// Random packets of clients that are right, written by mqtt-packet and read here: every field must be what was said.
-// PUBLISH has a test of its own.
+// Decodes random valid packets encoded by mqtt-packet. PUBLISH is covered in publish-packet.test.ts.
 import fc from 'fast-check';
 import type { Packet, UserProperties } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
@@ -13,7 +12,7 @@ import type { Version } from '../../../../protocols/mqtt/packets/publish.ts';
 import { readSubscribe } from '../../../../protocols/mqtt/packets/subscribe.ts';
 import { readUnsubscribe } from '../../../../protocols/mqtt/packets/unsubscribe.ts';
 
-/** Read among other bytes, as it comes from a socket. */
+/** Decodes the packet from the middle of a larger buffer. */
 function readFrom<Result>(
   packet: Packet,
   protocolVersion: Version,
@@ -30,7 +29,7 @@ function readFrom<Result>(
 
 const versions = fc.constantFrom<4 | 5>(4, 5);
 const packetIds = fc.integer({ min: 1, max: 65_535 });
-const fourBytes = fc.nat(0xffff_ffff);
+const uint32s = fc.nat(0xffff_ffff);
 const binaries = fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes));
 const hasControls = (text: string) => [...text].some((character) => /\p{Cc}/u.test(character));
 const names = fc.string({ unit: 'binary', minLength: 1, maxLength: 30 }).filter((text) => !hasControls(text));
@@ -39,7 +38,7 @@ const filters = fc
   .array(fc.constantFrom('', '+', 'a', 'größe', '$', ' '), { minLength: 1, maxLength: 6 })
   .map((levels) => levels.join('/'))
   .filter((filter) => filter !== '');
-/** mqtt-packet leaves out an empty one. */
+/** Non-empty, because mqtt-packet omits empty strings. */
 const texts = fc
   .string({ unit: 'binary', minLength: 1, maxLength: 12 })
   .filter((text) => !text.includes('\0'));
@@ -50,9 +49,9 @@ const userProperties: fc.Arbitrary<UserProperties> = fc.dictionary(
 );
 const optional = { requiredKeys: [] };
 
-/** mqtt-packet takes no key whose value is undefined. */
-const given = <Value extends object>(value: Value): Value =>
-  Object.fromEntries(Object.entries(value).filter(([, each]) => each !== undefined)) as Value; // only its keys go
+/** mqtt-packet rejects keys with undefined values. */
+const omitUndefined = <Value extends object>(value: Value): Value =>
+  Object.fromEntries(Object.entries(value).filter(([, field]) => field !== undefined)) as Value;
 
 const wills = fc.record({
   topic: topics,
@@ -60,12 +59,12 @@ const wills = fc.record({
   qos: fc.constantFrom<0 | 1 | 2>(0, 1, 2),
   retain: fc.boolean(),
   properties: fc.record(
-    { willDelayInterval: fourBytes, messageExpiryInterval: fourBytes, contentType: texts, userProperties },
+    { willDelayInterval: uint32s, messageExpiryInterval: uint32s, contentType: texts, userProperties },
     optional,
   ),
 });
 
-describe('what mqtt-packet writes is read as it was said:', () => {
+describe('decodes packets encoded by mqtt-packet', () => {
   it('CONNECT', () => {
     const connects = fc.record({
       protocolVersion: versions,
@@ -77,7 +76,7 @@ describe('what mqtt-packet writes is read as it was said:', () => {
       will: fc.option(wills, { nil: undefined }),
       properties: fc.record(
         {
-          sessionExpiryInterval: fourBytes,
+          sessionExpiryInterval: uint32s,
           receiveMaximum: packetIds,
           maximumPacketSize: fc.integer({ min: 1, max: 0xffff_ffff }),
           topicAliasMaximum: fc.nat(65_535),
@@ -91,23 +90,23 @@ describe('what mqtt-packet writes is read as it was said:', () => {
     });
     fc.assert(
       fc.property(connects, ({ protocolVersion, will, username, password, properties, ...rest }) => {
-        // A password alone is for version 5 (section 3.1.2.9), and mqtt-packet writes none at all.
+        // mqtt-packet cannot encode a password without a user name, although MQTT 5 allows it (section 3.1.2.9).
         const withPassword = username === undefined ? undefined : password;
-        const packet = given({
+        const packet = omitUndefined({
           cmd: 'connect' as const,
           protocolId: 'MQTT' as const,
           protocolVersion,
           ...rest,
           username,
           password: withPassword,
-          will: will && { ...will, properties: given(will.properties) },
-          properties: given(properties),
+          will: will && { ...will, properties: omitUndefined(will.properties) },
+          properties: omitUndefined(properties),
         });
         const progress = { version: undefined, packetBytesMax: 0 };
         const read = readFrom(packet as Packet, protocolVersion, (bytes, start, end) =>
           readConnect(bytes, start, end, progress),
         );
-        const said = protocolVersion === 5 ? properties : {};
+        const sentProperties = protocolVersion === 5 ? properties : {};
         expect(read).toMatchObject({
           version: protocolVersion,
           clean: rest.clean,
@@ -115,19 +114,20 @@ describe('what mqtt-packet writes is read as it was said:', () => {
           clientId: rest.clientId,
           userName: username,
           password: withPassword,
-          sessionExpirySeconds: said.sessionExpiryInterval ?? 0,
-          receiveMaximum: said.receiveMaximum ?? 65_535,
-          packetBytesMax: said.maximumPacketSize ?? Number.MAX_SAFE_INTEGER,
-          topicAliasMaximum: said.topicAliasMaximum ?? 0,
-          wantsProblemInformation: said.requestProblemInformation ?? true,
-          wantsResponseInformation: said.requestResponseInformation ?? false,
-          authenticationMethod: said.authenticationMethod,
+          sessionExpirySeconds: sentProperties.sessionExpiryInterval ?? 0,
+          receiveMaximum: sentProperties.receiveMaximum ?? 65_535,
+          packetBytesMax: sentProperties.maximumPacketSize ?? Number.MAX_SAFE_INTEGER,
+          topicAliasMaximum: sentProperties.topicAliasMaximum ?? 0,
+          wantsProblemInformation: sentProperties.requestProblemInformation ?? true,
+          wantsResponseInformation: sentProperties.requestResponseInformation ?? false,
+          authenticationMethod: sentProperties.authenticationMethod,
         });
         expect(read.will === undefined).toBe(will === undefined);
         if (will === undefined) return;
-        const { properties: willSaid, ...plain } = will;
+        const { properties: willProperties, ...plain } = will;
         expect(read.will).toMatchObject(plain);
-        const { willDelayInterval = -1, messageExpiryInterval = -1 } = protocolVersion === 5 ? willSaid : {};
+        const { willDelayInterval = -1, messageExpiryInterval = -1 } =
+          protocolVersion === 5 ? willProperties : {};
         expect(read.will?.properties).toMatchObject({
           willDelaySeconds: willDelayInterval,
           expirySeconds: messageExpiryInterval,
@@ -153,8 +153,8 @@ describe('what mqtt-packet writes is read as it was said:', () => {
         fc.array(requests, { minLength: 1, maxLength: 5 }),
         identifiers,
         (version, messageId, subscriptions, subscriptionIdentifier) => {
-          const properties = given({ subscriptionIdentifier });
-          const packet = { cmd: 'subscribe', messageId, subscriptions, properties } as Packet; // given() hides it
+          const properties = omitUndefined({ subscriptionIdentifier });
+          const packet = { cmd: 'subscribe', messageId, subscriptions, properties } as Packet;
           const read = readFrom(packet, version, (bytes, start, end) =>
             readSubscribe(bytes, start, end, version),
           );
@@ -203,8 +203,8 @@ describe('what mqtt-packet writes is read as it was said:', () => {
     );
     const properties = fc.record({ reasonString: texts, userProperties }, optional);
     fc.assert(
-      fc.property(versions, packetIds, kinds, properties, (version, messageId, kind, said) => {
-        const packet = { ...kind, messageId, properties: given(said) } as Packet; // one of the four
+      fc.property(versions, packetIds, kinds, properties, (version, messageId, kind, sentProperties) => {
+        const packet = { ...kind, messageId, properties: omitUndefined(sentProperties) } as Packet;
         const fields = { packetId: 0, reasonCode: -1 };
         readFrom(packet, version, (bytes, start, end, type) =>
           readAcknowledgement(fields, type, bytes, start, end, version),
@@ -217,13 +217,13 @@ describe('what mqtt-packet writes is read as it was said:', () => {
 
   it('DISCONNECT', () => {
     const codes = [0x00, 0x04, 0x80, 0x81, 0x82, 0x83, 0x90, 0x93, 0x94, 0x95, 0x96, 0x97, 0x98, 0x99];
-    const said = fc.record(
-      { sessionExpiryInterval: fourBytes, reasonString: texts, userProperties },
+    const sentProperties = fc.record(
+      { sessionExpiryInterval: uint32s, reasonString: texts, userProperties },
       optional,
     );
     fc.assert(
-      fc.property(fc.constantFrom(...codes), said, (reasonCode, properties) => {
-        const packet = { cmd: 'disconnect', reasonCode, properties: given(properties) } as Packet; // as above
+      fc.property(fc.constantFrom(...codes), sentProperties, (reasonCode, properties) => {
+        const packet = { cmd: 'disconnect', reasonCode, properties: omitUndefined(properties) } as Packet;
         const read = readFrom(packet, 5, (bytes, start, end) => readDisconnect(bytes, start, end, 5));
         expect(read).toEqual({ reasonCode, sessionExpirySeconds: properties.sessionExpiryInterval });
       }),
@@ -232,13 +232,13 @@ describe('what mqtt-packet writes is read as it was said:', () => {
   });
 
   it('AUTH', () => {
-    const said = fc.record(
+    const sentProperties = fc.record(
       { authenticationMethod: texts, authenticationData: binaries, reasonString: texts, userProperties },
       { requiredKeys: ['authenticationMethod'] },
     );
     fc.assert(
-      fc.property(fc.constantFrom(0x18, 0x19), said, (reasonCode, properties) => {
-        const packet = { cmd: 'auth', reasonCode, properties: given(properties) } as Packet; // as above
+      fc.property(fc.constantFrom(0x18, 0x19), sentProperties, (reasonCode, properties) => {
+        const packet = { cmd: 'auth', reasonCode, properties: omitUndefined(properties) } as Packet;
         expect(readFrom(packet, 5, (bytes, start, end) => readAuth(bytes, start, end).reasonCode)).toBe(
           reasonCode,
         );

@@ -1,4 +1,4 @@
-// Every packet but PUBLISH: annotated bytes, mqtt-packet as the other side, and what is refused.
+// Codecs for all packets except PUBLISH, checked against annotated bytes and mqtt-packet.
 import type { Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
@@ -25,11 +25,11 @@ import { REASON } from '../../../../protocols/mqtt/reason-codes.ts';
 const hex = (text: string) => Buffer.from(text.replaceAll(' ', ''), 'hex');
 const encode = (packet: Packet, protocolVersion: Version) => mqttPacket.generate(packet, { protocolVersion });
 
-/** Bodies below are shorter than 128 bytes or have their length taken off here. */
+/** Strips the fixed header. */
 function bodyOf(packet: Buffer): Buffer {
-  let at = 1;
-  while (packet[at]! >= 0x80) at++;
-  return packet.subarray(at + 1);
+  let offset = 1;
+  while (packet[offset]! >= 0x80) offset++;
+  return packet.subarray(offset + 1);
 }
 
 function connect(body: Buffer) {
@@ -47,7 +47,7 @@ function codeOf(read: () => unknown): number {
 }
 
 describe('CONNECT', () => {
-  it('of 3.1.1 with everything, annotated', () => {
+  it('decodes every MQTT 3.1.1 field', () => {
     const body = hex(
       // MQTT | level 4 | user, password, will retain, will QoS 1, will, clean | keep alive 10
       '0004 4d515454 04 ee 000a' +
@@ -65,7 +65,7 @@ describe('CONNECT', () => {
     });
   });
 
-  it('of 3.1 calls itself MQIsdp and may leave out what its flags promise', () => {
+  it('in MQTT 3.1 uses the name MQIsdp and may omit flagged credentials', () => {
     expect(connect(hex('0006 4d5149736470 03 c2 000a 0001 63'))).toMatchObject({
       version: 3,
       clientId: 'c',
@@ -74,7 +74,7 @@ describe('CONNECT', () => {
     });
   });
 
-  it('of 5 agrees with mqtt-packet', () => {
+  it('in MQTT 5 agrees with mqtt-packet', () => {
     const packet = encode(
       {
         cmd: 'connect',
@@ -127,23 +127,20 @@ describe('CONNECT', () => {
     ['will retain without a will [MQTT-3.1.2-13]', `${head} 04 22 0000 0001 63`],
     ['will QoS 3 [MQTT-3.1.2-12]', `${head} 04 1e 0000 0001 63 0001 77 0001 78`],
     ['a password alone in 3.1.1 [MQTT-3.1.2-22]', `${head} 04 42 0000 0001 63 0001 70`],
-    ['bytes too many', `${head} 04 02 0000 0001 63 00`],
+    ['trailing bytes', `${head} 04 02 0000 0001 63 00`],
     ['a client identifier beyond the end', `${head} 04 02 0000 0009 63`],
     ['a control character in its identifier', `${head} 04 02 0000 0001 07`],
     ['an ill-formed user name', `${head} 04 82 0000 0001 63 0001 ff`],
-  ])('with %s is malformed', (_what, text) => {
+  ])('with %s is malformed', (_label, text) => {
     expect(codeOf(() => connect(hex(text)))).toBe(REASON.MALFORMED_PACKET);
   });
 
-  it.each(['04', '05'])(
-    'of level %s by another name, in lower case, is not of a version that is served',
-    (level) => {
-      const text = `0004 6d717474 ${level} 02 0000 00 0001 63`;
-      expect(codeOf(() => connect(hex(text)))).toBe(REASON.UNSUPPORTED_PROTOCOL_VERSION);
-    },
-  );
+  it.each(['04', '05'])('at level %s with a lower-case protocol name is unsupported', (level) => {
+    const text = `0004 6d717474 ${level} 02 0000 00 0001 63`;
+    expect(codeOf(() => connect(hex(text)))).toBe(REASON.UNSUPPORTED_PROTOCOL_VERSION);
+  });
 
-  it('with a wildcard in its will topic is refused for that', () => {
+  it('with a wildcard in its will topic gets Topic Name Invalid', () => {
     const text = `${head} 05 06 0000 00 0001 63 00 0001 23 0001 78`;
     expect(codeOf(() => connect(hex(text)))).toBe(REASON.TOPIC_NAME_INVALID);
   });
@@ -152,11 +149,11 @@ describe('CONNECT', () => {
     ['0004 4d515454 03', 'MQTT at level 3'],
     ['0004 4d515454 06', 'MQTT at level 6'],
     ['0006 4d5149736470 04', 'MQIsdp at level 4'],
-  ])('%s (%s) is of a version that is not served', (text) => {
+  ])('%s (%s) is unsupported', (text) => {
     expect(() => connect(hex(`${text} 02 0000 0001 63`))).toThrow('protocol');
   });
 
-  it('of 5 may have a password alone (section 3.1.2.9)', () => {
+  it('in MQTT 5 may have a password alone (section 3.1.2.9)', () => {
     expect(connect(hex(`${head} 05 42 0000 00 0001 63 0001 70`)).password).toEqual(Buffer.from('p'));
   });
 
@@ -164,7 +161,7 @@ describe('CONNECT', () => {
     expect(codeOf(() => connect(hex(`${head} 05 02 0000 04 16000161 0001 63`)))).toBe(REASON.PROTOCOL_ERROR);
   });
 
-  it('cut anywhere is refused and reads nothing behind it', () => {
+  it('truncated at any byte is rejected', () => {
     const packet = encode(
       {
         cmd: 'connect',
@@ -192,7 +189,7 @@ describe('SUBSCRIBE', () => {
     return readSubscribe(body, 0, body.length, version);
   };
 
-  it('of 5 agrees with mqtt-packet', () => {
+  it('in MQTT 5 agrees with mqtt-packet', () => {
     const packet = encode(
       {
         cmd: 'subscribe',
@@ -221,13 +218,13 @@ describe('SUBSCRIBE', () => {
     ['an empty filter', '0001 0000 00', 4, REASON.MALFORMED_PACKET],
     ['QoS 3', '0001 00 0001 61 03', 5, REASON.PROTOCOL_ERROR],
     ['reserved bits of 3.1.1', '0001 0001 61 04', 4, REASON.MALFORMED_PACKET],
-    ['reserved bits of 5', '0001 00 0001 61 40', 5, REASON.MALFORMED_PACKET],
+    ['reserved bits in MQTT 5', '0001 00 0001 61 40', 5, REASON.MALFORMED_PACKET],
     ['retain handling 3', '0001 00 0001 61 30', 5, REASON.PROTOCOL_ERROR],
     ['no options', '0001 0001 61', 4, REASON.MALFORMED_PACKET],
     ['an ill-formed filter', '0001 0001 ff 00', 4, REASON.MALFORMED_PACKET],
     ['identifier 0', '0001 02 0b00 0001 61 00', 5, REASON.PROTOCOL_ERROR],
     ['properties beyond the end', '0001 7f 0b01', 5, REASON.MALFORMED_PACKET],
-  ] as const)('with %s is refused', (_what, text, version, code) => {
+  ] as const)('with %s is rejected', (_label, text, version, code) => {
     expect(codeOf(() => subscribe(text, version))).toBe(code);
   });
 });
@@ -247,7 +244,7 @@ describe('UNSUBSCRIBE', () => {
     ['no filter', '0007', REASON.PROTOCOL_ERROR],
     ['packet identifier 0', '0000 0001 61', REASON.PROTOCOL_ERROR],
     ['an empty filter', '0007 0000', REASON.MALFORMED_PACKET],
-  ])('with %s is refused', (_what, text, code) => {
+  ])('with %s is rejected', (_label, text, code) => {
     expect(codeOf(() => unsubscribe(text, 4))).toBe(code);
   });
 });
@@ -274,11 +271,11 @@ describe('acknowledgements', () => {
     ['of one byte', 4, '01', 4, REASON.MALFORMED_PACKET],
     ['with a reason below version 5', 4, '0001 00', 4, REASON.MALFORMED_PACKET],
     ['of packet identifier 0', 4, '0000', 4, REASON.PROTOCOL_ERROR],
-    ['with a reason that PUBREL has not', 6, '0001 97', 5, REASON.PROTOCOL_ERROR],
-    ['with a reason that nobody has', 5, '0001 ff', 5, REASON.PROTOCOL_ERROR],
-    ['with bytes too many', 4, '0001 00 00 00', 5, REASON.MALFORMED_PACKET],
+    ['with a reason code not defined for PUBREL', 6, '0001 97', 5, REASON.PROTOCOL_ERROR],
+    ['with an unknown reason code', 5, '0001 ff', 5, REASON.PROTOCOL_ERROR],
+    ['with trailing bytes', 4, '0001 00 00 00', 5, REASON.MALFORMED_PACKET],
     ['with an ill-formed reason string', 4, '0001 00 04 1f0001ff', 5, REASON.MALFORMED_PACKET],
-  ] as const)('%s are refused', (_what, type, text, version, code) => {
+  ] as const)('%s are rejected', (_label, type, text, version, code) => {
     expect(codeOf(() => read(type, text, version))).toBe(code);
   });
 
@@ -321,14 +318,14 @@ describe('DISCONNECT', () => {
     ['a reason that only servers have', '8d', 5, REASON.PROTOCOL_ERROR],
     ['an ill-formed reason string', '00 04 1f0001ff', 5, REASON.MALFORMED_PACKET],
     ['a property of another packet', '00 03 210001', 5, REASON.MALFORMED_PACKET],
-    ['bytes too many', '00 00 00', 5, REASON.MALFORMED_PACKET],
-  ] as const)('with %s is refused', (_what, text, version, code) => {
+    ['trailing bytes', '00 00 00', 5, REASON.MALFORMED_PACKET],
+  ] as const)('with %s is rejected', (_label, text, version, code) => {
     expect(codeOf(() => read(text, version))).toBe(code);
   });
 });
 
-describe('packets of the server', () => {
-  it('are what their annotated bytes say', () => {
+describe('server packets', () => {
+  it('encode to the expected bytes', () => {
     expect(encodeConnack(4, 2, false)).toEqual(hex('20 02 00 02'));
     expect(encodeConnack(5, 0, false, { receiveMaximum: 10 })).toEqual(hex('20 06 00 00 03 21000a'));
     expect(encodeSuback(4, 258, [0, 2, 0x80])).toEqual(hex('90 05 0102 00 02 80'));

@@ -1,19 +1,18 @@
-// Properties of MQTT 5: where each may stand, how often, and what it may hold.
 import { describe, expect, it } from 'vitest';
 import { MqttError } from '../../../../protocols/mqtt/errors.ts';
 import { PROPERTY_SCOPE, PropertyCursor } from '../../../../protocols/mqtt/packets/properties.ts';
 import { REASON } from '../../../../protocols/mqtt/reason-codes.ts';
 
-type Place = keyof typeof PROPERTY_SCOPE;
+type Scope = keyof typeof PROPERTY_SCOPE;
 
-/** What a server may say in this packet is no client's to say; elsewhere a packet cannot have it (section 2.2.2.2). */
-const SERVERS: Readonly<Record<string, Place>> = {
+/** Server-only uses, which are protocol errors. Any other misplaced property is malformed (section 2.2.2.2). */
+const SERVER_ONLY: Readonly<Record<string, Scope>> = {
   'Subscription Identifier': 'PUBLISH',
   'Server Reference': 'DISCONNECT',
 };
 
-/** Section 2.2.2.2: bytes of one property that is right, and the client's packets that it may stand in. */
-const TABLE: readonly (readonly [name: string, hex: string, places: readonly Place[]])[] = [
+/** A valid encoding of each property and the client packets that may carry it (section 2.2.2.2). */
+const TABLE: readonly (readonly [name: string, hex: string, scopes: readonly Scope[]])[] = [
   ['Payload Format Indicator', '0101', ['PUBLISH', 'WILL']],
   ['Message Expiry Interval', '0200000001', ['PUBLISH', 'WILL']],
   ['Content Type', '03000161', ['PUBLISH', 'WILL']],
@@ -42,13 +41,13 @@ const TABLE: readonly (readonly [name: string, hex: string, places: readonly Pla
   ['Shared Subscription Available', '2a01', []],
 ];
 const USER_PROPERTY = '26000161000162';
-const PLACES = Object.keys(PROPERTY_SCOPE) as Place[]; // the keys are the names
+const SCOPES = Object.keys(PROPERTY_SCOPE) as Scope[];
 
-/** Reason code that reading the block ends with; 0 when all of it is right. */
-function reasonOf(text: string, place: Place): number {
+/** Returns the reason code from decoding a property block, or 0 if it is valid. */
+function reasonOf(text: string, scope: Scope): number {
   const bytes = Buffer.from(text, 'hex');
   const cursor = new PropertyCursor();
-  cursor.open(bytes, 0, bytes.length, PROPERTY_SCOPE[place]);
+  cursor.open(bytes, 0, bytes.length, PROPERTY_SCOPE[scope]);
   try {
     while (cursor.next());
     return 0;
@@ -58,26 +57,29 @@ function reasonOf(text: string, place: Place): number {
   }
 }
 
-describe('properties [FAULTS 49]', () => {
-  it.each(TABLE)('%s stands where table 2-4 says, and nowhere else', (name, text, places) => {
-    for (const place of PLACES) {
-      const misplaced = SERVERS[name] === place ? REASON.PROTOCOL_ERROR : REASON.MALFORMED_PACKET;
-      expect(reasonOf(text, place)).toBe(places.includes(place) ? 0 : misplaced);
+describe('properties', () => {
+  it.each(TABLE)('%s is allowed only in the packets listed in table 2-4', (name, text, scopes) => {
+    for (const scope of SCOPES) {
+      const misplaced = SERVER_ONLY[name] === scope ? REASON.PROTOCOL_ERROR : REASON.MALFORMED_PACKET;
+      expect(reasonOf(text, scope)).toBe(scopes.includes(scope) ? 0 : misplaced);
     }
   });
 
-  it.each(TABLE.filter(([, , places]) => places.length > 0))('%s stands once', (_name, text, places) => {
-    expect(reasonOf(text + text, places[0]!)).toBe(REASON.PROTOCOL_ERROR);
-  });
+  it.each(TABLE.filter(([, , scopes]) => scopes.length > 0))(
+    '%s cannot be repeated',
+    (_name, text, scopes) => {
+      expect(reasonOf(text + text, scopes[0]!)).toBe(REASON.PROTOCOL_ERROR);
+    },
+  );
 
-  it.each(TABLE)('%s cut short is malformed', (_name, text, places) => {
+  it.each(TABLE)('a truncated %s is malformed', (_name, text, scopes) => {
     for (let length = 2; length < text.length; length += 2) {
-      expect(reasonOf(text.slice(0, length), places[0] ?? 'CONNECT')).toBe(REASON.MALFORMED_PACKET);
+      expect(reasonOf(text.slice(0, length), scopes[0] ?? 'CONNECT')).toBe(REASON.MALFORMED_PACKET);
     }
   });
 
-  it('user properties stand everywhere, as often as they like', () => {
-    for (const place of PLACES) expect(reasonOf(USER_PROPERTY.repeat(3), place)).toBe(0);
+  it('user properties may be repeated in any packet', () => {
+    for (const scope of SCOPES) expect(reasonOf(USER_PROPERTY.repeat(3), scope)).toBe(0);
   });
 
   it.each([
@@ -86,22 +88,25 @@ describe('properties [FAULTS 49]', () => {
     ['Receive Maximum 0', '210000', 'CONNECT'],
     ['Maximum Packet Size 0', '2700000000', 'CONNECT'],
     ['Subscription Identifier 0', '0b00', 'SUBSCRIBE'],
-  ] as const)('%s is a protocol error', (_name, text, place) => {
-    expect(reasonOf(text, place)).toBe(REASON.PROTOCOL_ERROR);
+  ] as const)('%s is a protocol error', (_name, text, scope) => {
+    expect(reasonOf(text, scope)).toBe(REASON.PROTOCOL_ERROR);
   });
 
-  it.each(['00', '04', '7f', '8001', '80808001', 'ffffff7f', '80808080'])('0x%s is no property', (id) => {
-    expect(reasonOf(`${id}01`, 'PUBLISH')).toBe(REASON.MALFORMED_PACKET);
-  });
+  it.each(['00', '04', '7f', '8001', '80808001', 'ffffff7f', '80808080'])(
+    '0x%s is an invalid property identifier',
+    (id) => {
+      expect(reasonOf(`${id}01`, 'PUBLISH')).toBe(REASON.MALFORMED_PACKET);
+    },
+  );
 
   it('an identifier longer than it needs to be is malformed [MQTT-1.5.5-1]', () => {
     expect(reasonOf('810001', 'PUBLISH')).toBe(REASON.MALFORMED_PACKET);
   });
 
   it.each(['03', '08', '1f', '15'])('a string of property 0x%s is checked', (id) => {
-    const place = id === '1f' || id === '15' ? 'AUTH' : 'PUBLISH';
-    expect(reasonOf(`${id}0001ff`, place)).toBe(REASON.MALFORMED_PACKET);
-    expect(reasonOf(`${id}000100`, place)).toBe(REASON.MALFORMED_PACKET);
+    const scope = id === '1f' || id === '15' ? 'AUTH' : 'PUBLISH';
+    expect(reasonOf(`${id}0001ff`, scope)).toBe(REASON.MALFORMED_PACKET);
+    expect(reasonOf(`${id}000100`, scope)).toBe(REASON.MALFORMED_PACKET);
   });
 
   it('both strings of a user property are checked', () => {

@@ -1,4 +1,4 @@
-// PUBLISH read and written, with mqtt-packet as the other side.
+// The PUBLISH codec, checked against mqtt-packet.
 import fc from 'fast-check';
 import mqttPacket from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
@@ -30,8 +30,8 @@ function read(packet: Buffer, version: 4 | 5) {
   properties.read(packet, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
   const text = (start: number, end: number) => (start < 0 ? undefined : packet.toString('utf8', start, end));
   const pairs: string[] = [];
-  for (let at = 0; at < properties.userProperties.length; at += 2) {
-    const [start, end] = [properties.userProperties[at]!, properties.userProperties[at + 1]!];
+  for (let offset = 0; offset < properties.userProperties.length; offset += 2) {
+    const [start, end] = [properties.userProperties[offset]!, properties.userProperties[offset + 1]!];
     pairs.push(packet.toString('utf8', start, end));
   }
   return {
@@ -50,7 +50,7 @@ function read(packet: Buffer, version: 4 | 5) {
 }
 
 describe('reading PUBLISH', () => {
-  it('of 3.1.1, annotated (3.1.1 figure 3.11)', () => {
+  it('decodes MQTT 3.1.1 (figure 3.11)', () => {
     // QoS 1, retain | topic a/b | packet identifier 10 | payload
     expect(read(hex('33 09 0003612f62 000a 7879'), 4)).toMatchObject({
       qos: 1,
@@ -61,8 +61,8 @@ describe('reading PUBLISH', () => {
     });
   });
 
-  it('of 5, annotated (section 3.3)', () => {
-    // QoS 2 | topic t | packet identifier 258 | 9 bytes: expiry 60, payload format 1, alias… none | payload
+  it('decodes MQTT 5 (section 3.3)', () => {
+    // QoS 2 | topic t | packet identifier 258 | 7 property bytes: expiry 60, payload format 1 | payload
     expect(read(hex('34 0e 000174 0102 07 0200 00003c 0101 ff'), 5)).toMatchObject({
       qos: 2,
       topic: 't',
@@ -81,7 +81,7 @@ describe('reading PUBLISH', () => {
     { minKeys: 1, maxKeys: 4 },
   );
 
-  it('agrees with mqtt-packet on everything that it can say', () => {
+  it('decodes random packets encoded by mqtt-packet', () => {
     fc.assert(
       fc.property(
         topics,
@@ -104,7 +104,7 @@ describe('reading PUBLISH', () => {
               cmd: 'publish',
               topic,
               payload: Buffer.from(payload),
-              qos: qos as 0 | 1 | 2, // of the constants above
+              qos: qos as 0 | 1 | 2,
               retain,
               dup: false,
               messageId,
@@ -134,28 +134,28 @@ describe('reading PUBLISH', () => {
     ['no topic length', '30 01 00'],
     ['a topic beyond the end', '30 03 000261'],
     ['no packet identifier', '32 04 000174 00'],
-  ])('%s is refused', (_what, text) => {
+  ])('rejects %s', (_label, text) => {
     expect(() => read(hex(text), 4)).toThrow(MqttError);
   });
 
-  it('a topic that reaches into the next packet is refused, not read', () => {
+  it('rejects a topic that extends into the next packet', () => {
     const stream = hex('30 03 000a61 c000c000c000c000');
     const bounds = publishBounds();
     expect(() => readPublish(bounds, 0x30, stream, 2, 5, 4)).toThrow('is truncated in Topic Name');
   });
 
-  it('every cut before the payload is refused', () => {
+  it('rejects truncation at any byte before the payload', () => {
     const packet = hex('32 16 0003612f62 0001 0d 03000374787426000161000162 70');
     const body = packet.subarray(2);
     for (let length = 0; length < body.length - 1; length++) {
-      const cut = Buffer.concat([Buffer.from([0x32, length]), body.subarray(0, length)]);
-      expect(() => read(cut, 5)).toThrow(MqttError);
+      const truncated = Buffer.concat([Buffer.from([0x32, length]), body.subarray(0, length)]);
+      expect(() => read(truncated, 5)).toThrow(MqttError);
     }
   });
 });
 
 describe('writing PUBLISH', () => {
-  const form = fc.record({
+  const publishes = fc.record({
     version: fc.constantFrom(4 as const, 5 as const),
     qos: fc.constantFrom(0 as const, 1 as const, 2 as const),
     retain: fc.boolean(),
@@ -165,11 +165,11 @@ describe('writing PUBLISH', () => {
     payload: fc.uint8Array({ maxLength: 300 }),
   });
 
-  it('is what mqtt-packet reads', () => {
+  it('produces packets that mqtt-packet decodes', () => {
     fc.assert(
-      fc.property(form, ({ version, qos, retain, packetId, identifiers, topic, payload }) => {
+      fc.property(publishes, ({ version, qos, retain, packetId, identifiers, topic, payload }) => {
         const name = Buffer.from(topic);
-        const parts = {
+        const message = {
           topic: Buffer.concat([Buffer.from([name.length >> 8, name.length & 0xff]), name]),
           properties: hex('26000161000162'),
           propertiesLength: version === 5 ? 7 : 0,
@@ -178,21 +178,21 @@ describe('writing PUBLISH', () => {
           payloadEnd: payload.length,
         };
         const ids = version === 5 ? identifiers : [];
-        const length = publishRemainingLength(parts, version, qos, ids, NO_CLIENT_PROPERTIES);
+        const length = publishRemainingLength(message, version, qos, ids, NO_CLIENT_PROPERTIES);
         const packet = Buffer.alloc(1 + variableByteIntegerLength(length) + length);
-        const at = writePublishHead(
+        const offset = writePublishHead(
           packet,
           0,
           firstByteOf(qos, retain),
           length,
-          parts,
+          message,
           version,
           qos === 0 ? 0 : packetId,
           ids,
           NO_CLIENT_PROPERTIES,
         );
-        packet.set(payload, at);
-        expect(at + payload.length).toBe(packet.length);
+        packet.set(payload, offset);
+        expect(offset + payload.length).toBe(packet.length);
         expect(parse(packet, version)).toMatchObject({
           cmd: 'publish',
           topic,

@@ -1,4 +1,3 @@
-// Strings of MQTT against a strict UTF-8 decoder.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { isMqttUtf8 } from '../../../../protocols/mqtt/packets/utf8.ts';
@@ -9,7 +8,7 @@ const hex = (text: string) => Buffer.from(text.replaceAll(' ', ''), 'hex');
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Node's own strict decoder, and MQTT's one rule beyond it. */
+/** Node's strict UTF-8 decoder, plus MQTT's ban on U+0000. */
 function oracle(bytes: Buffer): boolean {
   try {
     return !decoder.decode(bytes).includes('\0');
@@ -18,14 +17,14 @@ function oracle(bytes: Buffer): boolean {
   }
 }
 
-describe('strings of MQTT (section 1.5.4) [FAULTS 49]', () => {
-  it('are those that a strict decoder takes, without U+0000', () => {
+describe('MQTT strings (section 1.5.4)', () => {
+  it('must be valid UTF-8 without U+0000', () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 12 }),
       fc
         .array(fc.nat(0x10ffff), { maxLength: 6 })
         .map((points) => new Uint8Array(Buffer.from(String.fromCodePoint(...points)))),
-      // Bytes at the borders of the ranges that count.
+      // Boundary values of the UTF-8 byte ranges.
       fc
         .array(
           fc.constantFrom(
@@ -63,7 +62,7 @@ describe('strings of MQTT (section 1.5.4) [FAULTS 49]', () => {
     ['above U+10FFFF', 'f4908080'],
     ['a sequence cut short', 'e282'],
     ['U+0000', '6100'],
-  ])('%s is none', (_what, text) => {
+  ])('%s is invalid', (_label, text) => {
     expect(accepts(hex(text))).toBe(false);
   });
 
@@ -71,7 +70,7 @@ describe('strings of MQTT (section 1.5.4) [FAULTS 49]', () => {
     expect(accepts(Buffer.from('\ufeffa\u{1f600}'))).toBe(true);
   });
 
-  it('of names hold no control characters', () => {
+  it('used as names cannot contain control characters', () => {
     for (const text of ['\u0001', '\u001f', '\u007f', '\u0080', '\u009f', 'a\nb']) {
       expect(accepts(Buffer.from(text), 'refused')).toBe(false);
       expect(accepts(Buffer.from(text), 'allowed')).toBe(true);

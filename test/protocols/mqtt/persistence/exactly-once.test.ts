@@ -1,4 +1,4 @@
-// QoS 2 across connections and crashes: nothing twice, nothing never, in either direction.
+// Inbound and outbound QoS 2 across reconnects and crashes.
 import { describe, expect, it } from 'vitest';
 import { eventually, serve } from '../front-end-fixture.ts';
 import {
@@ -14,171 +14,171 @@ import {
 } from './sessions-fixture.ts';
 
 const FIRST = publishPacket('t', 'once', { qos: 2, messageId: 5 });
-const AGAIN = publishPacket('t', 'once', { qos: 2, messageId: 5, dup: true });
+const DUPLICATE = publishPacket('t', 'once', { qos: 2, messageId: 5, dup: true });
 
-describe('a publish at QoS 2', () => {
-  it('that a crash leaves unreleased is known by its packet identifier, and not stored again [FAULTS 37]', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+describe('inbound QoS 2', () => {
+  it('deduplicates an unreleased publish after a crash', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
-    const connect = await crash(serving);
-    const again = await connect('p');
-    expect(again.connack.sessionPresent).toBe(true);
-    again.send(AGAIN);
-    expect(await again.expect('pubrec')).toMatchObject({ reasonCode: 0 });
-    again.send({ cmd: 'pubrel', messageId: 5 });
-    expect(await again.expect('pubcomp')).toMatchObject({ reasonCode: 0 });
-    expect(recordCount(serving, 't')).toBe(1);
-    again.send(FIRST);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(2);
+    const connect = await crash(broker);
+    const resumed = await connect('p');
+    expect(resumed.connack.sessionPresent).toBe(true);
+    resumed.send(DUPLICATE);
+    expect(await resumed.expect('pubrec')).toMatchObject({ reasonCode: 0 });
+    resumed.send({ cmd: 'pubrel', messageId: 5 });
+    expect(await resumed.expect('pubcomp')).toMatchObject({ reasonCode: 0 });
+    expect(recordCount(broker, 't')).toBe(1);
+    resumed.send(FIRST);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(2);
   });
 
-  it('that was released before a crash is over: its packet identifier is another message', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('allows reuse of a packet ID released before a crash', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
     client.send({ cmd: 'pubrel', messageId: 5 });
     await client.expect('pubcomp');
-    const connect = await crash(serving);
-    const again = await connect('p');
-    again.send({ cmd: 'pubrel', messageId: 5 });
-    expect(await again.expect('pubcomp')).toMatchObject({ reasonCode: 0x92 });
-    again.send(FIRST);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(2);
+    const connect = await crash(broker);
+    const resumed = await connect('p');
+    resumed.send({ cmd: 'pubrel', messageId: 5 });
+    expect(await resumed.expect('pubcomp')).toMatchObject({ reasonCode: 0x92 });
+    resumed.send(FIRST);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(2);
   });
 
-  it('is not released on the wire before it is on disk', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('sends PUBCOMP only after the release is durable', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
-    const log = stateLogOf(serving);
-    let open = () => {};
+    const log = stateLogOf(broker);
+    let release = () => {};
     log.barrier = new Promise((resolve) => {
-      open = resolve;
+      release = resolve;
     });
     client.send({ cmd: 'pubrel', messageId: 5 });
     await ping(client);
     log.barrier = undefined;
-    open();
+    release();
     await client.expect('pubcomp');
   });
 
-  it('that was on its way to the log when its connection ended is known to the next', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('deduplicates a publish that was unflushed when its connection closed', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(publishPacket('t', 'first', { qos: 2, messageId: 1 }));
     await client.expect('pubrec');
-    serving.hub.flushMode = 'manual';
+    broker.hub.flushMode = 'manual';
     client.send(FIRST);
     await ping(client);
     client.socket.destroy();
-    const next = serving.client(5, { clientId: 'p', ...KEPT });
-    await eventually(() => serving.frontEnd.listeners()[0]?.connections === 1);
-    serving.hub.flushMode = 'immediate';
-    (serving.hub.topics.partition('t', 0) as unknown as { flush(): void }).flush(); // the fake's own
-    const again = await next;
-    again.send(AGAIN);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(2);
+    const next = broker.client(5, { clientId: 'p', ...KEPT });
+    await eventually(() => broker.frontEnd.listeners()[0]?.connections === 1);
+    broker.hub.flushMode = 'immediate';
+    (broker.hub.topics.partition('t', 0) as unknown as { flush(): void }).flush();
+    const resumed = await next;
+    resumed.send(DUPLICATE);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(2);
   });
 
-  it('of a session that a clean start has ended is another message, after a crash too', async () => {
-    const serving = await serve();
-    let numbers = 0;
-    Object.assign(serving.hub.random, { below: () => ++numbers });
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('discards packet IDs on a clean start, even across a crash', async () => {
+    const broker = await serve();
+    let counter = 0;
+    Object.assign(broker.hub.random, { below: () => ++counter });
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
     client.socket.destroy();
-    await serving.client(5, { clientId: 'p', ...KEPT, clean: true });
-    const connect = await crash(serving);
-    const again = await connect('p');
-    again.send(FIRST);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(2);
+    await broker.client(5, { clientId: 'p', ...KEPT, clean: true });
+    const connect = await crash(broker);
+    const resumed = await connect('p');
+    resumed.send(FIRST);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(2);
   });
 
-  it('is searched for no further than the last checkpoint', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('recovery does not scan the log before the last checkpoint', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
-    serving.hub.clock.advance(10_001);
-    const log = stateLogOf(serving);
-    const tails = () => log.partitions.flat().filter(({ key }) => key[0] === 0x71);
-    await eventually(() => tails().length === 2);
-    const reads = serving.hub.topics.partition('t', 0) as unknown as { reads: number }; // the fake's own
+    broker.hub.clock.advance(10_001);
+    const log = stateLogOf(broker);
+    const checkpoints = () => log.partitions.flat().filter(({ key }) => key[0] === 0x71);
+    await eventually(() => checkpoints().length === 2);
+    const reads = broker.hub.topics.partition('t', 0) as unknown as { reads: number };
     const before = reads.reads;
-    const connect = await crash(serving);
+    const connect = await crash(broker);
     expect(reads.reads).toBe(before);
-    const again = await connect('p');
-    again.send(AGAIN);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(1);
+    const resumed = await connect('p');
+    resumed.send(DUPLICATE);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(1);
   });
 
-  it('that a full disk keeps from its session at the start keeps that session out, and no other, until there is room', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('recovery on a full disk blocks only the affected session, until space is freed', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
-    const log = stateLogOf(serving);
+    const log = stateLogOf(broker);
     log.rejection = { refused: 'disk-full', message: 'the disk is full' };
-    const connect = await crash(serving);
+    const connect = await crash(broker);
     expect((await connect('p')).connack).toMatchObject({ reasonCode: 0x88 });
     expect((await connect('other', { clean: true })).connack).toMatchObject({ reasonCode: 0 });
     log.rejection = undefined;
-    const again = await connect('p');
-    expect(again.connack).toMatchObject({ reasonCode: 0, sessionPresent: true });
-    again.send(AGAIN);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(1);
+    const resumed = await connect('p');
+    expect(resumed.connack).toMatchObject({ reasonCode: 0, sessionPresent: true });
+    resumed.send(DUPLICATE);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(1);
   });
 
-  it('that its session could not be given is found by the next start too, whatever checkpoints there were', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('recovers a packet ID that the previous recovery failed to store, despite later checkpoints', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
-    const log = stateLogOf(serving);
+    const log = stateLogOf(broker);
     log.rejection = { refused: 'disk-full', message: 'the disk is full' };
-    const connect = await crash(serving);
+    const connect = await crash(broker);
     log.rejection = undefined;
     const other = await connect('other');
     other.send(publishPacket('t', 'more', { qos: 2, messageId: 1 }));
     await other.expect('pubrec');
     const written = () => log.partitions.flat().filter(({ key }) => String(key) === 'rother').length;
     const before = written();
-    serving.hub.clock.advance(10_001);
+    broker.hub.clock.advance(10_001);
     await eventually(() => written() > before);
     await ping(other);
-    const again = await (await crash(serving))('p');
-    again.send(AGAIN);
-    await again.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(2);
+    const resumed = await (await crash(broker))('p');
+    resumed.send(DUPLICATE);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(2);
   });
 
-  it('that its session could not be given is nothing to the next session of its client, nor to the search', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'p', ...KEPT });
+  it('discards an unstored recovered packet ID on a clean start and advances the checkpoint', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...KEPT });
     client.send(FIRST);
     await client.expect('pubrec');
-    const log = stateLogOf(serving);
+    const log = stateLogOf(broker);
     log.rejection = { refused: 'disk-full', message: 'the disk is full' };
-    const connect = await crash(serving);
+    const connect = await crash(broker);
     log.rejection = undefined;
     const next = await connect('p', { ...KEPT, clean: true });
-    next.send(AGAIN);
+    next.send(DUPLICATE);
     await next.expect('pubrec');
-    expect(recordCount(serving, 't')).toBe(2);
+    expect(recordCount(broker, 't')).toBe(2);
     const position = () => log.live.get('qid-of-t');
     const before = position();
-    serving.hub.clock.advance(10_001);
+    broker.hub.clock.advance(10_001);
     await eventually(() => log.live.has('rp'));
     await ping(next);
     expect(position()).toBeDefined();
@@ -186,82 +186,82 @@ describe('a publish at QoS 2', () => {
   });
 });
 
-describe('a message at QoS 2 on its way to a client', () => {
-  it('that an earlier connection has begun, and a later one got received, is not sent by a third', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 's', ...KEPT });
+describe('outbound QoS 2', () => {
+  it('does not resend a message after a crash if its redelivery got PUBREC', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 's', ...KEPT });
     await subscribe(client, '#', 2);
-    await serving.hub.produce('t', { value: 'foreign' });
-    const publisher = await serving.client(5);
+    await broker.hub.produce('t', { value: 'foreign' });
+    const publisher = await broker.client(5);
     publisher.send(publishPacket('t', 'x', { qos: 2 }));
     await message(client);
     const { messageId } = await message(client);
     client.socket.destroy();
-    const second = await serving.client(5, { clientId: 's', ...KEPT });
+    const second = await broker.client(5, { clientId: 's', ...KEPT });
     await message(second);
     expect(await message(second)).toMatchObject({ messageId, dup: true });
     second.send({ cmd: 'pubrec', messageId: messageId! });
     await second.expect('pubrel');
-    const connect = await crash(serving);
+    const connect = await crash(broker);
     const third = await connect('s');
     expect(await message(third)).toMatchObject({ qos: 1, payload: Buffer.from('foreign') });
     expect(await third.expect('pubrel')).toMatchObject({ messageId });
   });
 
-  it('goes out when its packet identifier is on disk, and PUBREL when PUBREC is', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 's', ...KEPT });
+  it('stores the packet ID before PUBLISH and the PUBREC before PUBREL', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 's', ...KEPT });
     await subscribe(client, '#', 2);
-    const publisher = await serving.client(5);
-    const log = stateLogOf(serving);
-    const gate = () => {
-      let open = () => {};
+    const publisher = await broker.client(5);
+    const log = stateLogOf(broker);
+    const blockWrites = () => {
+      let release = () => {};
       log.barrier = new Promise((resolve) => {
-        open = resolve;
+        release = resolve;
       });
       return () => {
         log.barrier = undefined;
-        open();
+        release();
       };
     };
-    let open = gate();
+    let release = blockWrites();
     publisher.send(publishPacket('t', 'x', { qos: 2 }));
     await publisher.expect('pubrec');
     await ping(client);
-    open();
+    release();
     const { messageId } = await message(client);
-    open = gate();
+    release = blockWrites();
     client.send({ cmd: 'pubrec', messageId: messageId! });
     await ping(client);
-    open();
+    release();
     await client.expect('pubrel');
   });
 
-  it('comes again under its identifier after a crash; once received, it is released and not sent', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 's', ...KEPT });
+  it('resends PUBLISH after a crash, or PUBREL if PUBREC was received, with the same ID', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 's', ...KEPT });
     await subscribe(client, '#', 2);
-    const publisher = await serving.client(5);
+    const publisher = await broker.client(5);
     for (const payload of ['1', '2'])
       publisher.send(publishPacket('t', payload, { qos: 2, messageId: 1 + +payload }));
     const sent = [await message(client), await message(client)];
     client.send({ cmd: 'pubrec', messageId: sent[0]!.messageId! });
     await client.expect('pubrel');
-    const connect = await crash(serving);
-    const again = await connect('s');
-    expect(await again.expect('pubrel')).toMatchObject({ messageId: sent[0]!.messageId });
-    expect(await message(again)).toMatchObject({
+    const connect = await crash(broker);
+    const resumed = await connect('s');
+    expect(await resumed.expect('pubrel')).toMatchObject({ messageId: sent[0]!.messageId });
+    expect(await message(resumed)).toMatchObject({
       messageId: sent[1]!.messageId,
       dup: true,
       qos: 2,
       payload: Buffer.from('2'),
     });
-    again.send({ cmd: 'pubcomp', messageId: sent[0]!.messageId! });
-    again.send({ cmd: 'pubrec', messageId: sent[1]!.messageId! });
-    await again.expect('pubrel');
-    again.send({ cmd: 'pubcomp', messageId: sent[1]!.messageId! });
-    await ping(again);
-    await leave(again);
+    resumed.send({ cmd: 'pubcomp', messageId: sent[0]!.messageId! });
+    resumed.send({ cmd: 'pubrec', messageId: sent[1]!.messageId! });
+    await resumed.expect('pubrel');
+    resumed.send({ cmd: 'pubcomp', messageId: sent[1]!.messageId! });
+    await ping(resumed);
+    await leave(resumed);
     const last = await connect('s');
     await ping(last);
   });

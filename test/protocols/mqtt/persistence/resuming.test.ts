@@ -1,4 +1,3 @@
-// Sessions that outlive their connections, over the protocol: what a client finds when it is back.
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
@@ -15,24 +14,24 @@ function ack(client: Connected, { messageId }: IPublishPacket): void {
   client.send({ cmd: 'puback', messageId: messageId! });
 }
 
-/** A subscriber that has gone. */
-async function leftBehind(serving: Serving, filter: string, qos: 0 | 1 | 2 = 1): Promise<void> {
-  const client = await serving.client(5, { clientId: 'kept', ...KEPT });
+/** Creates a persistent session with one subscription, then disconnects. */
+async function createOfflineSession(broker: Serving, filter: string, qos: 0 | 1 | 2 = 1): Promise<void> {
+  const client = await broker.client(5, { clientId: 'kept', ...KEPT });
   expect(client.connack.sessionPresent).toBe(false);
   await subscribe(client, filter, qos);
   await leave(client);
 }
 
-const back = (serving: Serving) => serving.client(5, { clientId: 'kept', ...KEPT });
+const connectPersistent = (broker: Serving) => broker.client(5, { clientId: 'kept', ...KEPT });
 
-describe('a session that is kept', () => {
-  it('gets what came while its client was away, in order, and then what comes', async () => {
-    const serving = await serve();
-    await leftBehind(serving, 'a/#');
-    const publisher = await serving.client(4);
+describe('a persistent session', () => {
+  it('receives its offline backlog in order, then live messages', async () => {
+    const broker = await serve();
+    await createOfflineSession(broker, 'a/#');
+    const publisher = await broker.client(4);
     for (const payload of ['1', '2', '3']) await publish(publisher, 'a/b', payload);
     await publish(publisher, 'other', 'x');
-    const client = await back(serving);
+    const client = await connectPersistent(broker);
     expect(client.connack.sessionPresent).toBe(true);
     for (const payload of ['1', '2', '3']) {
       const message = await client.expect('publish');
@@ -43,11 +42,11 @@ describe('a session that is kept', () => {
     expect(await client.expect('publish')).toMatchObject({ payload: Buffer.from('4') });
   });
 
-  it('is sent what it has not acknowledged again, first, in order, under its identifiers, as a duplicate', async () => {
-    const serving = await serve();
-    const first = await back(serving);
+  it('first receives unacknowledged messages again, in order, with DUP and the same IDs', async () => {
+    const broker = await serve();
+    const first = await connectPersistent(broker);
     await subscribe(first, '#', 1);
-    const publisher = await serving.client(4);
+    const publisher = await broker.client(4);
     for (const payload of ['1', '2', '3']) await publish(publisher, 't', payload);
     const sent = [
       await first.expect('publish'),
@@ -59,7 +58,7 @@ describe('a session that is kept', () => {
     await first.expect('pingresp');
     await leave(first);
     await publish(publisher, 't', '4');
-    const client = await back(serving);
+    const client = await connectPersistent(broker);
     const resent = [await client.expect('publish'), await client.expect('publish')];
     expect(resent.map(({ messageId, dup, payload }) => [messageId, dup, payload.toString()])).toEqual([
       [sent[0]!.messageId, true, '1'],
@@ -69,90 +68,90 @@ describe('a session that is kept', () => {
   });
 
   it('ends with a clean start [MQTT-3.1.2-4]', async () => {
-    const serving = await serve();
-    await leftBehind(serving, '#');
-    await leave(await serving.client(5, { clientId: 'kept', clean: true }));
-    const client = await back(serving);
+    const broker = await serve();
+    await createOfflineSession(broker, '#');
+    await leave(await broker.client(5, { clientId: 'kept', clean: true }));
+    const client = await connectPersistent(broker);
     expect(client.connack.sessionPresent).toBe(false);
   });
 
-  it('ends when its time is over, and not before', async () => {
-    const serving = await serve();
-    await leftBehind(serving, '#');
-    serving.hub.clock.advance(3_599_000);
-    const client = await back(serving);
+  it('expires only after its expiry interval', async () => {
+    const broker = await serve();
+    await createOfflineSession(broker, '#');
+    broker.hub.clock.advance(3_599_000);
+    const client = await connectPersistent(broker);
     expect(client.connack.sessionPresent).toBe(true);
     await leave(client);
-    serving.hub.clock.advance(3_601_000);
-    expect((await back(serving)).connack.sessionPresent).toBe(false);
+    broker.hub.clock.advance(3_601_000);
+    expect((await connectPersistent(broker)).connack.sessionPresent).toBe(false);
   });
 
-  it('that cannot be removed when its time is over is tried again after a while, and not at once', async () => {
-    const serving = await serve();
-    await leftBehind(serving, '#');
-    const log = stateLogOf(serving);
-    const { clock, log: told } = serving.hub;
-    const failures = () => told.entries.filter(({ event }) => event === 'mqtt-session-not-ended').length;
+  it('has its removal retried after a delay if it fails on expiry', async () => {
+    const broker = await serve();
+    await createOfflineSession(broker, '#');
+    const log = stateLogOf(broker);
+    const { clock, log: logger } = broker.hub;
+    const failures = () => logger.entries.filter(({ event }) => event === 'mqtt-session-not-ended').length;
     log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     clock.advance(3_601_000);
     await eventually(() => failures() === 1);
     clock.advance(9_000);
-    await ping(await serving.client(5, { clientId: 'other' }));
+    await ping(await broker.client(5, { clientId: 'other' }));
     expect(failures()).toBe(1);
     log.rejection = undefined;
     clock.advance(1_000);
     await eventually(() => log.live.size === 0);
   });
 
-  it('that was over and could not be removed leaves nothing to the next', async () => {
-    const serving = await serve();
-    await leftBehind(serving, '#');
-    const { hub } = serving;
-    let refusals = 0;
-    const refusal = { refused: 'disk-full', message: 'the disk is full' } as const;
-    Object.defineProperty(stateLogOf(serving), 'rejection', {
-      get: () => (refusals-- > 0 ? refusal : undefined),
+  it('inherits nothing from an expired session whose removal failed', async () => {
+    const broker = await serve();
+    await createOfflineSession(broker, '#');
+    const { hub } = broker;
+    let rejectionsLeft = 0;
+    const rejection = { refused: 'disk-full', message: 'the disk is full' } as const;
+    Object.defineProperty(stateLogOf(broker), 'rejection', {
+      get: () => (rejectionsLeft-- > 0 ? rejection : undefined),
     });
-    refusals = 1;
+    rejectionsLeft = 1;
     hub.clock.advance(3_601_000);
     await eventually(() => hub.log.entries.some(({ event }) => event === 'mqtt-session-not-ended'));
-    refusals = 1;
-    const next = await back(serving);
+    rejectionsLeft = 1;
+    const next = await connectPersistent(broker);
     expect(next.connack.sessionPresent).toBe(false);
     await leave(next);
     await hub.produce('t', { value: 'for nobody' });
-    const again = await back(serving);
-    expect(again.connack.sessionPresent).toBe(true);
-    await ping(again);
+    const resumed = await connectPersistent(broker);
+    expect(resumed.connack.sessionPresent).toBe(true);
+    await ping(resumed);
   });
 
-  it('of 3.1.1 never expires by itself', async () => {
-    // So long a time must not be cut into intervals.
-    const serving = await serve({ sysIntervalMs: 0 });
-    await leave(await serving.client(4, { clientId: 'kept', clean: false }));
-    serving.hub.clock.advance(1e12);
-    const client = await serving.client(4, { clientId: 'kept', clean: false });
+  it('never expires by default in MQTT 3.1.1', async () => {
+    // Disable the $SYS timer, which would fire for every interval of the clock jump.
+    const broker = await serve({ sysIntervalMs: 0 });
+    await leave(await broker.client(4, { clientId: 'kept', clean: false }));
+    broker.hub.clock.advance(1e12);
+    const client = await broker.client(4, { clientId: 'kept', clean: false });
     expect(client.connack.sessionPresent).toBe(true);
   });
 
-  it('lasts as long as DISCONNECT says, if CONNECT asked for one', async () => {
-    const serving = await serve();
-    const client = await back(serving);
+  it('takes its expiry from DISCONNECT only if CONNECT set one', async () => {
+    const broker = await serve();
+    const client = await connectPersistent(broker);
     client.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 0 } });
     await client.end();
-    expect((await back(serving)).connack.sessionPresent).toBe(false);
-    const without = await serving.client(5);
-    without.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 10 } });
-    expect(await without.expect('disconnect')).toMatchObject({ reasonCode: 0x82 });
+    expect((await connectPersistent(broker)).connack.sessionPresent).toBe(false);
+    const cleanClient = await broker.client(5);
+    cleanClient.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 10 } });
+    expect(await cleanClient.expect('disconnect')).toMatchObject({ reasonCode: 0x82 });
   });
 
-  it('leaves nothing behind when its client leaves it for good while a subscription is on its way to the disk', async () => {
-    const serving = await serve();
-    const client = await back(serving);
-    const log = stateLogOf(serving);
-    let open = (): void => undefined;
+  it('leaves no records if it ends during a subscription write', async () => {
+    const broker = await serve();
+    const client = await connectPersistent(broker);
+    const log = stateLogOf(broker);
+    let release = (): void => undefined;
     log.barrier = new Promise((resolve) => {
-      open = resolve;
+      release = resolve;
     });
     const count = () => log.partitions.flat().length;
     const before = count();
@@ -160,144 +159,144 @@ describe('a session that is kept', () => {
     await eventually(() => count() > before);
     client.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 0 } });
     await client.end();
-    open();
+    release();
     await eventually(() => log.live.size === 0);
   });
 
-  it('lasts no longer than the hub allows, which CONNACK says', async () => {
-    const serving = await serve({ sessionExpiryMaxSeconds: 60 });
-    const client = await back(serving);
+  it('has its expiry capped, as reported in CONNACK', async () => {
+    const broker = await serve({ sessionExpiryMaxSeconds: 60 });
+    const client = await connectPersistent(broker);
     expect(client.connack.properties?.sessionExpiryInterval).toBe(60);
     await leave(client);
-    serving.hub.clock.advance(61_000);
-    expect((await back(serving)).connack.sessionPresent).toBe(false);
+    broker.hub.clock.advance(61_000);
+    expect((await connectPersistent(broker)).connack.sessionPresent).toBe(false);
   });
 
-  it('is one of so many at most', async () => {
-    const serving = await serve({ sessionsMax: 1 });
-    await leave(await back(serving));
-    expect((await serving.client(5, { clientId: 'another', ...KEPT })).connack.reasonCode).toBe(0x97);
-    expect((await serving.client(4, { clientId: 'another', clean: false })).connack.returnCode).toBe(3);
-    expect((await serving.client(5, { clientId: 'another' })).connack.reasonCode).toBe(0);
-    expect((await back(serving)).connack.sessionPresent).toBe(true);
+  it('is rejected above the session limit', async () => {
+    const broker = await serve({ sessionsMax: 1 });
+    await leave(await connectPersistent(broker));
+    expect((await broker.client(5, { clientId: 'another', ...KEPT })).connack.reasonCode).toBe(0x97);
+    expect((await broker.client(4, { clientId: 'another', clean: false })).connack.returnCode).toBe(3);
+    expect((await broker.client(5, { clientId: 'another' })).connack.reasonCode).toBe(0);
+    expect((await connectPersistent(broker)).connack.sessionPresent).toBe(true);
   });
 
-  it('goes to the newest connection of its client; the older one is told [MQTT-3.1.4-3] [FAULTS 38]', async () => {
-    const serving = await serve();
-    const older = await back(serving);
+  it('is taken over by the newest connection; the old one gets 0x8E [MQTT-3.1.4-3]', async () => {
+    const broker = await serve();
+    const older = await connectPersistent(broker);
     await subscribe(older, '#', 1);
-    const newer = await back(serving);
+    const newer = await connectPersistent(broker);
     expect(newer.connack.sessionPresent).toBe(true);
     expect(await older.expect('disconnect')).toMatchObject({ reasonCode: 0x8e });
     await older.end();
-    await serving.hub.produce('t', { value: 'x' });
+    await broker.hub.produce('t', { value: 'x' });
     expect(await newer.expect('publish')).toMatchObject({ topic: 't' });
   });
 
-  it('gets nothing at QoS 0 that came while its client was away', async () => {
-    const serving = await serve();
-    await leftBehind(serving, '#', 0);
-    const publisher = await serving.client(4);
+  it('does not queue QoS 0 messages while offline', async () => {
+    const broker = await serve();
+    await createOfflineSession(broker, '#', 0);
+    const publisher = await broker.client(4);
     await publish(publisher, 't', 'missed');
-    const client = await back(serving);
+    const client = await connectPersistent(broker);
     await publish(publisher, 't', 'seen');
     expect(await client.expect('publish')).toMatchObject({ payload: Buffer.from('seen') });
-    expect(serving.frontEnd.counters.droppedOffline).toBe(1);
+    expect(broker.frontEnd.counters.droppedOffline).toBe(1);
   });
 
-  it('gets all of a topic that was made while its client was away, and nothing of before it subscribed [FAULTS 56]', async () => {
-    const serving = await serve();
-    await serving.hub.produce('old', { value: 'history' });
-    await leftBehind(serving, '#');
-    await serving.hub.produce('new', { value: 'news' });
-    const client = await back(serving);
+  it('receives topics created while offline, but no messages older than its subscription', async () => {
+    const broker = await serve();
+    await broker.hub.produce('old', { value: 'history' });
+    await createOfflineSession(broker, '#');
+    await broker.hub.produce('new', { value: 'news' });
+    const client = await connectPersistent(broker);
     expect(await client.expect('publish')).toMatchObject({ topic: 'new', payload: Buffer.from('news') });
     client.send({ cmd: 'pingreq' });
     await client.expect('pingresp');
   });
 });
 
-describe('what is written of a session', () => {
-  const bytesWritten = (serving: Serving): number =>
-    stateLogOf(serving)
+describe('stored session state', () => {
+  const bytesWritten = (broker: Serving): number =>
+    stateLogOf(broker)
       .partitions.flat()
       .reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
 
-  it('does not name partitions that have never had anything', async () => {
-    const serving = await serve();
-    for (let index = 0; index < 1000; index++) serving.hub.topics.getOrCreate(`empty-${index}`);
-    await leftBehind(serving, '#');
-    expect(bytesWritten(serving)).toBeLessThan(500);
-    await serving.hub.produce('empty-7', { value: 'first' });
-    expect((await (await back(serving)).expect('publish')).payload.toString()).toBe('first');
+  it('omits empty partitions', async () => {
+    const broker = await serve();
+    for (let index = 0; index < 1000; index++) broker.hub.topics.getOrCreate(`empty-${index}`);
+    await createOfflineSession(broker, '#');
+    expect(bytesWritten(broker)).toBeLessThan(500);
+    await broker.hub.produce('empty-7', { value: 'first' });
+    expect((await (await connectPersistent(broker)).expect('publish')).payload.toString()).toBe('first');
   });
 });
 
-describe('what waits for a client', () => {
+describe('a session backlog', () => {
   const skippedOf = ({ properties }: IPublishPacket): unknown =>
     properties?.userProperties?.['polylog.skipped'];
 
-  it('and retention has removed is counted, and told with the next message', async () => {
-    const serving = await serve();
-    await serving.hub.produce('t', { value: 'before' });
-    await leftBehind(serving, '#');
-    for (const value of ['1', '2', '3']) await serving.hub.produce('t', { value });
-    await serving.hub.topics.partition('t', 0)?.deleteRecords(3);
-    const client = await back(serving);
+  it('reports messages lost to retention in polylog.skipped', async () => {
+    const broker = await serve();
+    await broker.hub.produce('t', { value: 'before' });
+    await createOfflineSession(broker, '#');
+    for (const value of ['1', '2', '3']) await broker.hub.produce('t', { value });
+    await broker.hub.topics.partition('t', 0)?.deleteRecords(3);
+    const client = await connectPersistent(broker);
     const first = await client.expect('publish');
     expect([first.payload.toString(), skippedOf(first)]).toEqual(['3', '2']);
     ack(client, first);
-    await serving.hub.produce('t', { value: '4' });
+    await broker.hub.produce('t', { value: '4' });
     expect(skippedOf(await client.expect('publish'))).toBeUndefined();
-    expect(serving.frontEnd.counters.droppedRetention).toBe(2);
+    expect(broker.frontEnd.counters.droppedRetention).toBe(2);
   });
 
-  it('is no more than so many messages: the oldest are skipped', async () => {
-    const serving = await serve({ queueCountMax: 2 });
-    await serving.hub.produce('t', { value: 'before' });
-    await leftBehind(serving, 't');
+  it('skips the oldest messages above the count limit', async () => {
+    const broker = await serve({ queueCountMax: 2 });
+    await broker.hub.produce('t', { value: 'before' });
+    await createOfflineSession(broker, 't');
     for (const value of ['1', '2', '3', '4']) {
-      await serving.hub.produce('t', { value });
-      await serving.hub.produce('other', { value });
-      serving.hub.clock.advance(1);
+      await broker.hub.produce('t', { value });
+      await broker.hub.produce('other', { value });
+      broker.hub.clock.advance(1);
     }
-    const client = await back(serving);
+    const client = await connectPersistent(broker);
     const first = await client.expect('publish');
     expect([first.payload.toString(), skippedOf(first)]).toEqual([
       '3',
-      String(serving.frontEnd.counters.droppedQueueLimit),
+      String(broker.frontEnd.counters.droppedQueueLimit),
     ]);
     expect((await client.expect('publish')).payload.toString()).toBe('4');
   });
 
-  it('is no older than the limit says: what is older is skipped', async () => {
-    const serving = await serve({ queueAgeMaxMs: 10_000 });
-    await serving.hub.produce('t', { value: 'before' });
-    await leftBehind(serving, 't');
+  it('skips messages above the age limit', async () => {
+    const broker = await serve({ queueAgeMaxMs: 10_000 });
+    await broker.hub.produce('t', { value: 'before' });
+    await createOfflineSession(broker, 't');
     for (const value of ['1', '2', '3', '4']) {
-      await serving.hub.produce('t', { value });
-      serving.hub.clock.advance(4000);
+      await broker.hub.produce('t', { value });
+      broker.hub.clock.advance(4000);
     }
     // 1 and 2 are 16 and 12 seconds old.
-    const client = await back(serving);
+    const client = await connectPersistent(broker);
     const first = await client.expect('publish');
     expect([first.payload.toString(), skippedOf(first)]).toEqual(['3', '2']);
     expect((await client.expect('publish')).payload.toString()).toBe('4');
-    expect(serving.frontEnd.counters.droppedQueueLimit).toBe(2);
+    expect(broker.frontEnd.counters.droppedQueueLimit).toBe(2);
   });
 
   it.each([
     ['count', { queueCountMax: 2 }],
     ['age', { queueAgeMaxMs: 10_000 }],
-  ])('is limited by %s for a client too that is here and does not acknowledge', async (_name, limit) => {
-    const serving = await serve(limit);
-    const client = await serving.client(5, { properties: { receiveMaximum: 1 } });
+  ])('is also limited by %s for a connected client that does not acknowledge', async (_name, limit) => {
+    const broker = await serve(limit);
+    const client = await broker.client(5, { properties: { receiveMaximum: 1 } });
     await subscribe(client, 't', 1);
-    await serving.hub.produce('t', { value: 'first' });
+    await broker.hub.produce('t', { value: 'first' });
     const first = await client.expect('publish');
     for (const value of ['1', '2', '3', '4']) {
-      await serving.hub.produce('t', { value });
-      serving.hub.clock.advance(4000);
+      await broker.hub.produce('t', { value });
+      broker.hub.clock.advance(4000);
     }
     ack(client, first);
     const next = await client.expect('publish');
@@ -306,11 +305,11 @@ describe('what waits for a client', () => {
     expect((await client.expect('publish')).payload.toString()).toBe('4');
   });
 
-  it('is not limited where it is history that was asked for', async () => {
-    const serving = await serve({ queueCountMax: 2, queueAgeMaxMs: 10_000 });
-    for (const value of ['1', '2', '3', '4']) await serving.hub.produce('t', { value });
-    serving.hub.clock.advance(60_000);
-    const client = await serving.client(5, { properties: { receiveMaximum: 1 } });
+  it('is not limited during replay', async () => {
+    const broker = await serve({ queueCountMax: 2, queueAgeMaxMs: 10_000 });
+    for (const value of ['1', '2', '3', '4']) await broker.hub.produce('t', { value });
+    broker.hub.clock.advance(60_000);
+    const client = await broker.client(5, { properties: { receiveMaximum: 1 } });
     client.send({
       cmd: 'subscribe',
       messageId: 1,
@@ -325,57 +324,57 @@ describe('what waits for a client', () => {
     }
   });
 
-  it('of a topic that was deleted and made again is what the new one has', async () => {
-    const serving = await serve();
-    const client = await back(serving);
+  it('drops messages of a deleted topic and continues when it is recreated', async () => {
+    const broker = await serve();
+    const client = await connectPersistent(broker);
     await subscribe(client, '#', 1);
-    await serving.hub.produce('t', { value: 'in flight' });
+    await broker.hub.produce('t', { value: 'in flight' });
     await client.expect('publish');
     await leave(client);
-    await serving.hub.topics.delete('t');
-    const again = await back(serving);
-    await eventually(() => serving.frontEnd.counters.droppedRetention === 1);
-    await serving.hub.produce('t', { value: 'new' });
-    expect(await again.expect('publish')).toMatchObject({ payload: Buffer.from('new'), dup: false });
+    await broker.hub.topics.delete('t');
+    const resumed = await connectPersistent(broker);
+    await eventually(() => broker.frontEnd.counters.droppedRetention === 1);
+    await broker.hub.produce('t', { value: 'new' });
+    expect(await resumed.expect('publish')).toMatchObject({ payload: Buffer.from('new'), dup: false });
   });
 
   it('is resent within the Receive Maximum of the new connection', async () => {
-    const serving = await serve();
-    const client = await back(serving);
+    const broker = await serve();
+    const client = await connectPersistent(broker);
     await subscribe(client, '#', 1);
-    for (const value of ['1', '2', '3']) await serving.hub.produce('t', { value });
+    for (const value of ['1', '2', '3']) await broker.hub.produce('t', { value });
     for (let count = 0; count < 3; count++) await client.expect('publish');
     await leave(client);
-    const narrow = { ...KEPT, properties: { ...KEPT.properties, receiveMaximum: 1 } };
-    const again = await serving.client(5, { clientId: 'kept', ...narrow });
+    const smallWindow = { ...KEPT, properties: { ...KEPT.properties, receiveMaximum: 1 } };
+    const resumed = await broker.client(5, { clientId: 'kept', ...smallWindow });
     const received: string[] = [];
     for (let count = 0; count < 3; count++) {
-      const resent = await again.expect('publish');
+      const resent = await resumed.expect('publish');
       received.push(resent.payload.toString());
-      again.send({ cmd: 'pingreq' });
-      await again.expect('pingresp');
-      ack(again, resent);
+      resumed.send({ cmd: 'pingreq' });
+      await resumed.expect('pingresp');
+      ack(resumed, resent);
     }
     expect(received).toEqual(['1', '2', '3']);
   });
 
-  it('gets nothing after a crash that it did not match before mapping rules were replaced', async () => {
+  it('does not apply reloaded mapping rules to older records after a crash', async () => {
     const mappings = [mappingRule({ match: 'device/{id}/state', topic: 'states', key: '{id}' })];
-    const serving = await serve();
-    await serving.hub.produce('states', { key: '42', value: 'first' });
-    const client = await back(serving);
+    const broker = await serve();
+    await broker.hub.produce('states', { key: '42', value: 'first' });
+    const client = await connectPersistent(broker);
     await subscribe(client, 'device/#', 1);
-    await serving.hub.produce('states', { key: '42', value: 'of nobody' });
+    await broker.hub.produce('states', { key: '42', value: 'of nobody' });
     await ping(client);
-    serving.hub.clock.advance(1);
-    serving.frontEnd.reconfigure({ mappings });
-    const { partitions } = stateLogOf(serving);
+    broker.hub.clock.advance(1);
+    broker.frontEnd.reconfigure({ mappings });
+    const { partitions } = stateLogOf(broker);
     const before = partitions.flat().length;
-    serving.hub.clock.advance(11_000);
+    broker.hub.clock.advance(11_000);
     await eventually(() => partitions.flat().length > before);
-    const again = await (await crash(serving, { mappings }))('kept');
-    await serving.hub.produce('states', { key: '42', value: 'new' });
-    expect(await again.expect('publish')).toMatchObject({
+    const resumed = await (await crash(broker, { mappings }))('kept');
+    await broker.hub.produce('states', { key: '42', value: 'new' });
+    expect(await resumed.expect('publish')).toMatchObject({
       topic: 'device/42/state',
       payload: Buffer.from('new'),
     });

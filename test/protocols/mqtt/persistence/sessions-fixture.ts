@@ -1,4 +1,4 @@
-// Sessions that are kept, and a hub that ends without a word.
+// Helpers for persistent sessions and simulated crashes.
 import type { IPublishPacket } from 'mqtt-packet';
 import { onTestFinished } from 'vitest';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
@@ -21,7 +21,6 @@ export async function leave(client: Connected): Promise<void> {
   await client.end();
 }
 
-/** The next packet, which is a message. */
 export const message = (client: Connected): Promise<IPublishPacket> => client.expect('publish');
 
 export function publishPacket(
@@ -33,30 +32,29 @@ export function publishPacket(
   return { cmd: 'publish', topic, payload, qos, dup, retain: false, ...(qos > 0 ? { messageId } : {}) };
 }
 
-/** The client's connection is there and everything sent before has been dealt with. */
+/** Waits for a ping round trip, failing if another packet arrives first. */
 export async function ping(client: Connected): Promise<void> {
   client.send({ cmd: 'pingreq' });
   await client.expect('pingresp');
 }
 
-/** What the log has of a topic. */
 export function recordCount({ hub }: Serving, topic: string): number {
   return hub.topics.get(topic)?.partitions[0]?.logEndOffset ?? 0;
 }
 
 /**
- * The hub is killed now, and started again on what is on its disk: what the old one does afterwards is undone.
- * @returns a way to connect to the new one.
+ * Simulates a crash: restarts the front end and discards the session records written during its shutdown.
+ * @returns a function that connects to the new front end
  */
 export async function crash(
-  serving: Serving,
+  broker: Serving,
   options: Partial<MqttOptions> = {},
 ): Promise<(clientId: string, connect?: object) => Promise<Connected>> {
-  const { partitions } = stateLogOf(serving);
+  const { partitions } = stateLogOf(broker);
   const disk = partitions.map((records) => [...records]);
-  await serving.frontEnd.close();
+  await broker.frontEnd.close();
   for (const [index, records] of partitions.entries()) records.splice(0, records.length, ...disk[index]!);
-  const frontEnd = createMqttFrontEnd(serving.hub, { closeTimeoutMs: 1000, ...options });
+  const frontEnd = createMqttFrontEnd(broker.hub, { closeTimeoutMs: 1000, ...options });
   const { port } = await frontEnd.listen({ name: 'again', host: '127.0.0.1', port: 0, connectionsMax: 100 });
   onTestFinished(() => frontEnd.close());
   return async (clientId, connect = KEPT) => {

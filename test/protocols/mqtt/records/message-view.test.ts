@@ -4,26 +4,26 @@ import { Delivering, settle } from '../delivery/delivery-fixture.ts';
 
 type Headers = readonly (readonly [string | Buffer, string | Buffer | undefined])[];
 
-/** What subscribers of versions 4 and 5 get of one record that Kafka produced to `plant`. */
-async function seen(record: {
+/** Produces a Kafka record to `plant` and returns the packets that MQTT 3.1.1 and 5 subscribers receive. */
+async function deliver(record: {
   readonly key?: string | Buffer;
   readonly value?: string | Buffer;
   readonly headers?: Headers;
   readonly timestampMs?: number;
 }) {
-  const on = new Delivering();
-  const [four, five] = [on.client('four', { version: 4 }), on.client('five')];
-  on.subscribe(four, '#');
-  on.subscribe(five, '#');
-  await on.hub.produce('plant', record);
+  const fixture = new Delivering();
+  const [v4, v5] = [fixture.client('v4', { version: 4 }), fixture.client('v5')];
+  fixture.subscribe(v4, '#');
+  fixture.subscribe(v5, '#');
+  await fixture.hub.produce('plant', record);
   await settle();
-  return { four: four.publishes[0], five: five.publishes[0], counters: on.counters, hub: on.hub };
+  return { v4: v4.publishes[0], v5: v5.publishes[0], counters: fixture.counters, hub: fixture.hub };
 }
 
-describe('a record of Kafka', () => {
+describe('a Kafka record', () => {
   it('has the topic’s name, verbatim, and QoS 1', async () => {
-    const { four, five } = await seen({ key: 'k', value: 'v' });
-    for (const packet of [four, five]) {
+    const { v4, v5 } = await deliver({ key: 'k', value: 'v' });
+    for (const packet of [v4, v5]) {
       expect(packet).toMatchObject({ topic: 'plant', qos: 1, retain: false, payload: Buffer.from('v') });
     }
   });
@@ -35,8 +35,8 @@ describe('a record of Kafka', () => {
     ['a key that is the name alone', { key: 'plant' }, 'plant'],
     ['a key that is the name and a slash', { key: 'plant/' }, 'plant/'],
     ['no key', {}, 'plant'],
-  ])('with %s has the topic that it says', async (_what, record, topic) => {
-    expect((await seen({ value: 'v', ...record })).five?.topic).toBe(topic);
+  ])('with %s gets the expected MQTT topic', async (_label, record, topic) => {
+    expect((await deliver({ value: 'v', ...record })).v5?.topic).toBe(topic);
   });
 
   it.each([
@@ -46,17 +46,17 @@ describe('a record of Kafka', () => {
     ['a key of too many levels', { key: `plant${'/x'.repeat(200)}` }],
     ['a key that is too long', { key: `plant/${'x'.repeat(66_000)}` }],
     ['a wildcard in its header', { headers: [['mqtt.topic', 'a/#']] as Headers }],
-    ['a header of the server’s own topics', { headers: [['mqtt.topic', '$SYS/x']] as Headers }],
-    ['a header of the hub’s own topics', { headers: [['mqtt.topic', '__x/y']] as Headers }],
+    ['a $SYS topic in its header', { headers: [['mqtt.topic', '$SYS/x']] as Headers }],
+    ['an internal topic in its header', { headers: [['mqtt.topic', '__x/y']] as Headers }],
     ['an empty header', { headers: [['mqtt.topic', '']] as Headers }],
     ['a header without value', { headers: [['mqtt.topic', undefined]] as Headers }],
-  ])('with %s falls back to the topic’s name [FAULTS 58]', async (_what, record) => {
-    expect((await seen({ value: 'v', ...record })).five?.topic).toBe('plant');
+  ])('with %s falls back to the topic’s name', async (_label, record) => {
+    expect((await deliver({ value: 'v', ...record })).v5?.topic).toBe('plant');
   });
 
-  it('without value is an empty payload', async () => {
-    expect((await seen({ key: 'k' })).four?.payload).toHaveLength(0);
-    expect((await seen({ value: '' })).five?.payload).toHaveLength(0);
+  it('with a null or empty value has an empty payload', async () => {
+    expect((await deliver({ key: 'k' })).v4?.payload).toHaveLength(0);
+    expect((await deliver({ value: '' })).v5?.payload).toHaveLength(0);
   });
 
   it('has its headers as user properties, in order, duplicates kept', async () => {
@@ -67,11 +67,11 @@ describe('a record of Kafka', () => {
       ['none', undefined],
       ['', ''],
     ];
-    const { five } = await seen({ value: 'v', headers });
-    expect(five?.properties?.userProperties).toEqual({ b: ['1', '3'], a: '2', none: '', '': '' });
+    const { v5 } = await deliver({ value: 'v', headers });
+    expect(v5?.properties?.userProperties).toEqual({ b: ['1', '3'], a: '2', none: '', '': '' });
   });
 
-  it('loses the headers that MQTT cannot say, and no more [FAULTS 58]', async () => {
+  it('loses only headers that are not valid MQTT strings', async () => {
     const headers: Headers = [
       ['binary', Buffer.from([0xff, 0xfe])],
       [Buffer.from([0xff]), 'x'],
@@ -79,11 +79,11 @@ describe('a record of Kafka', () => {
       ['long', 'x'.repeat(65_536)],
       ['kept', 'yes'],
     ];
-    const { five } = await seen({ value: 'v', headers });
-    expect(five?.properties?.userProperties).toEqual({ kept: 'yes' });
+    const { v5 } = await deliver({ value: 'v', headers });
+    expect(v5?.properties?.userProperties).toEqual({ kept: 'yes' });
   });
 
-  it('has the properties that its headers name', async () => {
+  it('takes its properties from mqtt.* headers', async () => {
     const headers: Headers = [
       ['mqtt.content-type', 'application/json'],
       ['mqtt.response-topic', 'reply/1'],
@@ -94,9 +94,9 @@ describe('a record of Kafka', () => {
       ['mqtt.client-id', 'me'],
       ['mqtt.anything', 'else'],
     ];
-    const { five } = await seen({ value: 'v', headers });
-    expect(five?.qos).toBe(1);
-    expect(five?.properties).toEqual({
+    const { v5 } = await deliver({ value: 'v', headers });
+    expect(v5?.qos).toBe(1);
+    expect(v5?.properties).toEqual({
       contentType: 'application/json',
       responseTopic: 'reply/1',
       correlationData: Buffer.from([0, 255]),
@@ -115,36 +115,36 @@ describe('a record of Kafka', () => {
     ['mqtt.expiry', '99999999999'],
     ['mqtt.expiry', ''],
     ['mqtt.correlation-data', Buffer.alloc(65_536)],
-  ])('whose header %s is nonsense is delivered without it', async (name, value) => {
-    const { five } = await seen({ value: 'v', headers: [[name, value]] });
-    expect(five?.payload.toString()).toBe('v');
-    expect(five?.properties ?? {}).toEqual({});
+  ])('with an invalid %s header is delivered without it', async (name, value) => {
+    const { v5 } = await deliver({ value: 'v', headers: [[name, value]] });
+    expect(v5?.payload.toString()).toBe('v');
+    expect(v5?.properties ?? {}).toEqual({});
   });
 });
 
-describe('an expiry', () => {
-  it('is what is left of it, rounded up [FAULTS 43]', async () => {
+describe('message expiry', () => {
+  it('is forwarded as the remaining time, rounded up', async () => {
     const now = new Delivering().hub.clock.now();
-    const { five } = await seen({ value: 'v', headers: [['mqtt.expiry', '60']], timestampMs: now - 10_500 });
-    expect(five?.properties?.messageExpiryInterval).toBe(50);
+    const { v5 } = await deliver({ value: 'v', headers: [['mqtt.expiry', '60']], timestampMs: now - 10_500 });
+    expect(v5?.properties?.messageExpiryInterval).toBe(50);
   });
 
-  it('that has passed keeps the message back, and is counted', async () => {
+  it('drops and counts expired messages', async () => {
     const now = new Delivering().hub.clock.now();
     const record = { value: 'v', headers: [['mqtt.expiry', '60']] as Headers, timestampMs: now - 60_000 };
-    const { four, five, counters } = await seen(record);
-    expect([four, five]).toEqual([undefined, undefined]);
+    const { v4, v5, counters } = await deliver(record);
+    expect([v4, v5]).toEqual([undefined, undefined]);
     expect(counters.droppedExpired).toBe(1);
   });
 
-  it('is not a matter of a message that is sent already', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
+  it('does not affect messages in flight', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c');
     client.acknowledges = false;
-    on.subscribe(client, '#');
-    await on.hub.produce('t', { value: 'v', headers: [['mqtt.expiry', '1']] });
+    fixture.subscribe(client, '#');
+    await fixture.hub.produce('t', { value: 'v', headers: [['mqtt.expiry', '1']] });
     await settle();
-    on.hub.clock.advance(5000);
+    fixture.hub.clock.advance(5000);
     client.acknowledge();
     await settle();
     expect(client.session.inflightCount).toBe(0);
@@ -154,13 +154,13 @@ describe('an expiry', () => {
 
 describe('a large payload', () => {
   it.each([32_768, 32_769, 300_000])('of %i bytes arrives byte for byte at every QoS', async (length) => {
-    const on = new Delivering();
-    const [a, b] = [on.client('a'), on.client('b', { version: 4 })];
-    on.subscribe(a, '#', { qos: 2, identifier: 7 });
-    on.subscribe(b, '#', { qos: 0 });
+    const fixture = new Delivering();
+    const [a, b] = [fixture.client('a'), fixture.client('b', { version: 4 })];
+    fixture.subscribe(a, '#', { qos: 2, identifier: 7 });
+    fixture.subscribe(b, '#', { qos: 0 });
     const payload = Buffer.from(Array.from({ length }, (_, index) => index & 0xff));
     for (const qos of [0, 1, 2] as const) {
-      on.publish('t', 't', payload, { qos });
+      fixture.publish('t', 't', payload, { qos });
       await settle();
     }
     for (const client of [a, b]) {
@@ -170,15 +170,15 @@ describe('a large payload', () => {
   });
 });
 
-describe('one QoS 0 message for many', () => {
-  it('is the same bytes for all of one version', async () => {
-    const on = new Delivering();
-    const clients = [4, 4, 5, 5].map(
-      (version, index) => on.client(`c${index}`, { version: version as 4 | 5 }), // of the two
+describe('QoS 0 fan-out', () => {
+  it('delivers the same messages to subscribers of both versions', async () => {
+    const fixture = new Delivering();
+    const clients = [4, 4, 5, 5].map((version, index) =>
+      fixture.client(`c${index}`, { version: version as 4 | 5 }),
     );
-    for (const client of clients) on.subscribe(client, '#', { qos: 0 });
-    await on.hub.produce('t', { value: 'v', headers: [['k', 'w']] });
-    await on.hub.produce('t', { value: 'x' });
+    for (const client of clients) fixture.subscribe(client, '#', { qos: 0 });
+    await fixture.hub.produce('t', { value: 'v', headers: [['k', 'w']] });
+    await fixture.hub.produce('t', { value: 'x' });
     await settle();
     for (const client of clients) expect(client.payloads).toEqual(['v', 'x']);
     expect(clients[2]?.publishes[0]?.properties?.userProperties).toEqual({ k: 'w' });

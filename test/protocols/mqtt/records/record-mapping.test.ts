@@ -36,7 +36,7 @@ describe('the Kafka topic of an MQTT topic', () => {
 
   const topics = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 300 });
 
-  it('is always legal, and never one of the hub’s own', () => {
+  it('is always valid and never internal', () => {
     fc.assert(
       fc.property(topics, (mqttTopic) => {
         const name = kafkaTopicOf(mqttTopic);
@@ -46,7 +46,7 @@ describe('the Kafka topic of an MQTT topic', () => {
     );
   });
 
-  it('tells apart all levels that need escaping', () => {
+  it('is distinct for distinct escaped levels', () => {
     const levels = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 40 });
     const needsEscaping = (level: string) => !level.includes('/') && !/^[A-Za-z0-9._-]*$/.test(level);
     fc.assert(
@@ -62,14 +62,11 @@ describe('the Kafka topic of an MQTT topic', () => {
     expect(left).not.toBe(right);
   });
 
-  it.each(['$SYS/x', '$x', '__consumer_offsets', '__x/y', '/__x'])(
-    '%s is nobody’s to publish to',
-    (topic) => {
-      expect(isReservedTopic(topic)).toBe(true);
-    },
-  );
+  it.each(['$SYS/x', '$x', '__consumer_offsets', '__x/y', '/__x'])('%s is reserved', (topic) => {
+    expect(isReservedTopic(topic)).toBe(true);
+  });
 
-  it.each(['a$', '_x', 'a/__x', '/$x'])('%s is like others', (topic) => {
+  it.each(['a$', '_x', 'a/__x', '/$x'])('%s is not reserved', (topic) => {
     expect(isReservedTopic(topic)).toBe(false);
   });
 });
@@ -85,7 +82,7 @@ describe('source attributes', () => {
 
   function decoded(attributes: Uint8Array): [string, string][] {
     const flat: unknown = unpack(attributes);
-    const list = flat as (string | Uint8Array)[]; // names and values by turns, all present
+    const list = flat as (string | Uint8Array)[]; // alternating names and values
     return list.flatMap((name, index) =>
       index % 2 === 0 ? [[String(name), Buffer.from(list[index + 1] as Uint8Array).toString('latin1')]] : [],
     );
@@ -99,7 +96,7 @@ describe('source attributes', () => {
     ]);
   });
 
-  it('hold all that a v5 publish says of itself', () => {
+  it('include the MQTT 5 message properties', () => {
     const bytes = Buffer.from('0101020000003c03000474657874080001720900022aff', 'hex');
     const values = new MessageProperties();
     values.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH);
@@ -118,7 +115,7 @@ describe('source attributes', () => {
     ]);
   });
 
-  it('take another packet identifier in place', () => {
+  it('allow the packet ID to be patched in place', () => {
     const attributes = encodeAttributes({ ...publish, qos: 2 });
     patchPacketId(attributes, 0xabcd);
     expect(decoded(attributes).at(-1)).toEqual(['_mqtt.packet-id', '\xab\xcd']);
@@ -137,7 +134,7 @@ describe('source attributes', () => {
     ['mqtt', false],
     ['mqttx', false],
     ['x', false],
-  ])('%s is a name of the hub’s own: %s', (name, reserved) => {
+  ])('%s is a reserved name: %s', (name, reserved) => {
     const bytes = Buffer.from(name);
     expect(isReservedName(bytes, 0, bytes.length)).toBe(reserved);
   });

@@ -1,4 +1,4 @@
-// What is retained after a hub has ended without a word, between the log and the table of retained messages.
+// Recovery from a crash between the log append and the write to the retained message table.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
@@ -19,7 +19,7 @@ async function start(hub: FakeHub): Promise<MqttFrontEnd> {
   return frontEnd;
 }
 
-/** As a client's publish with RETAIN leaves it in the log. */
+/** Appends the record that a PUBLISH with RETAIN would produce. */
 function publish(hub: FakeHub, partition: Partition, topic: string, payload: string): Promise<unknown> {
   const record = new RecordFill();
   record.key = Buffer.from(topic);
@@ -39,26 +39,26 @@ function publish(hub: FakeHub, partition: Partition, topic: string, payload: str
   });
 }
 
-interface Made {
+interface Fixture {
   readonly hub: FakeHub;
   readonly partition: FakePartition;
   readonly table: FakeStateLog;
 }
 
-function make(): Made {
+function createFixture(): Fixture {
   const hub = new FakeHub();
-  const partition = hub.topics.getOrCreate('plant').partitions[0] as FakePartition; // the fake's own
+  const partition = hub.topics.getOrCreate('plant').partitions[0] as FakePartition;
   return { hub, partition, table: hub.stateLog('__mqtt_retained') };
 }
 
-/** What the table holds of a topic: the end of its value is the payload. */
-const payloadIn = ({ table }: Made, topic: string, length: number) =>
+/** Reads a retained payload, which is the last `length` bytes of the stored value. */
+const payloadIn = ({ table }: Fixture, topic: string, length: number) =>
   table.live.get(topic)?.subarray(-length).toString();
 
 describe('after a crash', () => {
-  it('what the log has and the table has not is retained before the first client comes', async () => {
-    const made = make();
-    const { hub, partition, table } = made;
+  it('messages missing from the table are recovered before clients connect', async () => {
+    const fixture = createFixture();
+    const { hub, partition, table } = fixture;
     await start(hub);
     table.rejection = FULL;
     await publish(hub, partition, 'plant/1', 'first');
@@ -68,26 +68,26 @@ describe('after a crash', () => {
     table.rejection = undefined;
     const second = await start(hub);
     expect(second.retained.count).toBe(2);
-    expect(payloadIn(made, 'plant/1', 5)).toBe('last!');
-    expect(payloadIn(made, 'plant/2', 5)).toBe('other');
+    expect(payloadIn(fixture, 'plant/1', 5)).toBe('last!');
+    expect(payloadIn(fixture, 'plant/2', 5)).toBe('other');
   });
 
-  it('what the table has already is neither written again nor set back', async () => {
-    const made = make();
-    const { hub, partition, table } = made;
+  it('existing entries are neither rewritten nor rolled back', async () => {
+    const fixture = createFixture();
+    const { hub, partition, table } = fixture;
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'old');
     await publish(hub, partition, 'plant/1', 'new');
-    await eventually(() => payloadIn(made, 'plant/1', 3) === 'new' && first.retained.count === 1);
+    await eventually(() => payloadIn(fixture, 'plant/1', 3) === 'new' && first.retained.count === 1);
     const written = table.partitions.flat().length;
     const second = await start(hub);
-    expect(payloadIn(made, 'plant/1', 3)).toBe('new');
+    expect(payloadIn(fixture, 'plant/1', 3)).toBe('new');
     expect(second.retained.count).toBe(1);
     expect(table.partitions.flat()).toHaveLength(written);
   });
 
-  it('what an operator has forgotten stays so, as soon as he is told', async () => {
-    const { hub, partition, table } = make();
+  it('messages cleared by an operator stay cleared', async () => {
+    const { hub, partition, table } = createFixture();
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'x');
     await publish(hub, partition, 'other/1', 'y');
@@ -98,8 +98,8 @@ describe('after a crash', () => {
     expect([...table.live.keys()].filter((key) => key.endsWith('/1'))).toEqual(['other/1']);
   });
 
-  it('what an operator could not forget is there, and he is told', async () => {
-    const { hub, partition, table } = make();
+  it('messages remain if clearing them reported an error', async () => {
+    const { hub, partition, table } = createFixture();
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'x');
     await eventually(() => first.retained.count === 1);
@@ -109,8 +109,8 @@ describe('after a crash', () => {
     expect((await start(hub)).retained.count).toBe(1);
   });
 
-  it('what was cleared stays so', async () => {
-    const { hub, partition, table } = make();
+  it('messages cleared by an empty payload stay cleared', async () => {
+    const { hub, partition, table } = createFixture();
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'x');
     await eventually(() => first.retained.count === 1);
@@ -121,23 +121,23 @@ describe('after a crash', () => {
     expect(table.live.has('plant/1')).toBe(false);
   });
 
-  it('a message that came by another partition is not set back by an older one', async () => {
-    const made = make();
-    const { hub, partition } = made;
+  it('an older message from another partition does not replace a newer one', async () => {
+    const fixture = createFixture();
+    const { hub, partition } = fixture;
     const other = hub.topics.getOrCreate('elsewhere').partitions[0]!;
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'older');
     await eventually(() => first.retained.count === 1);
     hub.clock.advance(5);
     await publish(hub, other, 'plant/1', 'newer');
-    await eventually(() => payloadIn(made, 'plant/1', 5) === 'newer');
+    await eventually(() => payloadIn(fixture, 'plant/1', 5) === 'newer');
     await start(hub);
-    expect(payloadIn(made, 'plant/1', 5)).toBe('newer');
+    expect(payloadIn(fixture, 'plant/1', 5)).toBe('newer');
   });
 });
 
-it('a clean stop writes down where each partition stands: the next start reads nothing', async () => {
-  const { hub, partition } = make();
+it('a clean shutdown checkpoints every partition, so startup reads no records', async () => {
+  const { hub, partition } = createFixture();
   const first = await start(hub);
   await publish(hub, partition, 'plant/1', 'x');
   await eventually(() => first.retained.count === 1);
@@ -148,8 +148,8 @@ it('a clean stop writes down where each partition stands: the next start reads n
   expect(partition.reads).toBe(reads);
 });
 
-it('positions are written now and then, so that a start after a crash reads little', async () => {
-  const { hub, partition, table } = make();
+it('positions are checkpointed periodically', async () => {
+  const { hub, partition, table } = createFixture();
   const first = await start(hub);
   await publish(hub, partition, 'plant/1', 'x');
   await eventually(() => first.retained.count === 1);
@@ -158,8 +158,8 @@ it('positions are written now and then, so that a start after a crash reads litt
   await eventually(() => table.live.size === before + 1);
 });
 
-it('what is stored already when the table is made is not retained', async () => {
-  const { hub, partition } = make();
+it('records older than the table are not retained', async () => {
+  const { hub, partition } = createFixture();
   await publish(hub, partition, 'plant/1', 'x');
   const first = await start(hub);
   expect(first.retained.count).toBe(0);
@@ -168,9 +168,9 @@ it('what is stored already when the table is made is not retained', async () => 
   expect((await start(hub)).retained.count).toBe(1);
 });
 
-it('a table that cannot be written refuses the publish, and has it when it can', async () => {
-  const made = make();
-  const { hub, partition, table } = made;
+it('a failed table write is logged and retried', async () => {
+  const fixture = createFixture();
+  const { hub, partition, table } = fixture;
   const frontEnd = await start(hub);
   table.rejection = FULL;
   await publish(hub, partition, 'plant/1', 'x');
@@ -181,8 +181,8 @@ it('a table that cannot be written refuses the publish, and has it when it can',
   await eventually(() => frontEnd.retained.count === 1);
 });
 
-it('a topic that is deleted takes its position with it, and leaves its retained messages', async () => {
-  const { hub, partition, table } = make();
+it('deleting a topic removes its checkpoint but keeps its retained messages', async () => {
+  const { hub, partition, table } = createFixture();
   const first = await start(hub);
   await publish(hub, partition, 'plant/1', 'x');
   await eventually(() => first.retained.count === 1);
@@ -194,8 +194,8 @@ it('a topic that is deleted takes its position with it, and leaves its retained 
   expect(second.retained.count).toBe(1);
 });
 
-it('records that cannot be retained are not read, whatever comes between them', async () => {
-  const { hub, partition } = make();
+it('batches without retained messages are not read', async () => {
+  const { hub, partition } = createFixture();
   const frontEnd = await start(hub);
   for (let index = 0; index < 3; index++) await hub.produce('plant', { key: 'plant/1', value: 'plain' });
   expect(partition.reads).toBe(0);
@@ -206,7 +206,7 @@ it('records that cannot be retained are not read, whatever comes between them', 
   expect(partition.reads).toBe(reads);
   await publish(hub, partition, 'plant/3', 'kept');
   await eventually(() => frontEnd.retained.count === 2);
-  // How far it came is written down as if it had read all of it.
+  // The checkpoint also covers the skipped batches.
   await frontEnd.close();
   await start(hub);
   expect(partition.reads).toBe(reads + 1);

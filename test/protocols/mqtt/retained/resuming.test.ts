@@ -1,5 +1,5 @@
-// A session that outlives its connection is owed the retained messages of its filters like any other message (section 4.1):
-// what it has not been sent when its connection ends, it is sent by the next one.
+// Retained messages that were not yet sent are part of a persistent session and are delivered on reconnect (section
+// 4.1).
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
@@ -7,13 +7,13 @@ import { eventually, serve } from '../front-end-fixture.ts';
 import { crash, KEPT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = ['a', 'b', 'c', 'd', 'e'];
-const NARROW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };
+const SMALL_WINDOW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };
 
-async function servingRetained(): Promise<Serving> {
-  const serving = await serve();
-  const publisher = await serving.client(5);
+async function serveWithRetained(): Promise<Serving> {
+  const broker = await serve();
+  const publisher = await broker.client(5);
   for (const topic of TOPICS) await retain(publisher, topic, `of ${topic}`);
-  return serving;
+  return broker;
 }
 
 async function retain(client: Connected, topic: string, payload: string): Promise<void> {
@@ -21,8 +21,8 @@ async function retain(client: Connected, topic: string, payload: string): Promis
   await client.expect('puback');
 }
 
-/** Takes and acknowledges so many. */
-async function take(client: Connected, count: number): Promise<IPublishPacket[]> {
+/** Receives and acknowledges `count` messages. */
+async function receive(client: Connected, count: number): Promise<IPublishPacket[]> {
   const received: IPublishPacket[] = [];
   while (received.length < count) {
     const packet = await client.expect('publish');
@@ -32,107 +32,107 @@ async function take(client: Connected, count: number): Promise<IPublishPacket[]>
   return received;
 }
 
-async function breakOff(client: Connected, { frontEnd }: Serving): Promise<void> {
+async function dropConnection(client: Connected, { frontEnd }: Serving): Promise<void> {
   const connections = () => frontEnd.listeners()[0]?.connections;
   const before = connections() ?? 0;
   client.socket.destroy();
   await eventually(() => connections() === before - 1);
 }
 
-async function atRest(): Promise<void> {
+async function settle(): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
 
 const topicsOf = (packets: readonly IPublishPacket[]) => packets.map(({ topic }) => topic);
 
-it('in the same order and no message twice, but for the one that was on its way', async () => {
-  const serving = await servingRetained();
-  const first = await serving.client(5, NARROW);
+it('resumes in order, repeating only the in-flight message', async () => {
+  const broker = await serveWithRetained();
+  const first = await broker.client(5, SMALL_WINDOW);
   await subscribe(first, '#', 1);
-  const sent = topicsOf(await take(first, 2));
-  const onItsWay = await first.expect('publish');
-  await breakOff(first, serving);
-  const again = await serving.client(5, NARROW);
-  const rest = await take(again, 3);
-  expect(rest[0]).toMatchObject({ topic: onItsWay.topic, dup: true, retain: true });
+  const sent = topicsOf(await receive(first, 2));
+  const inFlight = await first.expect('publish');
+  await dropConnection(first, broker);
+  const resumed = await broker.client(5, SMALL_WINDOW);
+  const rest = await receive(resumed, 3);
+  expect(rest[0]).toMatchObject({ topic: inFlight.topic, dup: true, retain: true });
   expect(rest[1]).toMatchObject({ dup: false, retain: true });
   expect([...sent, ...topicsOf(rest)]).toEqual(TOPICS);
-  await ping(again);
+  await ping(resumed);
 });
 
-it('and none that has changed meanwhile: the new one comes as a message', async () => {
-  const serving = await servingRetained();
-  const first = await serving.client(5, NARROW);
+it('delivers only the new value of a message replaced while offline', async () => {
+  const broker = await serveWithRetained();
+  const first = await broker.client(5, SMALL_WINDOW);
   await subscribe(first, '#', 1);
   await first.expect('publish');
-  await breakOff(first, serving);
-  await retain(await serving.client(5), 'd', 'new');
-  const again = await serving.client(5, { ...NARROW, properties: KEPT.properties });
-  const received = await take(again, 5);
+  await dropConnection(first, broker);
+  await retain(await broker.client(5), 'd', 'new');
+  const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: KEPT.properties });
+  const received = await receive(resumed, 5);
   expect(received.filter(({ topic }) => topic === 'd').map(({ payload }) => `${payload}`)).toEqual(['new']);
-  await ping(again);
+  await ping(resumed);
 });
 
-it('after a crash of the hub too, which does not know how far it was', async () => {
-  const serving = await servingRetained();
-  const first = await serving.client(5, NARROW);
+it('delivers all retained messages after a crash during delivery', async () => {
+  const broker = await serveWithRetained();
+  const first = await broker.client(5, SMALL_WINDOW);
   await subscribe(first, '#', 1);
   await first.expect('publish');
-  const connect = await crash(serving);
-  const again = await connect('one');
-  const received = topicsOf(await take(again, TOPICS.length));
+  const connect = await crash(broker);
+  const resumed = await connect('one');
+  const received = topicsOf(await receive(resumed, TOPICS.length));
   expect(new Set(received)).toEqual(new Set(TOPICS));
 });
 
-it('but not again once it has been sent, which is written with what changes next', async () => {
-  const serving = await servingRetained();
-  const first = await serving.client(5, { clientId: 'one', ...KEPT });
+it('does not repeat a completed, checkpointed delivery after a crash', async () => {
+  const broker = await serveWithRetained();
+  const first = await broker.client(5, { clientId: 'one', ...KEPT });
   await subscribe(first, '#', 1);
-  await take(first, TOPICS.length);
+  await receive(first, TOPICS.length);
   await ping(first);
-  await atRest();
-  serving.hub.clock.advance(1000);
-  await atRest();
-  const connect = await crash(serving);
-  const again = await connect('one');
-  await atRest();
-  await ping(again);
+  await settle();
+  broker.hub.clock.advance(1000);
+  await settle();
+  const connect = await crash(broker);
+  const resumed = await connect('one');
+  await settle();
+  await ping(resumed);
 });
 
-it('and nothing of a filter that it has unsubscribed from', async () => {
-  const serving = await servingRetained();
-  const first = await serving.client(5, NARROW);
+it('does not resume after UNSUBSCRIBE', async () => {
+  const broker = await serveWithRetained();
+  const first = await broker.client(5, SMALL_WINDOW);
   await subscribe(first, '#', 1);
-  const onItsWay = await first.expect('publish');
+  const inFlight = await first.expect('publish');
   first.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['#'] });
   await first.expect('unsuback');
-  first.send({ cmd: 'puback', messageId: onItsWay.messageId! });
-  await atRest();
-  await breakOff(first, serving);
-  const again = await serving.client(5, NARROW);
-  await atRest();
-  await ping(again);
+  first.send({ cmd: 'puback', messageId: inFlight.messageId! });
+  await settle();
+  await dropConnection(first, broker);
+  const resumed = await broker.client(5, SMALL_WINDOW);
+  await settle();
+  await ping(resumed);
 });
 
-it('at QoS 0 nothing is owed', async () => {
-  const serving = await serve({ outputBytesMax: 0 });
-  const publisher = await serving.client(5);
+it('does not resume at QoS 0', async () => {
+  const broker = await serve({ outputBytesMax: 0 });
+  const publisher = await broker.client(5);
   await retain(publisher, 'a', 'x');
-  const first = await serving.client(5, { clientId: 'one', ...KEPT });
+  const first = await broker.client(5, { clientId: 'one', ...KEPT });
   await subscribe(first, 'a', 0);
-  await breakOff(first, serving);
-  const again = await serving.client(5, { clientId: 'one', ...KEPT });
-  await atRest();
-  await ping(again);
+  await dropConnection(first, broker);
+  const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+  await settle();
+  await ping(resumed);
 });
 
-it('a session that begins anew is owed nothing', async () => {
-  const serving = await servingRetained();
-  const first = await serving.client(5, NARROW);
+it('does not resume after a clean start', async () => {
+  const broker = await serveWithRetained();
+  const first = await broker.client(5, SMALL_WINDOW);
   await subscribe(first, '#', 1);
   await first.expect('publish');
-  await breakOff(first, serving);
-  const again = await serving.client(5, { ...NARROW, clean: true });
-  await atRest();
-  await ping(again);
+  await dropConnection(first, broker);
+  const resumed = await broker.client(5, { ...SMALL_WINDOW, clean: true });
+  await settle();
+  await ping(resumed);
 });

@@ -1,4 +1,4 @@
-// What one client is sent because it has subscribed, and what is kept of it when its connection ends.
+// RetainedDelivery, and the work it hands over when a connection closes.
 import { expect, it } from 'vitest';
 import {
   RetainedDelivery,
@@ -23,12 +23,12 @@ const entryAt = (stateOffset: number) => ({
   byteLength: 10,
 });
 
-/** A table of {@link TOPICS}; its scan finds all of them in one stretch. */
-function retainedOf({ isCached }: { isCached: boolean }) {
+/** A fake table of {@link TOPICS} whose scan returns them all in one batch. */
+function fakeRetained({ isCached }: { isCached: boolean }) {
   const index = new TopicIndex();
   for (const [number, topic] of TOPICS.entries()) index.set(topic, entryAt(number));
-  const reads: { readonly underWay: number; readonly inSlice: boolean }[] = [];
-  let underWay = 0;
+  const reads: { readonly concurrentReads: number; readonly inSlice: boolean }[] = [];
+  let concurrentReads = 0;
   let slice = 0;
   const slicer = new TimeSlicer(new FakeClock());
   const storedOf = (topic: string): StoredMessage => ({
@@ -70,22 +70,22 @@ function retainedOf({ isCached }: { isCached: boolean }) {
     scanNext: async (scan: TableScan): Promise<FoundMessage[]> => {
       scan.moveTo(TOPICS.length);
       return TOPICS.map((name) => {
-        const topic = index.find(name)!; // of the table
+        const topic = index.find(name)!;
         return { topic, version: topic.version, stored: storedOf(name) };
       });
     },
     read: async (topic: Parameters<TopicIndex['nameOf']>[0]) => {
-      reads.push({ underWay: ++underWay, inSlice: slice > 0 });
+      reads.push({ concurrentReads: ++concurrentReads, inSlice: slice > 0 });
       await Promise.resolve();
-      underWay--;
+      concurrentReads--;
       return storedOf(index.nameOf(topic));
     },
   };
   return { retained, reads, index };
 }
 
-/** A client that takes so many messages and then leaves, or stays. */
-function deliveryTo(retained: object, { takes }: { takes: number }) {
+/** Creates a delivery to a client that accepts `capacity` messages and disconnects if offered more. */
+function deliveryTo(retained: object, { capacity }: { capacity: number }) {
   const sent: string[] = [];
   const session = {
     closed: false,
@@ -99,7 +99,7 @@ function deliveryTo(retained: object, { takes }: { takes: number }) {
     },
     mayRead: () => true,
     deliver: (message: { topic: Buffer }) => {
-      if (sent.length === takes) return false;
+      if (sent.length === capacity) return false;
       sent.push(message.topic.toString('utf8', 2));
       return true;
     },
@@ -112,68 +112,68 @@ function deliveryTo(retained: object, { takes }: { takes: number }) {
     clock: new FakeClock(),
     log: { error: (_event: string, fields: { error: unknown }) => expect.fail(String(fields.error)) },
     counters: {},
-    // A delivery needs no more of them than this.
+    // Only the members that RetainedDelivery uses.
   } as unknown as RetainedDeliveryOptions);
   return { delivery, sent, session };
 }
 
 const REQUEST = { filter: '#', qos: 1, noLocal: false, identifier: 0 } as const;
 
-async function leftBehind(retained: object) {
-  const { delivery, sent } = deliveryTo(retained, { takes: 10 });
+async function interruptDelivery(retained: object) {
+  const { delivery, sent } = deliveryTo(retained, { capacity: 10 });
   delivery.add([REQUEST]);
-  const left = await delivery.remainingWork();
+  const remaining = await delivery.remainingWork();
   expect(sent).toEqual(TOPICS.slice(0, 10));
-  return left;
+  return remaining;
 }
 
 it.each([true, false])(
-  'keeps of what was found and not sent no more than its topics; cached: %s',
+  'keeps only the topic and version of unsent messages (cached: %s)',
   async (isCached) => {
-    const { retained } = retainedOf({ isCached });
-    const [work] = await leftBehind(retained);
+    const { retained } = fakeRetained({ isCached });
+    const [work] = await interruptDelivery(retained);
     expect(work!.unsent.length).toBeGreaterThan(0);
     for (const unsent of work!.unsent) expect(Object.keys(unsent)).toEqual(['topic', 'version']);
   },
 );
 
-it('goes on in parts, each read in a slice of its own', async () => {
-  const { retained, reads } = retainedOf({ isCached: false });
-  const left = await leftBehind(retained);
+it('resumes in bounded batches, each read within a time slice', async () => {
+  const { retained, reads } = fakeRetained({ isCached: false });
+  const remaining = await interruptDelivery(retained);
   expect(reads).toEqual([]);
-  const { delivery, sent } = deliveryTo(retained, { takes: TOPICS.length });
-  delivery.resume(Promise.resolve(left));
+  const { delivery, sent } = deliveryTo(retained, { capacity: TOPICS.length });
+  delivery.resume(Promise.resolve(remaining));
   await eventually(() => sent.length === TOPICS.length - 10);
   expect(sent).toEqual(TOPICS.slice(10));
-  expect(Math.max(...reads.map(({ underWay }) => underWay))).toBe(16);
+  expect(Math.max(...reads.map(({ concurrentReads }) => concurrentReads))).toBe(16);
   expect(reads.every(({ inSlice }) => inSlice)).toBe(true);
 });
 
-it('does not send what has changed since it was left', async () => {
-  const { retained, index } = retainedOf({ isCached: false });
-  const left = await leftBehind(retained);
+it('skips messages replaced since the disconnect', async () => {
+  const { retained, index } = fakeRetained({ isCached: false });
+  const remaining = await interruptDelivery(retained);
   index.set(TOPICS[50]!, entryAt(500));
-  const { delivery, sent } = deliveryTo(retained, { takes: TOPICS.length });
-  delivery.resume(Promise.resolve(left));
+  const { delivery, sent } = deliveryTo(retained, { capacity: TOPICS.length });
+  delivery.resume(Promise.resolve(remaining));
   await eventually(() => sent.length === TOPICS.length - 11);
   expect(sent).not.toContain(TOPICS[50]);
 });
 
-it('asks, in the turn in which it sends a message, whether subscribers have a newer one', async () => {
-  const { retained } = retainedOf({ isCached: false });
+it('checks for a newer message immediately before sending', async () => {
+  const { retained } = fakeRetained({ isCached: false });
   const changing = new Set<string>();
-  let hasLooked = false;
-  const follower = {
-    isNewer: (topic: string) => changing.has(topic) || (hasLooked ? false : undefined),
-    // By then it is known that one of them is being written.
+  let hasCaughtUp = false;
+  const tailer = {
+    isNewer: (topic: string) => changing.has(topic) || (hasCaughtUp ? false : undefined),
+    // The tailer discovers a pending write to one topic.
     nextProgress: async () => {
-      hasLooked = true;
+      hasCaughtUp = true;
       changing.add(TOPICS[3]!);
     },
   };
   const { delivery, sent } = deliveryTo(
-    { ...retained, laggingTailer: () => follower },
-    { takes: TOPICS.length },
+    { ...retained, laggingTailer: () => tailer },
+    { capacity: TOPICS.length },
   );
   delivery.add([REQUEST]);
   await eventually(() => sent.length === TOPICS.length - 1);

@@ -1,4 +1,3 @@
-// Retained messages through a front end of its own: what a client that subscribes is sent, and what is refused.
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
@@ -58,25 +57,27 @@ async function messages(client: Connected, count: number): Promise<IPublishPacke
   return received;
 }
 
-/** That nothing else has been sent: what comes next is the answer to a ping. */
+/** Uses a ping round trip to assert that no other packet is pending. */
 async function expectNothingMore(client: Connected): Promise<void> {
   for (let turn = 0; turn < 5; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
   client.send({ cmd: 'pingreq' });
   await client.expect('pingresp');
 }
 
-async function pair(options: Parameters<typeof serve>[0] = {}): Promise<Serving & { publisher: Connected }> {
-  const serving = await serve(options);
-  return { ...serving, publisher: await serving.client(5) };
+async function serveWithPublisher(
+  options: Parameters<typeof serve>[0] = {},
+): Promise<Serving & { publisher: Connected }> {
+  const broker = await serve(options);
+  return { ...broker, publisher: await broker.client(5) };
 }
 
 const text = ({ payload }: IPublishPacket) => payload.toString();
 
-describe('a client that subscribes [FAULTS 47]', () => {
+describe('a client that subscribes', () => {
   it.each([3, 4, 5] as const)(
     'is sent the last retained message of its topic, version %i',
     async (version) => {
-      const { client, publisher } = await pair();
+      const { client, publisher } = await serveWithPublisher();
       await retain(publisher, 'plant/1/temp', 'old');
       await retain(publisher, 'plant/1/temp', 'new');
       const subscriber = await client(version);
@@ -95,8 +96,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     ['+', ['other', 'plant']],
     ['+/+/temp', ['plant/1/temp', 'plant/2/temp']],
     ['plant/1/temp/#', ['plant/1/temp']],
-  ])('is sent those that %s matches', async (filter, topics) => {
-    const { client, publisher } = await pair();
+  ])('receives the retained messages matching %s', async (filter, topics) => {
+    const { client, publisher } = await serveWithPublisher();
     for (const topic of ['plant', 'plant/1/temp', 'plant/2/temp', 'plant/2/temp/raw', 'other']) {
       await retain(publisher, topic, topic);
     }
@@ -107,8 +108,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     await expectNothingMore(subscriber);
   });
 
-  it('gets it at the lower of the two QoS [MQTT-3.8.4-8]', async () => {
-    const { client, publisher } = await pair();
+  it('receives the lower of the message and subscription QoS [MQTT-3.8.4-8]', async () => {
+    const { client, publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'at 1');
     const subscriber = await client(5);
     await subscribe(subscriber, 'a', { qos: 0 });
@@ -117,8 +118,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     expect((await messages(subscriber, 1))[0]!.qos).toBe(1);
   });
 
-  it('gets its subscription identifier, and properties with what is left of the expiry', async () => {
-    const { hub, client, publisher } = await pair();
+  it('gets its subscription identifier, and properties with the remaining expiry interval', async () => {
+    const { hub, client, publisher } = await serveWithPublisher();
     const properties = {
       payloadFormatIndicator: true,
       messageExpiryInterval: 100,
@@ -139,8 +140,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     });
   });
 
-  it('gets no message that has expired, and the table forgets it', async () => {
-    const { hub, frontEnd, client, publisher } = await pair();
+  it('does not receive expired messages, which are later deleted', async () => {
+    const { hub, frontEnd, client, publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'x', { properties: { messageExpiryInterval: 10 } });
     hub.clock.advance(10_000);
     const subscriber = await client(5);
@@ -152,8 +153,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     expect([...hub.stateLog('__mqtt_retained').live.keys()]).not.toContain('a');
   });
 
-  it('is not sent what it has retained itself, with No Local [MQTT-3.8.3-3]', async () => {
-    const { publisher } = await pair();
+  it('is not sent its own retained messages with No Local [MQTT-3.8.3-3]', async () => {
+    const { publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'x');
     await subscribe(publisher, 'a', { nl: true });
     await expectNothingMore(publisher);
@@ -161,8 +162,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     await messages(publisher, 1);
   });
 
-  it('decides by Retain Handling: 0 always, 1 if the subscription is new, 2 never (section 3.8.3.1)', async () => {
-    const { client, publisher } = await pair();
+  it('controls delivery with Retain Handling: 0 always, 1 if the subscription is new, 2 never (section 3.8.3.1)', async () => {
+    const { client, publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'x');
     const subscriber = await client(5);
     await subscribe(subscriber, 'a', { rh: 2 });
@@ -176,8 +177,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     await expectNothingMore(subscriber);
   });
 
-  it('is sent RETAIN as published only where it asked for it, while it is subscribed [MQTT-3.3.1-12]', async () => {
-    const { client, publisher } = await pair();
+  it('sees RETAIN on live messages only with Retain As Published [MQTT-3.3.1-12]', async () => {
+    const { client, publisher } = await serveWithPublisher();
     const [plain, asPublished] = [await client(5), await client(5)];
     await subscribe(plain, 'a');
     await subscribe(asPublished, 'a', { rap: true });
@@ -187,8 +188,8 @@ describe('a client that subscribes [FAULTS 47]', () => {
     await expectNothingMore(plain);
   });
 
-  it('with a Receive Maximum of 1 gets all of them, one by one', async () => {
-    const { client, publisher } = await pair();
+  it('with a Receive Maximum of 1 receives every retained message', async () => {
+    const { client, publisher } = await serveWithPublisher();
     for (let number = 0; number < 150; number++) await retain(publisher, `a/${number}`, `${number}`);
     const subscriber = await client(5, { properties: { receiveMaximum: 1 } });
     await subscribe(subscriber, 'a/#');
@@ -198,9 +199,9 @@ describe('a client that subscribes [FAULTS 47]', () => {
   });
 });
 
-describe('what is retained', () => {
-  it('an empty payload clears, and is sent to those who are subscribed [MQTT-3.3.1-6]', async () => {
-    const { client, publisher, frontEnd } = await pair();
+describe('a retained message', () => {
+  it('is cleared by an empty payload, which subscribers also receive [MQTT-3.3.1-6]', async () => {
+    const { client, publisher, frontEnd } = await serveWithPublisher();
     await retain(publisher, 'a', 'x');
     const subscriber = await client(5);
     await subscribe(subscriber, 'a');
@@ -213,8 +214,8 @@ describe('what is retained', () => {
     await expectNothingMore(late);
   });
 
-  it('a publish without RETAIN leaves what is there [MQTT-3.3.1-8]', async () => {
-    const { client, publisher } = await pair();
+  it('is not replaced by a publish without RETAIN [MQTT-3.3.1-8]', async () => {
+    const { client, publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'kept');
     await retain(publisher, 'a', 'passing', { retain: false });
     const subscriber = await client(5);
@@ -222,8 +223,8 @@ describe('what is retained', () => {
     expect(text((await messages(subscriber, 1))[0]!)).toBe('kept');
   });
 
-  it('at QoS 0 too, and at QoS 2 once', async () => {
-    const { client, publisher, frontEnd } = await pair();
+  it('can be set at QoS 0, and is deduplicated at QoS 2', async () => {
+    const { client, publisher, frontEnd } = await serveWithPublisher();
     await retain(publisher, 'a', 'x', { qos: 0 });
     await eventually(() => frontEnd.retained.count === 1);
     publisher.send({
@@ -256,18 +257,18 @@ describe('what is retained', () => {
     ]);
   });
 
-  it('a retained will is', async () => {
+  it('can be set by a will', async () => {
     const { client } = await serve();
-    const mortal = await client(5, {
+    const device = await client(5, {
       will: { topic: 'wills/1', payload: Buffer.from('gone'), qos: 1, retain: true },
     });
-    mortal.socket.destroy();
+    device.socket.destroy();
     const subscriber = await client(5);
     await subscribe(subscriber, 'wills/#', { rap: true });
     expect((await messages(subscriber, 1))[0]).toMatchObject({ topic: 'wills/1', retain: true });
   });
 
-  it('a Kafka record with the header mqtt.retain: 1 is, under its MQTT topic', async () => {
+  it('can be set and cleared by a Kafka record with the header mqtt.retain: 1', async () => {
     const { hub, frontEnd, client } = await serve();
     const headers = [
       ['mqtt.topic', 'orders/7/state'],
@@ -290,7 +291,7 @@ describe('what is retained', () => {
   });
 
   it.each(['0', '2', '', '01', 'yes', undefined])(
-    'a Kafka record whose mqtt.retain is %j is not',
+    'is not set by a Kafka record whose mqtt.retain is %j',
     async (value) => {
       const { hub, frontEnd, client } = await serve();
       await hub.produce('orders', { value: 'x', headers: [['mqtt.retain', value]] });
@@ -305,8 +306,8 @@ describe('what is retained', () => {
 });
 
 describe('limits', () => {
-  it('retained_count_max: 0x97 for another topic, not for the same', async () => {
-    const { publisher, frontEnd } = await pair({ retainedCountMax: 2 });
+  it('retained_count_max rejects new topics with 0x97 but allows replacements', async () => {
+    const { publisher, frontEnd } = await serveWithPublisher({ retainedCountMax: 2 });
     expect(await retain(publisher, 'a', 'x')).toBe(0);
     expect(await retain(publisher, 'b', 'x')).toBe(0);
     expect(await retain(publisher, 'c', 'x')).toBe(0x97);
@@ -316,8 +317,8 @@ describe('limits', () => {
     expect(frontEnd.retained.count).toBe(2);
   });
 
-  it('counts what is under way', async () => {
-    const { hub, publisher } = await pair({ retainedCountMax: 1 });
+  it('retained_count_max includes unflushed messages', async () => {
+    const { hub, publisher } = await serveWithPublisher({ retainedCountMax: 1 });
     hub.topics.getOrCreate('a');
     hub.topics.getOrCreate('b');
     hub.flushMode = 'manual';
@@ -329,13 +330,13 @@ describe('limits', () => {
     await publisher.expect('pingresp');
     hub.flushMode = 'immediate';
     for (const topic of hub.topics.list())
-      for (const each of topic.partitions) (each as FakePartition).flush();
+      for (const partition of topic.partitions) (partition as FakePartition).flush();
     expect((await publisher.expect('puback')).reasonCode ?? 0).toBe(0);
     expect((await publisher.expect('puback')).reasonCode).toBe(0x97);
   });
 
-  it('retained_size_max: 0x97, and the topic keeps what it has', async () => {
-    const { client, publisher } = await pair({ retainedSizeMax: 10 });
+  it('retained_size_max rejects with 0x97 and keeps the previous message', async () => {
+    const { client, publisher } = await serveWithPublisher({ retainedSizeMax: 10 });
     await retain(publisher, 'a', 'short');
     expect(await retain(publisher, 'a', 'much too long')).toBe(0x97);
     const subscriber = await client(5);
@@ -343,8 +344,8 @@ describe('limits', () => {
     expect(text((await messages(subscriber, 1))[0]!)).toBe('short');
   });
 
-  it('beyond them a Kafka record is a message like others, counted', async () => {
-    const { hub, frontEnd, publisher } = await pair({ retainedCountMax: 1 });
+  it('a Kafka record above the limit is counted and not retained', async () => {
+    const { hub, frontEnd, publisher } = await serveWithPublisher({ retainedCountMax: 1 });
     await retain(publisher, 'a', 'x');
     await hub.produce('orders', { value: 'x', headers: [['mqtt.retain', '1']] });
     await eventually(() => frontEnd.counters.retainedRefused === 1);

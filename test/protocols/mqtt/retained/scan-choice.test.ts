@@ -1,4 +1,4 @@
-// When a filter's messages are read in the order of the table's log, and what it costs to find that out.
+// The choice between a sequential table scan and per-topic reads, and the cost of making it.
 import { expect, it } from 'vitest';
 import { isScanCheaper, type ScanInputs } from '../../../../protocols/mqtt/retained/scan-choice.ts';
 import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
@@ -31,8 +31,8 @@ class CountedSlices extends TimeSlicer {
   }
 }
 
-/** `devices` of two topics each, and one called `rare`. */
-function groundsOf(devices: number, changed: Partial<ScanInputs> = {}) {
+/** Indexes two topics per device, plus `site/0/rare`. */
+function scanInputs(devices: number, overrides: Partial<ScanInputs> = {}) {
   const index = new TopicIndex();
   for (let number = 0; number < devices; number++) {
     index.set(`site/${number}/temp`, ENTRY);
@@ -41,10 +41,10 @@ function groundsOf(devices: number, changed: Partial<ScanInputs> = {}) {
   index.set('site/0/rare', ENTRY);
   const slicer = new CountedSlices(new FakeClock());
   const walk = (filter: string) => index.walk(filter);
-  return { count: index.size, logRatio: 1, isCached: false, walk, ...changed, slicer };
+  return { count: index.size, logRatio: 1, isCached: false, walk, ...overrides, slicer };
 }
 
-const wanted = () => true;
+const isActive = () => true;
 
 it.each([
   ['#', {}, true],
@@ -54,28 +54,28 @@ it.each([
   ['#', { logRatio: 17 }, false],
   ['site/+/temp', { logRatio: 15 }, false],
   ['#', { isCached: true }, false],
-] as const)('%s of a table %j: %s', async (filter, changed, scans) => {
-  expect(await isScanCheaper(filter, groundsOf(100, changed), wanted)).toBe(scans);
+] as const)('filter %s with inputs %j chooses a scan: %s', async (filter, overrides, scans) => {
+  expect(await isScanCheaper(filter, scanInputs(100, overrides), isActive)).toBe(scans);
 });
 
-it('is not asked of a topic without a wildcard: nobody waits for a slice', async () => {
-  const grounds = groundsOf(1);
-  expect(await isScanCheaper('site/0/rare', grounds, wanted)).toBe(false);
-  expect(grounds.slicer.begun).toBe(0);
+it('uses no time slice for a filter without wildcards', async () => {
+  const inputs = scanInputs(1);
+  expect(await isScanCheaper('site/0/rare', inputs, isActive)).toBe(false);
+  expect(inputs.slicer.begun).toBe(0);
 });
 
 it('ends with the first slice for a filter that matches almost nothing', async () => {
-  const grounds = groundsOf(5000);
-  expect(await isScanCheaper('site/+/rare', grounds, wanted)).toBe(false);
-  expect(grounds.slicer.begun).toBe(1);
+  const inputs = scanInputs(5000);
+  expect(await isScanCheaper('site/+/rare', inputs, isActive)).toBe(false);
+  expect(inputs.slicer.begun).toBe(1);
 });
 
-it('gives its slice back when the walk fails', async () => {
-  const walk = groundsOf(1).walk('#');
+it('releases its time slice if the index walk throws', async () => {
+  const walk = scanInputs(1).walk('#');
   walk.next = () => {
-    throw new Error('of ours');
+    throw new Error('injected failure');
   };
-  const grounds = groundsOf(100, { walk: () => walk });
-  await expect(isScanCheaper('#', grounds, wanted)).rejects.toThrow('of ours');
-  expect(grounds.slicer.open).toBe(0);
+  const inputs = scanInputs(100, { walk: () => walk });
+  await expect(isScanCheaper('#', inputs, isActive)).rejects.toThrow('injected failure');
+  expect(inputs.slicer.open).toBe(0);
 });

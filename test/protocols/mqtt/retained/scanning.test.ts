@@ -1,5 +1,4 @@
-// A filter that matches a large part of very many topics: its messages come in the order of the table's log, and each of them
-// once all the same, whatever happens meanwhile.
+// A broad filter is served by scanning the retained table's log. Each message must still be delivered once.
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
@@ -9,12 +8,12 @@ import { KEPT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 const TOPICS = Array.from({ length: 120 }, (_, number) => `site/${number % 10}/${number}`);
 /** Every message has to be read from the log. */
 const UNCACHED = { retainedCacheBytesMax: 0 };
-const NARROW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };
+const SMALL_WINDOW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };
 
 const logOf = ({ hub }: Serving) => hub.stateLog('__mqtt_retained');
 
-async function retainAll(serving: Serving): Promise<Connected> {
-  const publisher = await serving.client(5);
+async function retainAll(broker: Serving): Promise<Connected> {
+  const publisher = await broker.client(5);
   const emptied = TOPICS.slice(20, 22);
   for (const topic of TOPICS) send(publisher, topic, 'old');
   for (const topic of TOPICS.slice(0, 20)) send(publisher, topic, 'new');
@@ -35,7 +34,7 @@ async function retain(client: Connected, topic: string, payload: string): Promis
   await client.expect('puback');
 }
 
-async function take(client: Connected, count: number): Promise<IPublishPacket[]> {
+async function receive(client: Connected, count: number): Promise<IPublishPacket[]> {
   const received: IPublishPacket[] = [];
   while (received.length < count) {
     const packet = await client.expect('publish');
@@ -45,7 +44,7 @@ async function take(client: Connected, count: number): Promise<IPublishPacket[]>
   return received;
 }
 
-async function breakOff(client: Connected, { frontEnd }: Serving): Promise<void> {
+async function dropConnection(client: Connected, { frontEnd }: Serving): Promise<void> {
   const connections = () => frontEnd.listeners()[0]?.connections;
   const before = connections() ?? 0;
   client.socket.destroy();
@@ -53,69 +52,69 @@ async function breakOff(client: Connected, { frontEnd }: Serving): Promise<void>
 }
 
 const topicsOf = (packets: readonly IPublishPacket[]) => packets.map(({ topic }) => topic).sort();
-const LEFT = TOPICS.filter((topic) => topic !== TOPICS[20] && topic !== TOPICS[21]).sort();
+const RETAINED_TOPICS = TOPICS.filter((topic) => topic !== TOPICS[20] && topic !== TOPICS[21]).sort();
 
-it('is sent the newest of each topic, and none of those that have none any more', async () => {
-  const serving = await serve(UNCACHED);
-  await retainAll(serving);
-  const client = await serving.client(5);
+it('delivers the latest message of each topic and skips cleared topics', async () => {
+  const broker = await serve(UNCACHED);
+  await retainAll(broker);
+  const client = await broker.client(5);
   await subscribe(client, 'site/#', 1);
-  const received = await take(client, LEFT.length);
-  expect(topicsOf(received)).toEqual(LEFT);
+  const received = await receive(client, RETAINED_TOPICS.length);
+  expect(topicsOf(received)).toEqual(RETAINED_TOPICS);
   const isNew = ({ payload }: IPublishPacket) => `${payload}` === 'new';
   expect(topicsOf(received.filter(isNew))).toEqual(TOPICS.slice(0, 20).sort());
-  expect(logOf(serving)).toMatchObject({ reads: 0 });
+  expect(logOf(broker)).toMatchObject({ reads: 0 });
   await ping(client);
 });
 
-it('is sent what it matches and nothing else', async () => {
-  const serving = await serve(UNCACHED);
-  await retainAll(serving);
-  const client = await serving.client(5);
+it('delivers only matching topics', async () => {
+  const broker = await serve(UNCACHED);
+  await retainAll(broker);
+  const client = await broker.client(5);
   await subscribe(client, 'site/7/+', 1);
-  const matching = LEFT.filter((topic) => topic.startsWith('site/7/'));
-  expect(topicsOf(await take(client, matching.length))).toEqual(matching);
-  expect(logOf(serving)).toMatchObject({ reads: 0 });
+  const matching = RETAINED_TOPICS.filter((topic) => topic.startsWith('site/7/'));
+  expect(topicsOf(await receive(client, matching.length))).toEqual(matching);
+  expect(logOf(broker)).toMatchObject({ reads: 0 });
   await ping(client);
 });
 
-it('goes on where its connection broke off, and gets what has changed meanwhile as a message', async () => {
-  const serving = await serve(UNCACHED);
-  const publisher = await retainAll(serving);
-  const first = await serving.client(5, NARROW);
+it('resumes after a reconnect, with the new values of replaced messages', async () => {
+  const broker = await serve(UNCACHED);
+  const publisher = await retainAll(broker);
+  const first = await broker.client(5, SMALL_WINDOW);
   await subscribe(first, '#', 1);
-  const sent = await take(first, 40);
-  const onItsWay = await first.expect('publish');
-  await breakOff(first, serving);
-  const taken = new Set(topicsOf([...sent, onItsWay]));
-  const changed = LEFT.filter((topic) => !taken.has(topic)).slice(0, 5);
+  const sent = await receive(first, 40);
+  const inFlight = await first.expect('publish');
+  await dropConnection(first, broker);
+  const delivered = new Set(topicsOf([...sent, inFlight]));
+  const changed = RETAINED_TOPICS.filter((topic) => !delivered.has(topic)).slice(0, 5);
   for (const topic of changed) await retain(publisher, topic, 'changed');
-  const again = await serving.client(5, { ...NARROW, properties: KEPT.properties });
-  const rest = await take(again, LEFT.length - sent.length);
-  expect(topicsOf([...sent, ...rest])).toEqual(LEFT);
+  const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: KEPT.properties });
+  const rest = await receive(resumed, RETAINED_TOPICS.length - sent.length);
+  expect(topicsOf([...sent, ...rest])).toEqual(RETAINED_TOPICS);
   const isChanged = ({ payload }: IPublishPacket) => `${payload}` === 'changed';
   expect(topicsOf(rest.filter(isChanged))).toEqual(changed);
-  await ping(again);
+  await ping(resumed);
 });
 
-it('is sent them one by one where reading all that was ever retained costs more', async () => {
-  const serving = await serve(UNCACHED);
-  const publisher = await serving.client(5);
-  for (let turn = 0; turn < 40; turn++) {
-    for (const topic of TOPICS.slice(0, 10)) send(publisher, topic, `${turn}`);
+it('uses per-topic reads if the log is mostly obsolete records', async () => {
+  const broker = await serve(UNCACHED);
+  const publisher = await broker.client(5);
+  for (let round = 0; round < 40; round++) {
+    for (const topic of TOPICS.slice(0, 10)) send(publisher, topic, `${round}`);
     for (let left = 10; left > 0; left--) await publisher.expect('puback');
   }
-  const client = await serving.client(5);
+  const client = await broker.client(5);
   await subscribe(client, '#', 1);
-  expect((await take(client, 10)).map(({ payload }) => `${payload}`)).toEqual(Array(10).fill('39'));
-  expect(logOf(serving)).toMatchObject({ reads: 10, scans: 0 });
+  expect((await receive(client, 10)).map(({ payload }) => `${payload}`)).toEqual(Array(10).fill('39'));
+  expect(logOf(broker)).toMatchObject({ reads: 10, scans: 0 });
 });
 
-it('is sent what memory has without a look at the log', async () => {
-  const serving = await serve();
-  await retainAll(serving);
-  const client = await serving.client(5);
+it('delivers cached messages without reading the log', async () => {
+  const broker = await serve();
+  await retainAll(broker);
+  const client = await broker.client(5);
   await subscribe(client, '#', 1);
-  expect(topicsOf(await take(client, LEFT.length))).toEqual(LEFT);
-  expect(logOf(serving)).toMatchObject({ reads: 0, scans: 0 });
+  expect(topicsOf(await receive(client, RETAINED_TOPICS.length))).toEqual(RETAINED_TOPICS);
+  expect(logOf(broker)).toMatchObject({ reads: 0, scans: 0 });
 });

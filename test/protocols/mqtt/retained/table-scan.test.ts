@@ -1,4 +1,4 @@
-// A scan of the table's log comes to its end, whatever becomes of the log meanwhile.
+// A table scan must terminate even if the log changes during it.
 import { expect, it } from 'vitest';
 import { encodeRetained } from '../../../../protocols/mqtt/retained/retained-record.ts';
 import { RETAINED_TABLE, RetainedTable } from '../../../../protocols/mqtt/retained/retained-table.ts';
@@ -25,17 +25,17 @@ async function openFilled() {
   const hub = new FakeHub();
   let options: StateTableOptions | undefined;
   const open = hub.stateTable.bind(hub);
-  hub.stateTable = (asked) => {
-    options = asked;
-    return open(asked);
+  hub.stateTable = (tableOptions) => {
+    options = tableOptions;
+    return open(tableOptions);
   };
   const table = await RetainedTable.open(hub, 0);
   await table.write(TOPICS.map((topic) => ({ topic, value: retainedValue('x') })));
-  const become = (partition: number, state: 'gone' | 'loading') => options?.onState?.(partition, state);
-  return { table, log: hub.stateLog(RETAINED_TABLE), become };
+  const setState = (partition: number, state: 'gone' | 'loading') => options?.onState?.(partition, state);
+  return { table, log: hub.stateLog(RETAINED_TABLE), setState };
 }
 
-/** Topics that it finds, in no more stretches than there are messages. */
+/** Returns the scanned topics. Fails if the scan takes more batches than there are messages. */
 async function readAll(table: RetainedTable, scan: TableScan): Promise<string[]> {
   const found: string[] = [];
   for (let left = TOPICS.length; left > 0 && !scan.ended; left--) {
@@ -50,24 +50,24 @@ it('finds every topic once', async () => {
   expect(await readAll(table, table.scan())).toEqual(TOPICS.toSorted());
 });
 
-it('passes over a partition whose log has lost its end', async () => {
+it('skips a partition that was truncated', async () => {
   const { table, log } = await openFilled();
   const scan = table.scan();
   await table.scanNext(scan, () => true);
-  log.partitions[0]!.length = 2; // one of the four
+  log.partitions[0]!.length = 2;
   expect(await readAll(table, scan)).not.toEqual([]);
 });
 
-it('does not look at what a partition had before it went', async () => {
-  const { table, become } = await openFilled();
+it('ignores records of unloaded partitions', async () => {
+  const { table, setState } = await openFilled();
   const before = table.logRatio;
-  for (let partition = 0; partition < 4; partition++) become(partition, 'gone');
+  for (let partition = 0; partition < 4; partition++) setState(partition, 'gone');
   expect(table.scan().ended).toBe(true);
   await table.write(TOPICS.map((topic) => ({ topic, value: retainedValue('x') })));
   expect(table.logRatio).toBeCloseTo(before);
 });
 
-it('is not kept where it stands', () => {
+it('moves to the next partition if a read makes no progress', () => {
   const scan = new TableScan([5, 0, 3]);
   scan.moveTo(2);
   scan.moveTo(2);

@@ -1,4 +1,3 @@
-// The index of retained messages against a list and a naive matcher, and what it costs to find something in it.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RetainedEntry } from '../../../../protocols/mqtt/retained/topic-index.ts';
@@ -21,7 +20,7 @@ function entry(stateOffset: number, changes: Partial<RetainedEntry> = {}): Retai
 }
 
 /** Offsets of the entries that a filter finds, ascending. */
-function found(index: TopicIndex, filter: string): number[] {
+function matchingOffsets(index: TopicIndex, filter: string): number[] {
   const walk = index.walk(filter);
   const offsets: number[] = [];
   for (let topic = walk.next(); topic !== undefined; topic = walk.next()) {
@@ -34,10 +33,12 @@ const level = fc.constantFrom('', 'a', 'b', 'c', '$x');
 const topicName = fc.array(level, { minLength: 1, maxLength: 4 }).map((levels) => levels.join('/'));
 const filterName = fc
   .array(fc.oneof(level, fc.constant('+')), { minLength: 1, maxLength: 4 })
-  .chain((levels) => fc.boolean().map((open) => (open ? [...levels, '#'] : levels).join('/')));
+  .chain((levels) =>
+    fc.boolean().map((endsWithHash) => (endsWithHash ? [...levels, '#'] : levels).join('/')),
+  );
 
-describe('an index of topics', () => {
-  it('finds what a naive matcher finds, whatever comes and goes', () => {
+describe('TopicIndex', () => {
+  it('agrees with a naive matcher after random inserts and deletes', () => {
     const change = fc.tuple(
       topicName.filter((name) => name !== ''),
       fc.boolean(),
@@ -61,8 +62,10 @@ describe('an index of topics', () => {
           expect(index.retainedBytes).toBe(model.size * 10);
           for (const [topic, offset] of model) expect(index.find(topic)?.entry?.stateOffset).toBe(offset);
           for (const filter of ['#', ...filters]) {
-            const expected = [...model].filter(([topic]) => naiveMatches(filter, topic)).map(([, at]) => at);
-            expect(found(index, filter)).toEqual(expected.sort((left, right) => left - right));
+            const expected = [...model]
+              .filter(([topic]) => naiveMatches(filter, topic))
+              .map(([, offset]) => offset);
+            expect(matchingOffsets(index, filter)).toEqual(expected.sort((left, right) => left - right));
           }
           for (const topic of model.keys()) index.delete(topic);
           expect([index.size, index.heldBytes, index.retainedBytes]).toEqual([0, 0, 0]);
@@ -71,7 +74,7 @@ describe('an index of topics', () => {
     );
   });
 
-  it('looks at one node per level for a topic without wildcards, however many others there are [FAULTS 47]', () => {
+  it('visits one node per level for a filter without wildcards', () => {
     const index = new TopicIndex();
     for (let number = 0; number < 5000; number++) index.set(`plant/${number}/temp`, entry(number));
     const walk = index.walk('plant/4711/temp');
@@ -80,7 +83,7 @@ describe('an index of topics', () => {
     expect(walk.steps).toBe(4);
   });
 
-  it('stands still after as many steps as it is given', () => {
+  it('pauses a walk at its step budget', () => {
     const index = new TopicIndex();
     for (let number = 0; number < 1000; number++) index.set(`a/${number}/b/c`, entry(number));
     const walk = index.walk('+/+/+/nothing');
@@ -90,7 +93,7 @@ describe('an index of topics', () => {
     expect(walk.ended).toBe(true);
   });
 
-  it('may change under a walk: what is gone is not found, what stays is', () => {
+  it('skips topics deleted during a walk', () => {
     const index = new TopicIndex();
     for (let number = 0; number < 10; number++) index.set(`a/${number}`, entry(number));
     const walk = index.walk('a/+');
@@ -102,7 +105,7 @@ describe('an index of topics', () => {
     expect(rest.sort()).toEqual([1, 3, 5, 7, 9].filter((number) => number !== first));
   });
 
-  it('knows what has expired, and each topic by its name', () => {
+  it('lists expired topics', () => {
     const index = new TopicIndex();
     index.set('a/b', entry(1, { expiresAtMs: 100 }));
     index.set('/c', entry(2, { expiresAtMs: 200 }));
@@ -114,11 +117,11 @@ describe('an index of topics', () => {
     expect([...index.expired(1000)]).toEqual(['/c']);
   });
 
-  it('forgets what lay in a partition of the table that is gone', () => {
+  it('deletes all entries of a table partition', () => {
     const index = new TopicIndex();
     for (let number = 0; number < 10; number++)
       index.set(`a/${number}`, entry(number, { statePartition: number % 2 }));
     index.deletePartition(0);
-    expect(found(index, '#')).toEqual([1, 3, 5, 7, 9]);
+    expect(matchingOffsets(index, '#')).toEqual([1, 3, 5, 7, 9]);
   });
 });

@@ -7,7 +7,7 @@ export const connecting: readonly Sequence[] = [
   sequence('3.1: a clean session', [3], 'a=', 'a> 10 "MQIsdp" 03 02 003c "c"', 'a< 20 00 00'),
   sequence('a clean session [MQTT-3.2.2-1]', SINCE_4, 'a=', `a> 10 ${NAME} 02 003c ~ "c"`, 'a< 20 00 00 *'),
   sequence(
-    'in one byte after another',
+    'CONNECT sent byte by byte',
     SINCE_4,
     'a=',
     ...['10', '{4: 0d}{5: 0e}', '00', '04', '4d', '51', '54', '54', '{4: 04}{5: 05}', '02', '00', '00'].map(
@@ -23,13 +23,7 @@ export const connecting: readonly Sequence[] = [
     `a> 10 ${NAME} c2 003c ~ "c" "user" "secret"`,
     'a< 20 00 00 *',
   ),
-  sequence(
-    'with a password of no bytes',
-    SINCE_4,
-    'a=',
-    `a> 10 ${NAME} c2 003c ~ "c" "user" ""`,
-    'a< 20 00 00 *',
-  ),
+  sequence('with an empty password', SINCE_4, 'a=', `a> 10 ${NAME} c2 003c ~ "c" "user" ""`, 'a< 20 00 00 *'),
   sequence('with a user name alone', SINCE_4, 'a=', `a> 10 ${NAME} 82 003c ~ "c" ""`, 'a< 20 00 00 *'),
   sequence(
     '5: with a password alone (3.1.2.9)',
@@ -70,17 +64,30 @@ export const connecting: readonly Sequence[] = [
     'a!',
   ),
   sequence('3.1: an empty identifier', [3], 'a=', 'a> 10 "MQIsdp" 03 02 003c ""', 'a< 20 00 02', 'a!'),
-  sequence('a version to come [MQTT-3.1.2-2]', [4], 'a=', 'a> 10 "MQTT" 06 02 003c "c"', 'a< 20 00 01', 'a!'),
+  sequence(
+    'an unknown protocol level [MQTT-3.1.2-2]',
+    [4],
+    'a=',
+    'a> 10 "MQTT" 06 02 003c "c"',
+    'a< 20 00 01',
+    'a!',
+  ),
   sequence('MQIsdp at level 4', [4], 'a=', 'a> 10 "MQIsdp" 04 02 003c "c"', 'a< 20 00 01', 'a!'),
   sequence(
-    '5: another name is told so [MQTT-3.1.2-1]',
+    '5: a wrong protocol name gets 0x84 [MQTT-3.1.2-1]',
     ONLY_5,
     'a=',
     'a> 10 "MQTX" 05 02 003c 00 "c"',
     'a< 20 00 84 *',
     'a!',
   ),
-  sequence('3.1.1: another name ends [MQTT-3.1.2-1]', [4], 'a=', 'a> 10 "MQTX" 04 02 003c "c"', 'a!'),
+  sequence(
+    '3.1.1: a wrong protocol name closes the connection [MQTT-3.1.2-1]',
+    [4],
+    'a=',
+    'a> 10 "MQTX" 04 02 003c "c"',
+    'a!',
+  ),
   sequence(
     '5: the reserved flag [MQTT-3.1.2-3]',
     ONLY_5,
@@ -150,9 +157,9 @@ export const connecting: readonly Sequence[] = [
     'a< e0 82 *',
     'a!',
   ),
-  sequence('what comes behind DISCONNECT counts no more [MQTT-3.14.4-1]', ALL, 'a> raw e000 c000', 'a!'),
+  sequence('packets after DISCONNECT are ignored [MQTT-3.14.4-1]', ALL, 'a> raw e000 c000', 'a!'),
   sequence(
-    'a session is there the second time [MQTT-3.2.2-2]',
+    'Session Present is set on reconnect [MQTT-3.2.2-2]',
     BEFORE_5,
     'a=',
     'a> 10 {4: "MQTT"} 04 00 0000 "kept-4"',
@@ -169,7 +176,7 @@ export const connecting: readonly Sequence[] = [
     'c< 20 00 00',
   ),
   sequence(
-    '5: a session is there the second time [MQTT-3.2.2-3]',
+    '5: Session Present is set on reconnect [MQTT-3.2.2-3]',
     ONLY_5,
     'a=',
     'a> 10 "MQTT" 05 00 0000 05 1100000064 "kept-5"',
@@ -186,7 +193,7 @@ export const connecting: readonly Sequence[] = [
     'c< 20 00 00 *',
   ),
   sequence(
-    '5: who is taken over is told [MQTT-3.1.4-3]',
+    '5: takeover sends 0x8E [MQTT-3.1.4-3]',
     ONLY_5,
     'a=',
     'a> 10 "MQTT" 05 02 0000 00 "same"',
@@ -198,7 +205,7 @@ export const connecting: readonly Sequence[] = [
     'b< 20 00 00 *',
   ),
   sequence(
-    '3.1.1: who is taken over is ended [MQTT-3.1.4-2]',
+    '3.1.1: takeover closes the old connection [MQTT-3.1.4-2]',
     [4],
     'a=',
     'a> 10 "MQTT" 04 02 0000 "same"',
@@ -208,11 +215,5 @@ export const connecting: readonly Sequence[] = [
     'a!',
     'b< 20 00 00',
   ),
-  sequence(
-    '5: AUTH with a method that there is not (4.12.1)',
-    ONLY_5,
-    'a> f0 19 04 15 "x"',
-    'a< e0 8c *',
-    'a!',
-  ),
+  sequence('5: AUTH with an unknown method (4.12.1)', ONLY_5, 'a> f0 19 04 15 "x"', 'a< e0 8c *', 'a!'),
 ];

@@ -1,7 +1,7 @@
-// PUBLISH and what answers it at each QoS, as bytes.
+// PUBLISH and its acknowledgements at each QoS, as bytes.
 import { ALL, BEFORE_5, ONLY_5, type Sequence, sequence } from './sequence.ts';
 
-/** A subscription of `a` to t, granted as it is asked for. */
+/** Subscribes connection `a` and expects the requested QoS to be granted. */
 const subscribed = (qos: string, filter = 't'): string[] => [
   `a> 82 0001 ~ "${filter}" ${qos}`,
   `a< 90 0001 ~ ${qos}`,
@@ -9,9 +9,9 @@ const subscribed = (qos: string, filter = 't'): string[] => [
 
 export const publishing: readonly Sequence[] = [
   sequence('QoS 0 is not answered (3.3.4)', ALL, 'a> 30 "t" ~ \'x\''),
-  sequence('QoS 0 of no bytes', ALL, 'a> 30 "t" ~'),
+  sequence('QoS 0 with an empty payload', ALL, 'a> 30 "t" ~'),
   sequence('QoS 1 is answered with PUBACK [MQTT-4.3.2-4]', ALL, 'a> 32 "t" 0001 ~ \'x\'', 'a< 40 0001'),
-  sequence('QoS 1 of no bytes', ALL, 'a> 32 "t" ffff ~', 'a< 40 ffff'),
+  sequence('QoS 1 with an empty payload', ALL, 'a> 32 "t" ffff ~', 'a< 40 ffff'),
   sequence('QoS 1 with DUP', ALL, 'a> 3a "t" 0007 ~ \'x\'', 'a< 40 0007'),
   sequence(
     'QoS 2, the whole exchange [MQTT-4.3.3-8]',
@@ -56,7 +56,7 @@ export const publishing: readonly Sequence[] = [
     'a< 70 0001',
   ),
   sequence(
-    'QoS 1, three in one piece, answered in order [MQTT-4.6.0-2]',
+    'QoS 1, three in one write, answered in order [MQTT-4.6.0-2]',
     BEFORE_5,
     'a> raw 32 06 "t" 0001 \'x\' 32 06 "t" 0002 \'y\' 32 06 "t" 0003 \'z\'',
     'a< 40 0001',
@@ -64,19 +64,19 @@ export const publishing: readonly Sequence[] = [
     'a< 40 0003',
   ),
   sequence(
-    '5: QoS 1, three in one piece, answered in order [MQTT-4.6.0-2]',
+    '5: QoS 1, three in one write, answered in order [MQTT-4.6.0-2]',
     ONLY_5,
     'a> raw 32 07 "t" 0001 00 \'x\' 32 07 "t" 0002 00 \'y\' 32 07 "t" 0003 00 \'z\'',
     'a< 40 0001',
     'a< 40 0002',
     'a< 40 0003',
   ),
-  sequence('3.1.1: PUBREL of nothing is answered', BEFORE_5, 'a> 62 0009', 'a< 70 0009'),
-  sequence('5: PUBREL of nothing (3.7.2.1)', ONLY_5, 'a> 62 0009', 'a< 70 0009 92'),
-  sequence('PUBACK of nothing passes', ALL, 'a> 40 0009'),
-  sequence('PUBCOMP of nothing passes', ALL, 'a> 70 0009'),
-  sequence('3.1.1: PUBREC of nothing is answered', BEFORE_5, 'a> 50 0009', 'a< 62 0009'),
-  sequence('5: PUBREC of nothing (3.6.2.1)', ONLY_5, 'a> 50 0009', 'a< 62 0009 92'),
+  sequence('3.1.1: PUBREL for an unknown ID is answered', BEFORE_5, 'a> 62 0009', 'a< 70 0009'),
+  sequence('5: PUBREL for an unknown ID (3.7.2.1)', ONLY_5, 'a> 62 0009', 'a< 70 0009 92'),
+  sequence('PUBACK for an unknown ID is ignored', ALL, 'a> 40 0009'),
+  sequence('PUBCOMP for an unknown ID is ignored', ALL, 'a> 70 0009'),
+  sequence('3.1.1: PUBREC for an unknown ID is answered', BEFORE_5, 'a> 50 0009', 'a< 62 0009'),
+  sequence('5: PUBREC for an unknown ID (3.6.2.1)', ONLY_5, 'a> 50 0009', 'a< 62 0009 92'),
   ...['00', '01', '02'].map((granted) =>
     sequence(
       `QoS 0 to a subscription at ${granted}`,
@@ -147,14 +147,14 @@ export const publishing: readonly Sequence[] = [
     'a> 70 0001',
   ),
   sequence(
-    'what one publishes itself',
+    'a client receives its own publish',
     ALL,
     ...subscribed('01'),
     'a> 30 "t" ~ \'own\'',
     'a< 30 "t" ~ \'own\'',
   ),
   sequence(
-    'RETAIN is not passed on to who is there [MQTT-3.3.1-9]',
+    'RETAIN is cleared for existing subscribers [MQTT-3.3.1-9]',
     ALL,
     ...subscribed('00', 'live'),
     'b> 31 "live" ~ \'x\'',
@@ -177,7 +177,7 @@ export const publishing: readonly Sequence[] = [
     'a> 40 0002',
   ),
   sequence(
-    'nothing is retained of no bytes [MQTT-3.3.1-7]',
+    'an empty payload is not retained [MQTT-3.3.1-7]',
     ALL,
     'b> 33 "none" 0001 ~',
     'b< 40 0001',
@@ -191,13 +191,7 @@ export const publishing: readonly Sequence[] = [
     'b> 30 "/x/" ~',
     'a< 30 "/x/" ~',
   ),
-  sequence(
-    'a topic of more than ASCII',
-    ALL,
-    ...subscribed('00', 'ünï/☃'),
-    'b> 30 "ünï/☃" ~',
-    'a< 30 "ünï/☃" ~',
-  ),
+  sequence('a non-ASCII topic', ALL, ...subscribed('00', 'ünï/☃'), 'b> 30 "ünï/☃" ~', 'a< 30 "ünï/☃" ~'),
   sequence(
     'a payload whose length takes two bytes',
     ALL,
@@ -213,7 +207,7 @@ export const publishing: readonly Sequence[] = [
     `a< 30 "t" ~ '${'x'.repeat(20_000)}'`,
   ),
   sequence(
-    'to two who subscribed at different QoS',
+    'two subscribers at different QoS',
     ALL,
     ...subscribed('00'),
     'b> 82 0001 ~ "t" 01',
@@ -261,7 +255,7 @@ export const publishing: readonly Sequence[] = [
     'a< 30 "t" 15 26 "b" "1" 26 "a" "2" 26 "b" "3"',
   ),
   sequence(
-    '5: expiry is passed on as what is left of it [MQTT-3.3.2-6]',
+    '5: expiry is passed on as the remaining time [MQTT-3.3.2-6]',
     ONLY_5,
     ...subscribed('00'),
     'b> 30 "t" 05 0200000064',
@@ -277,7 +271,7 @@ export const publishing: readonly Sequence[] = [
     'a< 30 "t" 00 \'y\'',
   ),
   sequence(
-    '5: an alias is given anew',
+    '5: an alias is reassigned',
     ONLY_5,
     ...subscribed('00', '+'),
     'b> 30 "s" 03 230001',
@@ -287,19 +281,19 @@ export const publishing: readonly Sequence[] = [
     'b> 30 "" 03 230001',
     'a< 30 "t" 00',
   ),
-  sequence('5: an alias of nothing (3.3.2.3.4)', ONLY_5, 'a> 30 "" 03 230001', 'a< e0 82 *', 'a!'),
+  sequence('5: an undefined alias (3.3.2.3.4)', ONLY_5, 'a> 30 "" 03 230001', 'a< e0 82 *', 'a!'),
   sequence('5: alias 0 [MQTT-3.3.2-8]', ONLY_5, 'a> 30 "t" 03 230000', 'a< e0 94 *', 'a!'),
   sequence(
-    '5: publishing where nobody may (3.4.2.1)',
+    '5: publishing to a reserved topic (3.4.2.1)',
     ONLY_5,
     'a> 32 "$SYS/x" 0001 00 \'x\'',
     'a< 40 0001 90 *',
   ),
   sequence(
-    '3.1.1: publishing where nobody may ends [MQTT-3.3.5-2]',
+    '3.1.1: publishing to a reserved topic disconnects [MQTT-3.3.5-2]',
     BEFORE_5,
     'a> 32 "$SYS/x" 0001 \'x\'',
     'a!',
   ),
-  sequence('publishing where nobody may at QoS 0 is dropped', ALL, 'a> 30 "$SYS/x" ~ \'x\''),
+  sequence('publishing to a reserved topic at QoS 0 is dropped', ALL, 'a> 30 "$SYS/x" ~ \'x\''),
 ];

@@ -1,24 +1,23 @@
-// Sequences of packets as bytes: what each connection sends and exactly what it must be given, over a real socket.
+// A small language for byte-exact packet exchanges over real sockets.
 //
-//   a> 30 "t" ~ 'x'    connection a sends the byte 30, a remaining length, then what follows
-//   a< 40 0001         a is given this packet, and no other before it
-//   a< e0 81 *         a is given a packet that begins so, behind its remaining length
-//   a> raw 30 ff       a sends these bytes and no length
-//   a!                 the server ends a's connection, and says nothing before it
-//   a x                a's connection is torn
-//   a=                 a connection without CONNECT; others begin with one that is clean, and its CONNACK
+//   a> 30 "t" ~ 'x'    connection a sends this packet; the Remaining Length is inserted
+//   a< 40 0001         the next packet that a receives, without its Remaining Length
+//   a< e0 81 *         the same, matching only a prefix
+//   a> raw 30 ff       a sends exactly these bytes
+//   a!                 the server closes a without sending another packet
+//   a x                the client destroys a
+//   a=                 opens a without CONNECT; by default a connection starts a clean session
 //
-// `"t"` is a string behind its length, `'x'` bytes as they are, `~` the length 0 of properties in version 5 and nothing
-// below, `{5: 00}` and `{4: 00}` bytes of version 5, or of those below it, alone. At the end each connection that was
-// not ended must answer PINGREQ with PINGRESP, so nothing may have come that no line has.
+// `"t"` is a length-prefixed string, `'x'` is literal bytes, and `~` is an empty property block in MQTT 5. `{5: 00}`
+// applies only to MQTT 5 and `{4: 00}` only to MQTT 3. A final ping on each open connection detects unexpected packets.
 import { RawConnection, variableByteInteger } from '../../../helpers/raw-connection.ts';
 
-const NOTHING_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 
 export type Version = 3 | 4 | 5;
 
 export interface Sequence {
-  /** What it shows, and its clause. */
+  /** The behaviour and its spec clause. */
   readonly name: string;
   readonly versions: readonly Version[];
   readonly lines: readonly string[];
@@ -35,7 +34,7 @@ export const sequence = (name: string, versions: readonly Version[], ...lines: s
   lines,
 });
 
-/** Undefined when all came as written, else what did not. */
+/** Runs a sequence and returns the first mismatch, if any. */
 export async function play(
   { name, lines }: Sequence,
   version: Version,
@@ -47,24 +46,24 @@ export async function play(
     connections.set(letter, wire);
     return wire;
   };
-  const take = async (line: string): Promise<string | undefined> => {
-    const [, letter = '', sign = '', rest = ''] = /^(\w)([>=<!]| x)\s*(.*)$/.exec(line) ?? [];
-    if (sign === '=') await open(letter);
-    else if (sign === '>' || sign === '<' || sign === '!' || sign === ' x') {
-      const wire = connections.get(letter) ?? (await greeted(await open(letter), letter, version));
-      if (sign === '>') wire.send(bytesOf(rest, version));
-      else if (sign === ' x') wire.destroy();
-      else return await wire.expect(sign === '!' ? undefined : rest, version);
-    } else throw new Error(`not understood: ${line}`);
+  const runLine = async (line: string): Promise<string | undefined> => {
+    const [, letter = '', operator = '', rest = ''] = /^(\w)([>=<!]| x)\s*(.*)$/.exec(line) ?? [];
+    if (operator === '=') await open(letter);
+    else if (operator === '>' || operator === '<' || operator === '!' || operator === ' x') {
+      const wire = connections.get(letter) ?? (await handshake(await open(letter), letter, version));
+      if (operator === '>') wire.send(bytesOf(rest, version));
+      else if (operator === ' x') wire.destroy();
+      else return await wire.expect(operator === '!' ? undefined : rest, version);
+    } else throw new Error(`invalid sequence line: ${line}`);
     return undefined;
   };
   try {
     for (const line of lines) {
-      const problem = await take(line).catch(String);
+      const problem = await runLine(line).catch(String);
       if (problem !== undefined) return `${version} ${name}: ${line}: ${problem}`;
     }
     for (const [letter, wire] of connections) {
-      if (wire.isOver) continue;
+      if (wire.isClosed) continue;
       wire.send(bytesOf('c0', version));
       const problem = await wire.expect('d0', version).catch(String);
       if (problem !== undefined) return `${version} ${name}: ${letter} at the end: ${problem}`;
@@ -75,7 +74,7 @@ export async function play(
   }
 }
 
-async function greeted(wire: Wire, letter: string, version: Version): Promise<Wire> {
+async function handshake(wire: Wire, letter: string, version: Version): Promise<Wire> {
   const name = version === 3 ? '"MQIsdp"' : '"MQTT"';
   wire.send(bytesOf(`10 ${name} 0${version} 02 0000 ~ "${letter}"`, version));
   const problem = await wire.expect('20 00 00 *', version);
@@ -83,7 +82,7 @@ async function greeted(wire: Wire, letter: string, version: Version): Promise<Wi
   return wire;
 }
 
-/** Of a packet without its remaining length, or of `raw` bytes. */
+/** Encodes a packet, inserting the Remaining Length unless the text starts with `raw`. */
 function bytesOf(text: string, version: Version): Buffer {
   if (text.startsWith('raw ')) return contentOf(text.slice(4), version);
   const bytes = contentOf(text, version);
@@ -95,10 +94,10 @@ function contentOf(text: string, version: Version): Buffer {
     (only === '5') === (version === 5) ? bytes : '',
   );
   const parts = [...chosen.matchAll(/"([^"]*)"|'([^']*)'|(~)|([0-9a-f]+)/g)].map(
-    ([, prefixed, plain, none, hex]) => {
+    ([, prefixed, plain, emptyProperties, hex]) => {
       if (prefixed !== undefined) return stringOf(prefixed);
       if (plain !== undefined) return Buffer.from(plain);
-      if (none !== undefined) return Buffer.from(version === 5 ? [0] : []);
+      if (emptyProperties !== undefined) return Buffer.from(version === 5 ? [0] : []);
       return Buffer.from(hex ?? '', 'hex');
     },
   );
@@ -110,9 +109,9 @@ function stringOf(text: string): Buffer {
   return Buffer.concat([Buffer.from([bytes.length >> 8, bytes.length & 255]), bytes]);
 }
 
-/** One connection; `expect` says what is wrong with what comes next. */
+/** A connection whose `expect` returns a description of any mismatch. */
 class Wire {
-  isOver = false;
+  isClosed = false;
   readonly #connection: RawConnection;
 
   private constructor(connection: RawConnection) {
@@ -128,33 +127,33 @@ class Wire {
   }
 
   destroy(): void {
-    this.isOver = true;
+    this.isClosed = true;
     this.#connection.destroy();
   }
 
   /** @param text undefined for the end of the connection */
   async expect(text: string | undefined, version: Version): Promise<string | undefined> {
     const packet = await this.#next();
-    if (packet === undefined) this.isOver = true;
-    if (text === undefined) return packet === undefined ? undefined : `came ${packet.toString('hex')}`;
+    if (packet === undefined) this.isClosed = true;
+    if (text === undefined) return packet === undefined ? undefined : `received ${packet.toString('hex')}`;
     if (packet === undefined) return 'the connection ended';
-    const wanted = contentOf(text, version);
+    const expected = contentOf(text, version);
     const content = contentOfPacket(packet);
-    const isRight = text.endsWith('*')
-      ? content.subarray(0, wanted.length).equals(wanted)
-      : content.equals(wanted);
-    return isRight ? undefined : `came ${packet.toString('hex')}`;
+    const matches = text.endsWith('*')
+      ? content.subarray(0, expected.length).equals(expected)
+      : content.equals(expected);
+    return matches ? undefined : `received ${packet.toString('hex')}`;
   }
 
-  /** Undefined when the connection ended. Only what does not come is waited for to the end. */
+  /** Returns undefined if the connection closed. */
   async #next(): Promise<Buffer | undefined> {
-    const packet = await this.#connection.next(NOTHING_MS);
-    if (packet === 'nothing') throw new Error('nothing came');
+    const packet = await this.#connection.next(TIMEOUT_MS);
+    if (packet === 'nothing') throw new Error('timed out waiting for a packet');
     return packet === 'end' ? undefined : packet;
   }
 }
 
-/** The first byte and what stands behind the remaining length. */
+/** Strips the Remaining Length. */
 function contentOfPacket(packet: Buffer): Buffer {
   let start = 1;
   while ((packet[start] ?? 0) >= 128) start++;

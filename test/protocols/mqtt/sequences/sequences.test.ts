@@ -1,4 +1,3 @@
-// Every sequence of this folder, in every version that it is of.
 import { expect, it } from 'vitest';
 import { serve } from '../front-end-fixture.ts';
 import { connecting } from './connecting.ts';
@@ -12,15 +11,15 @@ it.each([
   ['publishing', publishing],
   ['subscribing', subscribing],
   ['malformed', malformed],
-] as const)('bytes of %s are answered with bytes as written', async (_name, sequences) => {
-  const serving = await serve();
+] as const)('the %s sequences get the expected bytes in each protocol version', async (_name, sequences) => {
+  const broker = await serve();
   const problems: string[] = [];
   for (const sequence of sequences) {
     for (const version of sequence.versions) {
-      const problem = await play(sequence, version, serving.port);
+      const problem = await play(sequence, version, broker.port);
       if (problem !== undefined) problems.push(problem);
     }
   }
   expect(problems).toEqual([]);
-  expect(serving.hub.log.events('error')).toEqual([]);
+  expect(broker.hub.log.events('error')).toEqual([]);
 });

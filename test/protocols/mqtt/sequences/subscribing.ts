@@ -1,15 +1,15 @@
-// SUBSCRIBE and UNSUBSCRIBE, their answers and what comes of them, as bytes.
+// SUBSCRIBE, UNSUBSCRIBE and the resulting deliveries, as bytes.
 import { ALL, BEFORE_5, ONLY_5, type Sequence, sequence } from './sequence.ts';
 
-const matches = (filter: string, yes: string, no: string): Sequence =>
+const matches = (filter: string, matching: string, nonMatching: string): Sequence =>
   sequence(
-    `${filter} is ${yes} and not ${no} (4.7.1)`,
+    `${filter} matches ${matching} but not ${nonMatching} (4.7.1)`,
     ALL,
     `a> 82 0001 ~ "${filter}" 00`,
     'a< 90 0001 ~ 00',
-    `b> 30 "${no}" ~`,
-    `b> 30 "${yes}" ~`,
-    `a< 30 "${yes}" ~`,
+    `b> 30 "${nonMatching}" ~`,
+    `b> 30 "${matching}" ~`,
+    `a< 30 "${matching}" ~`,
   );
 
 export const subscribing: readonly Sequence[] = [
@@ -31,7 +31,7 @@ export const subscribing: readonly Sequence[] = [
     'a< 30 "t" ~ \'x\'',
   ),
   sequence(
-    'again replaces [MQTT-3.8.4-3]',
+    'resubscribing replaces the subscription [MQTT-3.8.4-3]',
     ALL,
     'a> 82 0001 ~ "t" 00',
     'a< 90 0001 ~ 00',
@@ -53,7 +53,7 @@ export const subscribing: readonly Sequence[] = [
   matches('T', 'T', 't'),
   matches('t u', 't u', 't'),
   sequence(
-    'filters that overlap bring one copy [MQTT-3.3.5-1] of 3.1.1',
+    'overlapping filters deliver one copy [MQTT-3.3.5-1] of 3.1.1',
     ALL,
     'a> 82 0001 ~ "t/#" 00 "t/+" 01',
     'a< 90 0001 ~ 00 01',
@@ -72,7 +72,7 @@ export const subscribing: readonly Sequence[] = [
     'b> 30 "t" ~',
   ),
   sequence(
-    'UNSUBSCRIBE from what never was [MQTT-3.10.4-5]',
+    'UNSUBSCRIBE from an unknown filter [MQTT-3.10.4-5]',
     ALL,
     'a> a2 0002 ~ "t"',
     'a< b0 0002 {5: 00 11}',
@@ -86,7 +86,7 @@ export const subscribing: readonly Sequence[] = [
     'a< b0 0002 {5: 00 00 11 00}',
   ),
   sequence(
-    'UNSUBSCRIBE compares filters as they are [MQTT-3.10.4-1]',
+    'UNSUBSCRIBE compares filters literally [MQTT-3.10.4-1]',
     ALL,
     'a> 82 0001 ~ "t" 00',
     'a< 90 0001 ~ 00',
@@ -162,7 +162,7 @@ export const subscribing: readonly Sequence[] = [
     'a< 30 "rh" 00',
   ),
   sequence(
-    '5: a Subscription Identifier comes with what it brings [MQTT-3.3.4-3]',
+    '5: a Subscription Identifier is attached to matching messages [MQTT-3.3.4-3]',
     ONLY_5,
     'a> 82 0001 02 0b07 "t" 00',
     'a< 90 0001 00 00',
@@ -180,13 +180,13 @@ export const subscribing: readonly Sequence[] = [
   sequence('5: with user properties', ONLY_5, 'a> 82 0001 07 26 "a" "b" "t" 00', 'a< 90 0001 00 00'),
   sequence('5: UNSUBSCRIBE with user properties', ONLY_5, 'a> a2 0001 07 26 "a" "b" "t"', 'a< b0 0001 00 11'),
   sequence(
-    '3.1.1: history that is not understood is refused',
+    '3.1.1: an invalid replay start is rejected',
     BEFORE_5,
     'a> 82 0001 "$replay/soon/t" 00',
     'a< 90 0001 80',
   ),
   sequence(
-    '5: history that is not understood is refused (3.9.3)',
+    '5: an invalid replay start is rejected (3.9.3)',
     ONLY_5,
     'a> 82 0001 15 26 "polylog.from" "soon" "t" 00',
     'a< 90 0001 *',

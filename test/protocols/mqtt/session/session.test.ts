@@ -1,14 +1,13 @@
-// Packet identifiers towards a client and the exchanges at QoS 1 and 2.
 import { describe, expect, it } from 'vitest';
 import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import type { FakeClient } from '../delivery/delivery-fixture.ts';
 import { Delivering, settle } from '../delivery/delivery-fixture.ts';
 
-/** All records of a topic, without the work of publishing them. */
-function sendAgain(on: Delivering, client: FakeClient, topic: string): void {
-  const partition = on.partition(topic);
+/** Redelivers all records of a topic, which is faster than publishing new ones. */
+function sendAgain(fixture: Delivering, client: FakeClient, topic: string): void {
+  const partition = fixture.partition(topic);
   const source = { partition, name: NO_MAPPINGS.nameOf(topic), position: 0, closed: false };
-  const reader = on.newReader();
+  const reader = fixture.newReader();
   reader.open(partition.rangeFrom(0, 1 << 20));
   while (reader.next(0)) {
     const match = reader.match(source);
@@ -17,21 +16,21 @@ function sendAgain(on: Delivering, client: FakeClient, topic: string): void {
   }
 }
 
-describe('packet identifiers towards a client', () => {
-  it('roll over and skip those that are in use [FAULTS 40]', async () => {
-    const on = new Delivering();
-    const client = on.client('c', { version: 4 });
+describe('outbound packet IDs', () => {
+  it('roll over and skip those that are in use', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c', { version: 4 });
     client.acknowledges = false;
-    for (let index = 0; index < 500; index++) on.publish('t', 't', '');
+    for (let index = 0; index < 500; index++) fixture.publish('t', 't', '');
     await settle();
-    on.subscribe(client, '#', { qos: 1 });
-    on.publish('held', 'held', 'held');
+    fixture.subscribe(client, '#', { qos: 1 });
+    fixture.publish('held', 'held', 'held');
     await settle();
     const held = client.publishes[0]!.messageId!;
     client.packets.length = 0;
     const seen = new Set<number>();
     for (let sent = 0; sent < 66_000; sent += 500) {
-      sendAgain(on, client, 't');
+      sendAgain(fixture, client, 't');
       await settle();
       for (const { messageId } of client.publishes) {
         seen.add(messageId!);
@@ -45,10 +44,10 @@ describe('packet identifiers towards a client', () => {
     expect(seen.size).toBe(65_534);
   });
 
-  it('are in use until PUBCOMP, whatever comes in between', async () => {
-    const on = new Delivering();
-    const client = on.holdingClient('c', '#', { qos: 2 });
-    on.publish('t', 't', 'x', { qos: 2 });
+  it('stay in use until PUBCOMP', async () => {
+    const fixture = new Delivering();
+    const client = fixture.holdingClient('c', '#', { qos: 2 });
+    fixture.publish('t', 't', 'x', { qos: 2 });
     await settle();
     const packetId = client.publishes[0]!.messageId!;
     const { session } = client;
@@ -58,15 +57,15 @@ describe('packet identifiers towards a client', () => {
     session.pubrec(packetId, 0);
     expect(session.inflightCount).toBe(1);
     session.pubcomp(packetId);
-    // A second one frees nothing that is not in use.
+    // A duplicate PUBCOMP is ignored.
     session.pubcomp(packetId);
     expect(session.inflightCount).toBe(0);
   });
 
-  it('are free after an error of PUBREC', async () => {
-    const on = new Delivering();
-    const client = on.holdingClient('c', '#', { qos: 2 });
-    on.publish('t', 't', 'x', { qos: 2 });
+  it('are released by a PUBREC with an error code', async () => {
+    const fixture = new Delivering();
+    const client = fixture.holdingClient('c', '#', { qos: 2 });
+    fixture.publish('t', 't', 'x', { qos: 2 });
     await settle();
     client.session.pubrec(client.publishes[0]!.messageId!, 0x97);
     await settle();
@@ -79,23 +78,23 @@ describe('packet identifiers towards a client', () => {
     ['PUBREC', 1],
     ['PUBCOMP', 1],
     ['PUBCOMP', 2],
-  ] as const)('answered by a %s that does not fit QoS %i are an error', async (kind, qos) => {
-    const on = new Delivering();
-    const client = on.holdingClient('c', '#', { qos: 2 });
-    on.publish('t', 't', 'x', { qos });
+  ] as const)('reject an unexpected %s at QoS %i', async (kind, qos) => {
+    const fixture = new Delivering();
+    const client = fixture.holdingClient('c', '#', { qos: 2 });
+    fixture.publish('t', 't', 'x', { qos });
     await settle();
     const packetId = client.publishes[0]!.messageId!;
-    const answer = {
+    const acknowledge = {
       PUBACK: () => client.session.puback(packetId),
       PUBREC: () => client.session.pubrec(packetId, 0),
       PUBCOMP: () => client.session.pubcomp(packetId),
     };
-    expect(answer[kind]).toThrow(kind);
+    expect(acknowledge[kind]).toThrow(kind);
   });
 
-  it('that nobody knows are told so by PUBREL and PUBCOMP', async () => {
-    const on = new Delivering();
-    const client = on.client('c');
+  it('get 0x92 in PUBREL and PUBCOMP if unknown', async () => {
+    const fixture = new Delivering();
+    const client = fixture.client('c');
     client.acknowledges = false;
     client.session.pubrec(77, 0);
     client.session.pubrel(78);

@@ -1,4 +1,4 @@
-// Shared subscriptions (section 4.8.2): who of a group gets what, when members come and go, and when the hub does.
+// Shared subscriptions (section 4.8.2) across membership changes and restarts.
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
@@ -18,7 +18,7 @@ interface Options {
   readonly version?: 4 | 5;
 }
 
-class Served {
+class TestBroker {
   readonly hub = new FakeHub();
   readonly options: Partial<MqttOptions>;
   frontEnd: MqttFrontEnd | undefined;
@@ -29,11 +29,11 @@ class Served {
     this.options = options;
   }
 
-  static async started(options: Partial<MqttOptions> = {}): Promise<Served> {
-    const served = new Served(options);
-    served.hub.topics.getOrCreate('jobs');
-    await served.start();
-    return served;
+  static async started(options: Partial<MqttOptions> = {}): Promise<TestBroker> {
+    const broker = new TestBroker(options);
+    broker.hub.topics.getOrCreate('jobs');
+    await broker.start();
+    return broker;
   }
 
   async start(): Promise<void> {
@@ -71,10 +71,10 @@ class Served {
 
   async publish(...values: readonly (string | number)[]): Promise<void> {
     for (const value of values) await this.hub.produce('jobs', { key: 'jobs/1', value: String(value) });
-    await this.atRest();
+    await this.settle();
   }
 
-  async atRest(): Promise<void> {
+  async settle(): Promise<void> {
     for (let turn = 0; turn < 30; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
   }
 }
@@ -88,8 +88,8 @@ async function subscribe(client: RawMqtt, topic: string, qos: 0 | 1 | 2 = 1): Pr
   return (await client.expect('suback')).granted[0] as number;
 }
 
-/** What has come and not been looked at: acknowledged or not. */
-async function take(client: RawMqtt, acknowledge = true): Promise<string[]> {
+/** Returns the payloads of pending messages, optionally acknowledging them. */
+async function receivePending(client: RawMqtt, acknowledge = true): Promise<string[]> {
   client.send({ cmd: 'pingreq' });
   const values: string[] = [];
   for (;;) {
@@ -105,78 +105,78 @@ async function take(client: RawMqtt, acknowledge = true): Promise<string[]> {
 const sorted = (...lists: string[][]) => lists.flat().sort((left, right) => Number(left) - Number(right));
 
 describe('a group', () => {
-  it('gives each message to one member, in turns', async () => {
-    const served = await Served.started();
-    const members = [await served.member(), await served.member(), await served.member({ version: 4 })];
-    await served.publish(1, 2, 3, 4, 5, 6);
-    const got = await Promise.all(members.map((member) => take(member)));
-    expect(got.map(({ length }) => length)).toEqual([2, 2, 2]);
-    expect(sorted(...got)).toEqual(['1', '2', '3', '4', '5', '6']);
+  it('distributes messages round-robin', async () => {
+    const broker = await TestBroker.started();
+    const members = [await broker.member(), await broker.member(), await broker.member({ version: 4 })];
+    await broker.publish(1, 2, 3, 4, 5, 6);
+    const received = await Promise.all(members.map((member) => receivePending(member)));
+    expect(received.map(({ length }) => length)).toEqual([2, 2, 2]);
+    expect(sorted(...received)).toEqual(['1', '2', '3', '4', '5', '6']);
   });
 
-  it('is another one under another name, and apart from those who are in none', async () => {
-    const served = await Served.started();
-    const one = await served.member();
-    const other = await served.member({ filter: '$share/others/jobs/#' });
-    const alone = await served.member({ filter: 'jobs/+' });
-    await served.publish(1, 2);
-    for (const client of [one, other, alone]) expect(await take(client)).toEqual(['1', '2']);
+  it('is independent of other groups and non-shared subscribers', async () => {
+    const broker = await TestBroker.started();
+    const member = await broker.member();
+    const other = await broker.member({ filter: '$share/others/jobs/#' });
+    const nonShared = await broker.member({ filter: 'jobs/+' });
+    await broker.publish(1, 2);
+    for (const client of [member, other, nonShared]) expect(await receivePending(client)).toEqual(['1', '2']);
   });
 
-  it('gives at the lower QoS of message and member', async () => {
-    const served = await Served.started();
-    const member = await served.member({ qos: 0 });
-    await served.publish(1);
-    expect(await take(member)).toEqual(['1']);
+  it('delivers at the lower of the message and member QoS', async () => {
+    const broker = await TestBroker.started();
+    const member = await broker.member({ qos: 0 });
+    await broker.publish(1);
+    expect(await receivePending(member)).toEqual(['1']);
     const packet = member.received.find(({ cmd }) => cmd === 'publish') as IPublishPacket;
     expect(packet.qos).toBe(0);
   });
 
-  it('passes over a member that has no room, and waits when none has', async () => {
-    const served = await Served.started();
-    const slow = await served.member({ receiveMaximum: 1 });
-    const quick = await served.member({ receiveMaximum: 2 });
-    await served.publish(1, 2, 3, 4, 5);
-    const [fromSlow, fromQuick] = [await take(slow, false), await take(quick, false)];
+  it('skips members with a full window, and waits if all are full', async () => {
+    const broker = await TestBroker.started();
+    const slow = await broker.member({ receiveMaximum: 1 });
+    const quick = await broker.member({ receiveMaximum: 2 });
+    await broker.publish(1, 2, 3, 4, 5);
+    const [fromSlow, fromQuick] = [await receivePending(slow, false), await receivePending(quick, false)];
     expect([fromSlow.length, fromQuick.length]).toEqual([1, 2]);
     for (const packet of quick.received) {
       if (packet.cmd === 'publish') quick.send({ cmd: 'puback', messageId: packet.messageId! });
     }
-    await served.atRest();
-    expect(sorted(fromSlow, fromQuick, await take(quick))).toEqual(['1', '2', '3', '4', '5']);
+    await broker.settle();
+    expect(sorted(fromSlow, fromQuick, await receivePending(quick))).toEqual(['1', '2', '3', '4', '5']);
   });
 
-  it('gives what a member has not acknowledged to another when it goes [FAULTS 45]', async () => {
-    const served = await Served.started();
-    const leaving = await served.member();
-    const staying = await served.member();
-    await served.publish(1, 2, 3, 4);
-    const lost = await take(leaving, false);
+  it('redelivers unacknowledged messages when a member disconnects', async () => {
+    const broker = await TestBroker.started();
+    const leaving = await broker.member();
+    const staying = await broker.member();
+    await broker.publish(1, 2, 3, 4);
+    const lost = await receivePending(leaving, false);
     expect(lost).toHaveLength(2);
-    const kept = await take(staying);
+    const kept = await receivePending(staying);
     leaving.socket.destroy();
-    await served.atRest();
-    expect(sorted(kept, await take(staying))).toEqual(['1', '2', '3', '4']);
+    await broker.settle();
+    expect(sorted(kept, await receivePending(staying))).toEqual(['1', '2', '3', '4']);
   });
 
-  it('and not what it has acknowledged', async () => {
-    const served = await Served.started();
-    const leaving = await served.member();
-    const staying = await served.member();
-    await served.publish(1, 2, 3, 4);
-    await take(leaving);
-    await take(staying);
-    await served.atRest();
+  it('does not redeliver acknowledged messages when a member leaves', async () => {
+    const broker = await TestBroker.started();
+    const leaving = await broker.member();
+    const staying = await broker.member();
+    await broker.publish(1, 2, 3, 4);
+    await receivePending(leaving);
+    await receivePending(staying);
+    await broker.settle();
     leaving.send({ cmd: 'unsubscribe', messageId: 8, unsubscriptions: [GROUP] });
     await leaving.expect('unsuback');
-    await served.publish(5);
-    expect(await take(staying)).toEqual(['5']);
-    expect(await take(leaving)).toEqual([]);
+    await broker.publish(5);
+    expect(await receivePending(staying)).toEqual(['5']);
+    expect(await receivePending(leaving)).toEqual([]);
   });
 
-  it('gets no retained messages [FAULTS 45]', async () => {
-    const served = await Served.started();
-    const publisher = await served.client();
+  it('gets no retained messages', async () => {
+    const broker = await TestBroker.started();
+    const publisher = await broker.client();
     publisher.send({
       cmd: 'publish',
       topic: 'jobs/1',
@@ -187,61 +187,61 @@ describe('a group', () => {
       retain: true,
     });
     await publisher.expect('puback');
-    const member = await served.member();
-    await served.atRest();
-    expect(await take(member)).toEqual([]);
+    const member = await broker.member();
+    await broker.settle();
+    expect(await receivePending(member)).toEqual([]);
   });
 
-  it('is gone when its last member is, if no session outlives its connection', async () => {
-    const served = await Served.started();
-    const first = await served.member();
-    await served.publish(1);
-    await take(first);
+  it('without persistent members is deleted when the last one disconnects', async () => {
+    const broker = await TestBroker.started();
+    const first = await broker.member();
+    await broker.publish(1);
+    await receivePending(first);
     first.socket.destroy();
-    await served.atRest();
-    await served.publish(2);
-    const second = await served.member();
-    await served.publish(3);
-    expect(await take(second)).toEqual(['3']);
-    expect(served.hub.stateLog('__mqtt_sessions').live.has(`g${GROUP}`)).toBe(false);
+    await broker.settle();
+    await broker.publish(2);
+    const second = await broker.member();
+    await broker.publish(3);
+    expect(await receivePending(second)).toEqual(['3']);
+    expect(broker.hub.stateLog('__mqtt_sessions').live.has(`g${GROUP}`)).toBe(false);
   });
 });
 
-describe('a group whose members have sessions that outlive connections', () => {
-  it('keeps its queue while all are offline, and loses nothing [FAULTS 45]', async () => {
-    const served = await Served.started();
-    const first = await served.member({ clientId: 'a', durable: true });
-    await served.publish(1, 2);
-    expect(await take(first, false)).toEqual(['1', '2']);
+describe('a group with persistent members', () => {
+  it('keeps its queue while all are offline, and loses nothing', async () => {
+    const broker = await TestBroker.started();
+    const first = await broker.member({ clientId: 'a', durable: true });
+    await broker.publish(1, 2);
+    expect(await receivePending(first, false)).toEqual(['1', '2']);
     first.socket.destroy();
-    await served.atRest();
-    await served.publish(3, 4);
-    const again = await served.client({ clientId: 'a', durable: true });
-    await served.atRest();
-    expect(sorted(await take(again))).toEqual(['1', '2', '3', '4']);
+    await broker.settle();
+    await broker.publish(3, 4);
+    const resumed = await broker.client({ clientId: 'a', durable: true });
+    await broker.settle();
+    expect(sorted(await receivePending(resumed))).toEqual(['1', '2', '3', '4']);
   });
 
-  it.each([['a stop'], ['a crash']])('goes on after %s of the hub', async (how) => {
-    const served = await Served.started();
-    const first = await served.member({ clientId: 'a', durable: true });
-    await served.publish(1, 2, 3);
-    await take(first);
-    await served.atRest();
-    served.hub.clock.advance(1000);
-    await served.atRest();
-    if (how === 'a stop') await served.frontEnd!.close();
-    await served.publish(4);
-    await served.start();
-    await served.publish(5);
-    const again = await served.client({ clientId: 'a', durable: true });
-    await served.atRest();
-    expect(await take(again)).toEqual(['4', '5']);
+  it.each([['a stop'], ['a crash']])('resumes after %s of the hub', async (shutdown) => {
+    const broker = await TestBroker.started();
+    const first = await broker.member({ clientId: 'a', durable: true });
+    await broker.publish(1, 2, 3);
+    await receivePending(first);
+    await broker.settle();
+    broker.hub.clock.advance(1000);
+    await broker.settle();
+    if (shutdown === 'a stop') await broker.frontEnd!.close();
+    await broker.publish(4);
+    await broker.start();
+    await broker.publish(5);
+    const resumed = await broker.client({ clientId: 'a', durable: true });
+    await broker.settle();
+    expect(await receivePending(resumed)).toEqual(['4', '5']);
   });
 
   it('is on disk before SUBACK', async () => {
-    const served = await Served.started();
-    await served.member({ clientId: 'a', durable: true });
-    expect(served.hub.stateLog('__mqtt_sessions').live.has(`g${GROUP}`)).toBe(true);
+    const broker = await TestBroker.started();
+    await broker.member({ clientId: 'a', durable: true });
+    expect(broker.hub.stateLog('__mqtt_sessions').live.has(`g${GROUP}`)).toBe(true);
   });
 
   it.each([
@@ -253,18 +253,18 @@ describe('a group whose members have sessions that outlive connections', () => {
       'ends its session',
       (client: RawMqtt) => client.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 0 } }),
     ],
-  ])('is gone when its last member %s', async (_how, end) => {
-    const served = await Served.started();
-    const member = await served.member({ clientId: 'a', durable: true });
+  ])('is deleted when its last member %s', async (_label, end) => {
+    const broker = await TestBroker.started();
+    const member = await broker.member({ clientId: 'a', durable: true });
     end(member);
-    await served.atRest();
-    expect(served.hub.stateLog('__mqtt_sessions').live.has(`g${GROUP}`)).toBe(false);
+    await broker.settle();
+    expect(broker.hub.stateLog('__mqtt_sessions').live.has(`g${GROUP}`)).toBe(false);
   });
 
-  it('gives a QoS 2 message to one member for good [MQTT-4.8.2-5]', async () => {
-    const served = await Served.started();
-    const leaving = await served.member({ clientId: 'a', durable: true, qos: 2 });
-    const publisher = await served.client();
+  it('never reassigns a QoS 2 message to another member [MQTT-4.8.2-5]', async () => {
+    const broker = await TestBroker.started();
+    const leaving = await broker.member({ clientId: 'a', durable: true, qos: 2 });
+    const publisher = await broker.client();
     publisher.send({
       cmd: 'publish',
       topic: 'jobs/1',
@@ -276,88 +276,88 @@ describe('a group whose members have sessions that outlive connections', () => {
     });
     await publisher.expect('pubrec');
     expect((await leaving.expect('publish')).qos).toBe(2);
-    const other = await served.member({ clientId: 'b', durable: true, qos: 2 });
+    const other = await broker.member({ clientId: 'b', durable: true, qos: 2 });
     leaving.socket.destroy();
-    await served.atRest();
-    expect(await take(other)).toEqual([]);
-    const again = await served.client({ clientId: 'a', durable: true });
-    expect(await again.expect('publish')).toMatchObject({ qos: 2, dup: true });
+    await broker.settle();
+    expect(await receivePending(other)).toEqual([]);
+    const resumed = await broker.client({ clientId: 'a', durable: true });
+    expect(await resumed.expect('publish')).toMatchObject({ qos: 2, dup: true });
   });
 });
 
-describe('what waits for a group', () => {
+describe('a group backlog', () => {
   it.each([
     ['by count', { queueCountMax: 2 }],
     ['by age', { queueAgeMaxMs: 10_000 }],
-  ])('while all are offline is limited %s: the oldest are skipped', async (_how, options) => {
-    const served = await Served.started(options);
-    const first = await served.member({ clientId: 'a', durable: true });
+  ])('while all are offline is limited %s: the oldest are skipped', async (_label, options) => {
+    const broker = await TestBroker.started(options);
+    const first = await broker.member({ clientId: 'a', durable: true });
     first.socket.destroy();
-    await served.atRest();
+    await broker.settle();
     for (const value of [1, 2, 3, 4]) {
-      await served.publish(value);
-      served.hub.clock.advance(4000);
+      await broker.publish(value);
+      broker.hub.clock.advance(4000);
     }
-    const again = await served.client({ clientId: 'a', durable: true });
-    await served.atRest();
-    expect(await take(again)).toEqual(['3', '4']);
-    expect(served.frontEnd!.counters.droppedQueueLimit).toBe(2);
+    const resumed = await broker.client({ clientId: 'a', durable: true });
+    await broker.settle();
+    expect(await receivePending(resumed)).toEqual(['3', '4']);
+    expect(broker.frontEnd!.counters.droppedQueueLimit).toBe(2);
   });
 
-  it('is limited too while its members are here and have no room', async () => {
-    const served = await Served.started({ queueCountMax: 2 });
-    const member = await served.member({ receiveMaximum: 1 });
-    await served.publish(1);
-    expect(await take(member, false)).toEqual(['1']);
-    await served.publish(2, 3, 4, 5);
-    served.hub.clock.advance(4000);
+  it('is also limited while connected members have full windows', async () => {
+    const broker = await TestBroker.started({ queueCountMax: 2 });
+    const member = await broker.member({ receiveMaximum: 1 });
+    await broker.publish(1);
+    expect(await receivePending(member, false)).toEqual(['1']);
+    await broker.publish(2, 3, 4, 5);
+    broker.hub.clock.advance(4000);
     member.send({ cmd: 'puback', messageId: 1 });
-    await served.atRest();
-    expect(await take(member)).toEqual(['4']);
-    await served.atRest();
-    expect(await take(member)).toEqual(['5']);
+    await broker.settle();
+    expect(await receivePending(member)).toEqual(['4']);
+    await broker.settle();
+    expect(await receivePending(member)).toEqual(['5']);
   });
 });
 
-it('a group of very many partitions writes those that something was given from, and goes on after a crash', async () => {
-  const served = await Served.started();
-  for (let index = 0; index < 200; index++) await served.hub.produce(`t${index}`, { value: 'old' });
-  await served.publish('old');
+it('a group with many partitions writes only changed cursors and resumes after a crash', async () => {
+  const broker = await TestBroker.started();
+  for (let index = 0; index < 200; index++) await broker.hub.produce(`t${index}`, { value: 'old' });
+  await broker.publish('old');
   const filter = '$share/workers/#';
-  const member = await served.member({ clientId: 'a', durable: true, filter });
-  const log = served.hub.stateLog('__mqtt_sessions');
+  const member = await broker.member({ clientId: 'a', durable: true, filter });
+  const log = broker.hub.stateLog('__mqtt_sessions');
   const values = () => log.partitions.flat().filter(({ key }) => key[0] === 0x67);
-  served.hub.clock.advance(1000);
-  await served.atRest();
+  broker.hub.clock.advance(1000);
+  await broker.settle();
   for (let round = 0; round < 3; round++) {
-    await served.publish(round);
-    await take(member);
-    served.hub.clock.advance(1000);
-    await served.atRest();
+    await broker.publish(round);
+    await receivePending(member);
+    broker.hub.clock.advance(1000);
+    await broker.settle();
   }
   expect(values().at(-1)!.value!.length).toBeLessThan(200);
-  await served.start();
-  await served.publish('after');
-  await served.hub.produce('t7', { value: 'after too' });
-  const again = await served.client({ clientId: 'a', durable: true });
-  await served.atRest();
-  expect((await take(again)).sort()).toEqual(['after', 'after too']);
+  await broker.start();
+  await broker.publish('after');
+  await broker.hub.produce('t7', { value: 'after too' });
+  const resumed = await broker.client({ clientId: 'a', durable: true });
+  await broker.settle();
+  expect((await receivePending(resumed)).sort()).toEqual(['after', 'after too']);
 });
 
-it('a group whose write was refused says all of its cursors with the next', async () => {
-  const served = await Served.started();
-  for (let index = 0; index < 200; index++) await served.hub.produce(`t${index}`, { value: 'old' });
+it('a group rewrites all cursors after a rejected write', async () => {
+  const broker = await TestBroker.started();
+  for (let index = 0; index < 200; index++) await broker.hub.produce(`t${index}`, { value: 'old' });
   const filter = '$share/workers/#';
-  const stored = await served.member({ clientId: 'a', durable: true, filter });
-  const other = await served.member({ clientId: 'b', filter });
-  const log = served.hub.stateLog('__mqtt_sessions');
+  const stored = await broker.member({ clientId: 'a', durable: true, filter });
+  const other = await broker.member({ clientId: 'b', filter });
+  const log = broker.hub.stateLog('__mqtt_sessions');
   const send = async (payload: string, member: RawMqtt): Promise<void> => {
-    await served.publish(payload);
-    expect(await take(member)).toEqual([payload]);
-    // What it has acknowledged is known.
-    await take(member);
-    served.hub.clock.advance(1000);
-    await served.atRest();
+    await broker.publish(payload);
+    expect(await receivePending(member)).toEqual([payload]);
+    // The round trip ensures that the acknowledgement has been processed.
+    await receivePending(member);
+    broker.hub.clock.advance(1000);
+    await broker.settle();
   };
   await send('first', stored);
   log.rejection = { refused: 'disk-full', message: 'the disk is full' };
@@ -369,7 +369,7 @@ it('a group whose write was refused says all of its cursors with the next', asyn
   expect(written.map(({ key }) => String.fromCharCode(key[0]!))).toContain('h');
 });
 
-it('there are as many groups as there may be: 0x97', async () => {
+it('a group above the group limit is rejected with 0x97', async () => {
   const hub = new FakeHub();
   const frontEnd = createMqttFrontEnd(hub, { sharedGroupsMax: 1 });
   onTestFinished(() => frontEnd.close());

@@ -1,5 +1,4 @@
-// What is written of a session and how much of it: cursors of very many partitions, very many subscriptions; records of
-// before; and that a session goes on from what is written as if nothing had been left out.
+// Session state records: write volume with many partitions or subscriptions, recovery, and older format versions.
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import { SubscriptionChunks } from '../../../../protocols/mqtt/persistence/subscription-chunks.ts';
@@ -41,151 +40,151 @@ import {
 
 const TOPICS = 200;
 
-/** More topics than a delivery record names by itself, each with something in it. */
-async function servingMany(): Promise<Serving> {
-  const serving = await serve();
-  for (let index = 0; index < TOPICS; index++) await serving.hub.produce(`t${index}`, { value: 'old' });
-  return serving;
+/** Starts a broker with more non-empty topics than a delivery record lists inline. */
+async function serveManyTopics(): Promise<Serving> {
+  const broker = await serve();
+  for (let index = 0; index < TOPICS; index++) await broker.hub.produce(`t${index}`, { value: 'old' });
+  return broker;
 }
 
 /** Records written since `from`, by the kind of their key. */
-function written(serving: Serving, from: number): { readonly kind: string; readonly bytes: number }[] {
-  return recordsOf(serving)
+function written(broker: Serving, from: number): { readonly kind: string; readonly bytes: number }[] {
+  return recordsOf(broker)
     .slice(from)
     .map(({ key, value }) => ({ kind: String.fromCharCode(key[0]!), bytes: value?.length ?? 0 }));
 }
 
-const recordsOf = (serving: Serving) => stateLogOf(serving).partitions.flat();
+const recordsOf = (broker: Serving) => stateLogOf(broker).partitions.flat();
 
 const ack = (client: Connected, { messageId }: IPublishPacket) =>
   client.send({ cmd: 'puback', messageId: messageId! });
 
-async function passSecond({ hub }: Serving): Promise<void> {
+async function advanceSecond({ hub }: Serving): Promise<void> {
   hub.clock.advance(1000);
   for (let turn = 0; turn < 10; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
 
 describe('cursors of very many partitions', () => {
-  it('are written when a subscription begins; then of those alone that something was sent from', async () => {
-    const serving = await servingMany();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it('are written in full on SUBSCRIBE, then only for partitions with deliveries', async () => {
+    const broker = await serveManyTopics();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     await subscribe(client, '#', 1);
-    expect(written(serving, 0).find(({ kind }) => kind === 'b')!.bytes).toBeGreaterThan(TOPICS * 3);
-    const before = recordsOf(serving).length;
+    expect(written(broker, 0).find(({ kind }) => kind === 'b')!.bytes).toBeGreaterThan(TOPICS * 3);
+    const before = recordsOf(broker).length;
     for (let round = 0; round < 5; round++) {
-      for (let index = 0; index < 3; index++) await serving.hub.produce(`t${index}`, { value: 'new' });
+      for (let index = 0; index < 3; index++) await broker.hub.produce(`t${index}`, { value: 'new' });
       for (let index = 0; index < 3; index++) ack(client, await message(client));
       await ping(client);
-      await passSecond(serving);
+      await advanceSecond(broker);
     }
-    const after = written(serving, before);
+    const after = written(broker, before);
     expect(new Set(after.map(({ kind }) => kind))).toEqual(new Set(['c']));
     for (const { bytes } of after) expect(bytes).toBeLessThan(100);
   });
 
-  it.each(['a crash', 'a stop', 'another connection'])('are right after %s', async (what) => {
-    const serving = await servingMany();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it.each(['a crash', 'a stop', 'another connection'])('are restored after %s', async (scenario) => {
+    const broker = await serveManyTopics();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     await subscribe(client, 't1', 1);
     await subscribe(client, 't2', 1);
     for (const topic of ['t1', 't3', 't2', 't1'])
-      await serving.hub.produce(topic, { value: `first ${topic}` });
+      await broker.hub.produce(topic, { value: `first ${topic}` });
     for (const value of ['first t1', 'first t2', 'first t1']) {
       const packet = await message(client);
       expect(packet.payload.toString()).toBe(value);
       ack(client, packet);
     }
     await ping(client);
-    await passSecond(serving);
-    if (what !== 'a crash') await leave(client);
+    await advanceSecond(broker);
+    if (scenario !== 'a crash') await leave(client);
     const connect =
-      what === 'another connection'
-        ? (clientId: string) => serving.client(5, { clientId, ...KEPT })
-        : await crash(serving);
+      scenario === 'another connection'
+        ? (clientId: string) => broker.client(5, { clientId, ...KEPT })
+        : await crash(broker);
     for (const topic of ['t3', 't2', 't1', 'made-meanwhile'])
-      await serving.hub.produce(topic, { value: 'second' });
-    const again = await connect('one');
-    expect(again.connack.sessionPresent).toBe(true);
-    const topics = [await message(again), await message(again)].map(({ topic }) => topic);
+      await broker.hub.produce(topic, { value: 'second' });
+    const resumed = await connect('one');
+    expect(resumed.connack.sessionPresent).toBe(true);
+    const topics = [await message(resumed), await message(resumed)].map(({ topic }) => topic);
     expect(topics.sort()).toEqual(['t1', 't2']);
-    await ping(again);
+    await ping(resumed);
   });
 
-  it('are not passed over where a filter comes that matches what came before', async () => {
-    const serving = await servingMany();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it('do not replay older records for a newly added filter', async () => {
+    const broker = await serveManyTopics();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     await subscribe(client, 't1', 1);
-    await serving.hub.produce('t2', { value: 'before' });
-    await serving.hub.produce('t3', { value: 'before' });
+    await broker.hub.produce('t2', { value: 'before' });
+    await broker.hub.produce('t3', { value: 'before' });
     await subscribe(client, 't2', 1);
-    await serving.hub.produce('t2', { value: 'after' });
+    await broker.hub.produce('t2', { value: 'after' });
     ack(client, await message(client));
     await ping(client);
-    await passSecond(serving);
-    const connect = await crash(serving);
-    await serving.hub.produce('t2', { value: 'later' });
-    await serving.hub.produce('t3', { value: 'later' });
-    const again = await connect('one');
-    expect((await message(again)).payload.toString()).toBe('later');
-    await ping(again);
+    await advanceSecond(broker);
+    const connect = await crash(broker);
+    await broker.hub.produce('t2', { value: 'later' });
+    await broker.hub.produce('t3', { value: 'later' });
+    const resumed = await connect('one');
+    expect((await message(resumed)).payload.toString()).toBe('later');
+    await ping(resumed);
   });
 
-  it('are written again when they have moved for a minute, of a session that was sent nothing', async () => {
-    const serving = await servingMany();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it('are checkpointed after a minute even without deliveries', async () => {
+    const broker = await serveManyTopics();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     await subscribe(client, 't1', 1);
-    const before = recordsOf(serving).length;
-    for (let index = 2; index < TOPICS; index++) await serving.hub.produce(`t${index}`, { value: 'new' });
-    for (let second = 0; second < 62; second++) await passSecond(serving);
-    expect(written(serving, before).map(({ kind }) => kind)).toEqual(['b', 'c']);
+    const before = recordsOf(broker).length;
+    for (let index = 2; index < TOPICS; index++) await broker.hub.produce(`t${index}`, { value: 'new' });
+    for (let second = 0; second < 62; second++) await advanceSecond(broker);
+    expect(written(broker, before).map(({ kind }) => kind)).toEqual(['b', 'c']);
     // Nothing has moved since.
-    for (let second = 0; second < 70; second++) await passSecond(serving);
-    expect(written(serving, before)).toHaveLength(2);
+    for (let second = 0; second < 70; second++) await advanceSecond(broker);
+    expect(written(broker, before)).toHaveLength(2);
   });
 
-  it('share their positions: the next session writes the same bytes, and one that is back none', async () => {
-    const serving = await servingMany();
+  it('use the same base snapshot across sessions, and are not rewritten on reconnect', async () => {
+    const broker = await serveManyTopics();
     const [first, second] = [
-      await serving.client(5, { clientId: 'one', ...KEPT }),
-      await serving.client(5, { clientId: 'two', ...KEPT }),
+      await broker.client(5, { clientId: 'one', ...KEPT }),
+      await broker.client(5, { clientId: 'two', ...KEPT }),
     ];
     await subscribe(first, '#', 1);
     await subscribe(second, '#', 1);
-    const bases = recordsOf(serving).filter(({ key }) => key[0] === RECORD_KIND.CURSORS);
+    const bases = recordsOf(broker).filter(({ key }) => key[0] === RECORD_KIND.CURSORS);
     expect(bases.map(({ value }) => decodeCursors(value!).id)).toEqual([
       decodeCursors(bases[0]!.value!).id,
       decodeCursors(bases[0]!.value!).id,
     ]);
-    const before = recordsOf(serving).length;
+    const before = recordsOf(broker).length;
     await leave(first);
-    const again = await serving.client(5, { clientId: 'one', ...KEPT });
-    await leave(again);
-    await eventually(() => written(serving, before).length >= 5);
-    expect(written(serving, before).map(({ kind }) => kind)).not.toContain('b');
+    const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+    await leave(resumed);
+    await eventually(() => written(broker, before).length >= 5);
+    expect(written(broker, before).map(({ kind }) => kind)).not.toContain('b');
   });
 
-  it('that could not be written are written whole when the connection ends for it', async () => {
-    const serving = await servingMany();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
-    const log = stateLogOf(serving);
+  it('leave the session resumable after a failed write', async () => {
+    const broker = await serveManyTopics();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const log = stateLogOf(broker);
     log.rejection = { refused: 'storage', message: 'the disk is gone' };
     client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
     const ended = client.end();
-    await eventually(() => serving.hub.log.entries.some(({ event }) => event === 'mqtt-disconnecting'));
+    await eventually(() => broker.hub.log.entries.some(({ event }) => event === 'mqtt-disconnecting'));
     log.rejection = undefined;
     await ended;
-    await serving.hub.produce('t5', { value: 'new' });
-    const again = await serving.client(5, { clientId: 'one', ...KEPT });
-    // SUBACK never came, so the subscription is not there; what is there can be read.
-    expect(again.connack.reasonCode).toBe(0);
-    await ping(again);
+    await broker.hub.produce('t5', { value: 'new' });
+    const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+    // The subscription was never acknowledged and is absent, but the session is readable.
+    expect(resumed.connack.reasonCode).toBe(0);
+    await ping(resumed);
   });
 });
 
 describe('very many subscriptions', () => {
-  it('cost as much for the last as for the first: those that share a record are written', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it('rewrite only the changed chunk', async () => {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     const total = 500;
     for (let index = 0; index < total; index++) {
       client.send({
@@ -195,37 +194,37 @@ describe('very many subscriptions', () => {
       });
     }
     for (let index = 0; index < total; index++) await client.expect('suback');
-    const before = recordsOf(serving).length;
+    const before = recordsOf(broker).length;
     await subscribe(client, 'the/last', 1);
-    const last = written(serving, before);
+    const last = written(broker, before);
     expect(last.map(({ kind }) => kind).sort()).toEqual(['c', 'u']);
     for (const { bytes } of last) expect(bytes).toBeLessThan(64 * 40);
     await leave(client);
-    await serving.hub.produce('plant', { key: 'plant/7/commands', value: 'go' });
-    await serving.hub.produce('plant', { key: 'the/last', value: 'no such topic' });
-    const again = await serving.client(5, { clientId: 'one', ...KEPT });
-    expect((await message(again)).topic).toBe('plant/7/commands');
-    again.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['plant/7/commands'] });
-    await again.expect('unsuback');
-    const connect = await crash(serving);
-    await serving.hub.produce('plant', { key: 'plant/7/commands', value: 'no more' });
-    await serving.hub.produce('plant', { key: 'plant/8/commands', value: 'still' });
+    await broker.hub.produce('plant', { key: 'plant/7/commands', value: 'go' });
+    await broker.hub.produce('plant', { key: 'the/last', value: 'no such topic' });
+    const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+    expect((await message(resumed)).topic).toBe('plant/7/commands');
+    resumed.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['plant/7/commands'] });
+    await resumed.expect('unsuback');
+    const connect = await crash(broker);
+    await broker.hub.produce('plant', { key: 'plant/7/commands', value: 'no more' });
+    await broker.hub.produce('plant', { key: 'plant/8/commands', value: 'still' });
     const third = await connect('one');
-    // The exchange that nobody has acknowledged, then what is new.
+    // The unacknowledged message, then the new one.
     const payloads = [await message(third), await message(third)].map(({ payload }) => payload.toString());
     expect(payloads).toEqual(['go', 'still']);
   });
 
   it('leave nothing behind when the session ends', async () => {
-    const serving = await serve();
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     for (let index = 0; index < 150; index++) await subscribe(client, `a/${index}`, 1);
     client.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 0 } });
     await client.end();
-    await eventually(() => stateLogOf(serving).live.size === 0);
+    await eventually(() => stateLogOf(broker).live.size === 0);
   });
 
-  it('keep the record that they are in, and others take the place of those that go', () => {
+  it('stay in their chunk, and only modified chunks are reported', () => {
     const chunks = new SubscriptionChunks(new Map());
     for (let index = 0; index < 200; index++) chunks.set(`f${index}`);
     expect([...chunks.takeChanged().keys()]).toEqual([0, 1, 2, 3]);
@@ -241,29 +240,29 @@ describe('very many subscriptions', () => {
   });
 });
 
-describe('records', () => {
-  const place = (topicId: string, partition: number, offset: number) => ({ topicId, partition, offset });
+describe('state record codecs', () => {
+  const position = (topicId: string, partition: number, offset: number) => ({ topicId, partition, offset });
 
-  it('say cursors against others', () => {
-    const base = [place('a', 0, 5), place('a', 1, 6), place('b', 0, 7)];
-    expect(mergePositions(base, [place('a', 1, 0), place('c', 0, 9)])).toEqual([
-      place('a', 0, 5),
-      place('a', 1, 0),
-      place('b', 0, 7),
-      place('c', 0, 9),
+  it('merge cursor overrides into a base snapshot', () => {
+    const base = [position('a', 0, 5), position('a', 1, 6), position('b', 0, 7)];
+    expect(mergePositions(base, [position('a', 1, 0), position('c', 0, 9)])).toEqual([
+      position('a', 0, 5),
+      position('a', 1, 0),
+      position('b', 0, 7),
+      position('c', 0, 9),
     ]);
     expect(decodeCursors(encodeCursors({ id: 'x', positions: base }))).toEqual({ id: 'x', positions: base });
   });
 
-  it('of version 1 are read: a delivery that names all cursors', () => {
-    const delivery = { cursors: [place('a', 0, 5)], lastPacketId: 3, inFlight: [] };
+  it('read a version 1 delivery record, which lists all cursors', () => {
+    const delivery = { cursors: [position('a', 0, 5)], lastPacketId: 3, inFlight: [] };
     const value = encodeDelivery(delivery);
     expect(value[0]).toBe(2);
     value[0] = 1;
     expect(decodeDelivery(value)).toEqual(delivery);
   });
 
-  it('of a later version are refused in words', () => {
+  it('reject a newer version with a clear error', () => {
     const value = encodeSession({ sessionNumber: 1, expirySeconds: 2, disconnectedAtMs: 3, will: undefined });
     expect(value[0]).toBe(2);
     value[0] = 4;
@@ -271,18 +270,18 @@ describe('records', () => {
     expect(() => decodeSession(value)).toThrow('State record has version 4; supported versions are 1 to 3');
   });
 
-  it('of a group: version 2, and both layouts that version 1 has had', () => {
+  it('read group records of version 2 and both version 1 layouts', () => {
     const group = {
-      overrides: [place('a', 0, 5)],
-      unacknowledged: [place('a', 0, 3)],
+      overrides: [position('a', 0, 5)],
+      unacknowledged: [position('a', 0, 3)],
       memberIds: new Set(['one', 'two']),
     };
     const value = encodeGroup(group);
     expect(value[0]).toBe(2);
-    const base = encodeCursors({ id: 'x', positions: [place('a', 0, 1), place('b', 0, 2)] });
+    const base = encodeCursors({ id: 'x', positions: [position('a', 0, 1), position('b', 0, 2)] });
     expect(decodeGroup(value, base)).toMatchObject({
       ...group,
-      cursors: [place('a', 0, 5), place('b', 0, 2)],
+      cursors: [position('a', 0, 5), position('b', 0, 2)],
     });
     value[0] = 1;
     expect(decodeGroup(value, undefined)).toMatchObject({ ...group, cursors: group.overrides });
@@ -299,32 +298,32 @@ describe('records', () => {
     });
   });
 
-  it('of a session of version 1 become what they are now when its client is back', async () => {
-    const serving = await serve();
-    await serving.hub.produce('a', { value: 'old' });
-    const client = await serving.client(5, { clientId: 'one', ...KEPT });
+  it('upgrade a version 1 session on reconnect', async () => {
+    const broker = await serve();
+    await broker.hub.produce('a', { value: 'old' });
+    const client = await broker.client(5, { clientId: 'one', ...KEPT });
     await subscribe(client, 'a', 1);
     await subscribe(client, 'b', 1);
     await leave(client);
-    await eventually(() => stateLogOf(serving).live.size === 4);
-    toVersionOne(serving, 'one');
-    const connect = await crash(serving);
-    await serving.hub.produce('a', { value: 'new' });
-    const again = await connect('one');
-    expect(again.connack.sessionPresent).toBe(true);
-    expect((await message(again)).payload.toString()).toBe('new');
-    again.send(publishPacket('b', 'more', { qos: 0 }));
-    expect((await message(again)).topic).toBe('b');
-    const kinds = [...stateLogOf(serving).live.keys()].map((key) => key[0]);
+    await eventually(() => stateLogOf(broker).live.size === 4);
+    toVersionOne(broker, 'one');
+    const connect = await crash(broker);
+    await broker.hub.produce('a', { value: 'new' });
+    const resumed = await connect('one');
+    expect(resumed.connack.sessionPresent).toBe(true);
+    expect((await message(resumed)).payload.toString()).toBe('new');
+    resumed.send(publishPacket('b', 'more', { qos: 0 }));
+    expect((await message(resumed)).topic).toBe('b');
+    const kinds = [...stateLogOf(broker).live.keys()].map((key) => key[0]);
     expect(kinds.sort()).toEqual(['c', 'r', 's', 'u']);
   });
 });
 
 /** Rewrites what is on disk as it was before subscriptions had records of their own. */
-function toVersionOne(serving: Serving, clientId: string): void {
-  const log = stateLogOf(serving);
+function toVersionOne(broker: Serving, clientId: string): void {
+  const log = stateLogOf(broker);
   const key = recordKey(RECORD_KIND.SESSION, clientId);
-  const chunkKey = [...log.live.keys()].find((each) => each.startsWith('u'))!;
+  const chunkKey = [...log.live.keys()].find((liveKey) => liveKey.startsWith('u'))!;
   const subscriptions = decodeSubscriptions(log.live.get(chunkKey)!);
   const { session } = decodeSession(log.live.get(key.toString('latin1'))!);
   const delivery = recordKey(RECORD_KIND.DELIVERY, clientId);
@@ -351,7 +350,7 @@ function toVersionOne(serving: Serving, clientId: string): void {
   );
 }
 
-it('subscriptions are read as they were written', () => {
+it('subscription records round-trip', () => {
   const subscription = {
     filter: 'a/+',
     qos: 2,

@@ -1,4 +1,3 @@
-// Topic names, filters, the subscription tree and merging, against the rule written out naively.
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Matches, mergeSubscriptions } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
@@ -29,7 +28,7 @@ describe('topic names and filters', () => {
     expect(isTopicName(topic)).toBe(true);
   });
 
-  it.each(['', 'a/+', '#', 'a#', '+'])('"%s" is no topic name', (topic) => {
+  it.each(['', 'a/+', '#', 'a#', '+'])('"%s" is not a topic name', (topic) => {
     expect(isTopicName(topic)).toBe(false);
   });
 
@@ -41,7 +40,7 @@ describe('topic names and filters', () => {
   );
 
   it.each(['', 'a#', '#/a', 'a/#/b', '##', 'a+', '+a', 'a/b+', '++', 'a/+b/c'])(
-    '"%s" is no filter',
+    '"%s" is not a filter',
     (filter) => {
       expect(isTopicFilter(filter)).toBe(false);
     },
@@ -85,7 +84,7 @@ describe('the subscription tree', () => {
   it.each(TABLE)('%s matches %s, not %s', (filter, matching, others) => {
     const tree = new SubscriptionTree<Subscription<string>>();
     tree.set(subscription('s', filter));
-    // `$` alone is a topic of the server's, which a wildcard in front does not see.
+    // A leading wildcard does not match the system topic `$`.
     for (const topic of matching.split(' ').filter((name) => name !== '$' || filter.startsWith('$'))) {
       expect([topic, tree.match(topic).length]).toEqual([topic, 1]);
     }
@@ -102,7 +101,7 @@ describe('the subscription tree', () => {
     { maxLength: 60 },
   );
 
-  it('finds what a linear scan finds, whatever came and went before', () => {
+  it('agrees with a linear scan after random inserts and deletes', () => {
     fc.assert(
       fc.property(steps, fc.array(topics, { maxLength: 20 }), (changes, names) => {
         const tree = new SubscriptionTree<Subscription<string>>();
@@ -124,7 +123,7 @@ describe('the subscription tree', () => {
           const found = new Set(tree.match(topic));
           expect(tree.match(topic).length).toBe(found.size);
           expect(found.size).toBe(expected.length);
-          expect(expected.every((one) => found.has(one))).toBe(true);
+          expect(expected.every((entry) => found.has(entry))).toBe(true);
         }
         for (const { filter, subscriber } of all.values()) tree.delete(filter, subscriber);
         expect(tree.heldBytes).toBe(0);
@@ -132,7 +131,7 @@ describe('the subscription tree', () => {
     );
   });
 
-  it('one filter alone matches as in the tree', () => {
+  it('matchesFilter agrees with the naive matcher', () => {
     fc.assert(
       fc.property(
         filters,
@@ -142,7 +141,7 @@ describe('the subscription tree', () => {
     );
   });
 
-  it('holds a node for nothing that is gone', () => {
+  it('is empty after all subscriptions are deleted', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     const before = JSON.stringify(tree.match('a/b/c'));
     for (let index = 0; index < 1000; index++) {
@@ -176,7 +175,7 @@ describe('overlapping subscriptions', () => {
     ]);
   });
 
-  it('with No Local give a client’s own messages only what the others say [MQTT-3.8.3-3]', () => {
+  it('exclude No Local subscriptions for a client’s own messages [MQTT-3.8.3-3]', () => {
     const merged = mergeSubscriptions([
       subscription('s', '#', { qos: 0, identifier: 1 }),
       subscription('s', 'a', { qos: 2, identifier: 2, noLocal: true }),
@@ -189,11 +188,11 @@ describe('overlapping subscriptions', () => {
   });
 });
 
-describe('remembered matches', () => {
+describe('cached matches', () => {
   const topic = Buffer.from('xa/by');
   const find = (matches: Matches<string>) => matches.getCached(topic, 1, 4) ?? matches.find(topic, 1, 4);
 
-  it('are found by bytes where they stand', () => {
+  it('are looked up by byte range', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     tree.set(subscription('s', 'a/b'));
     const matches = new Matches<string>(tree);
@@ -203,7 +202,7 @@ describe('remembered matches', () => {
     expect(find(matches)).toBe(match);
   });
 
-  it('are forgotten when any subscription changes', () => {
+  it('are invalidated when any subscription changes', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     const matches = new Matches<string>(tree);
     expect(find(matches).deliveries).toHaveLength(0);
@@ -213,7 +212,7 @@ describe('remembered matches', () => {
     expect(find(matches).deliveries).toHaveLength(0);
   });
 
-  it('stay right when there are far more topics than places for them', () => {
+  it('stay correct with far more topics than cache slots', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     for (let index = 0; index < 1000; index += 2) tree.set(subscription('s', `t/${index}`));
     const matches = new Matches<string>(tree);

@@ -1,4 +1,4 @@
-// The rule of section 4.7, written again from its text and recursively: what the tree is compared with.
+// An independent recursive implementation of topic matching (section 4.7), used as a test oracle.
 
 export function naiveMatch(filter: readonly string[], topic: readonly string[], atRoot = true): boolean {
   const [level, ...filterRest] = filter;

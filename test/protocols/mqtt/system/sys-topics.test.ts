@@ -1,4 +1,3 @@
-// `$SYS/broker/…`: on subscribing, then each interval what has changed; never under a leading wildcard.
 import { describe, expect, it } from 'vitest';
 import {
   droppedByReason,
@@ -28,25 +27,27 @@ const textOf = ({
 }) => `${topic} ${payload} ${qos} ${retain}`;
 
 it.each([3, 4, 5] as const)(
-  'is told at once and then when it changes, to a client of version %i',
+  'publishes a $SYS value on subscribe and on change (protocol level %i)',
   async (version) => {
     const { client, hub } = await serve({ sysIntervalMs: 10_000 });
-    const one = await client(version);
-    await subscribe(one, '$SYS/broker/clients/connected');
-    expect(textOf(await one.expect('publish'))).toBe('$SYS/broker/clients/connected 1 0 true');
+    const device = await client(version);
+    await subscribe(device, '$SYS/broker/clients/connected');
+    expect(textOf(await device.expect('publish'))).toBe('$SYS/broker/clients/connected 1 0 true');
     hub.clock.advance(10_000);
     await client(4);
     await client(4);
     hub.clock.advance(10_000);
-    const told = [await one.expect('publish'), await one.expect('publish')].map((each) => `${each.payload}`);
-    expect(told).toEqual(['1', '3']);
+    const values = [await device.expect('publish'), await device.expect('publish')].map(
+      (packet) => `${packet.payload}`,
+    );
+    expect(values).toEqual(['1', '3']);
     hub.clock.advance(10_000);
-    one.send({ cmd: 'pingreq' });
-    await one.expect('pingresp');
+    device.send({ cmd: 'pingreq' });
+    await device.expect('pingresp');
   },
 );
 
-/** As Mosquitto has them. */
+/** The same topic names as Mosquitto. */
 const NAMES = [
   ...['version', 'uptime', 'subscriptions/count', 'retained messages/count'],
   ...['connected', 'active', 'disconnected', 'inactive', 'expired', 'total', 'maximum'].map(
@@ -62,23 +63,24 @@ const NAMES = [
 
 it('has every name under $SYS/#, and none under #', async () => {
   const { client, hub } = await serve({ sysIntervalMs: 1000 });
-  const [all, none] = [await client(5), await client(5)];
-  await subscribe(none, '#');
-  await subscribe(all, '$SYS/#');
+  const [sysSubscriber, wildcardSubscriber] = [await client(5), await client(5)];
+  await subscribe(wildcardSubscriber, '#');
+  await subscribe(sysSubscriber, '$SYS/#');
   const topics: string[] = [];
-  for (let count = 0; count < NAMES.length; count++) topics.push((await all.expect('publish')).topic);
+  for (let count = 0; count < NAMES.length; count++)
+    topics.push((await sysSubscriber.expect('publish')).topic);
   expect(topics.sort()).toEqual(NAMES.map((name) => `$SYS/broker/${name}`).sort());
   hub.clock.advance(5000);
-  none.send({ cmd: 'pingreq' });
-  await none.expect('pingresp');
+  wildcardSubscriber.send({ cmd: 'pingreq' });
+  await wildcardSubscriber.expect('pingresp');
 });
 
-it('cannot be published to, and is not there when it is turned off', async () => {
+it('publishes nothing when disabled, and rejects client publishes to $SYS', async () => {
   const { client, hub } = await serve({ sysIntervalMs: 0 });
-  const one = await client(5);
-  await subscribe(one, '$SYS/#');
+  const device = await client(5);
+  await subscribe(device, '$SYS/#');
   hub.clock.advance(100_000);
-  one.send({
+  device.send({
     cmd: 'publish',
     topic: '$SYS/broker/uptime',
     payload: 'x',
@@ -87,31 +89,31 @@ it('cannot be published to, and is not there when it is turned off', async () =>
     dup: false,
     retain: true,
   });
-  expect(await one.expect('puback')).toMatchObject({ reasonCode: 0x90 });
+  expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x90 });
 });
 
-it('counts what is sent: packets of every kind, and the bytes of them', async () => {
+it('counts sent packets and bytes', async () => {
   const { client, hub, frontEnd } = await serve({ sysIntervalMs: 1000 });
-  const one = await client(5);
-  await subscribe(one, 'a');
-  one.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 1, messageId: 2, dup: false, retain: false });
-  const answers = [(await one.next()).cmd, (await one.next()).cmd];
-  expect(answers.sort()).toEqual(['puback', 'publish']);
-  one.send({ cmd: 'pingreq' });
-  await one.expect('pingresp');
+  const device = await client(5);
+  await subscribe(device, 'a');
+  device.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 1, messageId: 2, dup: false, retain: false });
+  const responses = [(await device.next()).cmd, (await device.next()).cmd];
+  expect(responses.sort()).toEqual(['puback', 'publish']);
+  device.send({ cmd: 'pingreq' });
+  await device.expect('pingresp');
   // CONNACK, SUBACK, PUBACK, PINGRESP.
   expect(frontEnd.counters).toMatchObject({ messagesDelivered: 1, socketsOpened: 1 });
   expect(packetsSent(frontEnd.counters)).toBe(5);
   hub.clock.advance(1000);
-  await subscribe(one, '$SYS/broker/messages/sent');
-  expect(`${(await one.expect('publish')).payload}`).toBe('6'); // and the SUBACK before this
-  await subscribe(one, '$SYS/broker/bytes/sent');
-  const bytes = Number((await one.expect('publish')).payload);
+  await subscribe(device, '$SYS/broker/messages/sent');
+  expect(`${(await device.expect('publish')).payload}`).toBe('6'); // includes the second SUBACK
+  await subscribe(device, '$SYS/broker/bytes/sent');
+  const bytes = Number((await device.expect('publish')).payload);
   expect(bytes).toBeGreaterThanOrEqual(40);
-  expect(bytes).toBeLessThanOrEqual(one.socket.bytesRead);
+  expect(bytes).toBeLessThanOrEqual(device.socket.bytesRead);
 });
 
-it('counts as dropped what is dropped for any reason', () => {
+it('includes every drop reason in the dropped total', () => {
   const names = Object.keys(newCounters()).filter((name) => /^dropped[A-Z]/.test(name));
   const counters = {
     ...newCounters(),
@@ -123,9 +125,9 @@ it('counts as dropped what is dropped for any reason', () => {
 
 it('counts a session that expires', async () => {
   const { client, hub } = await serve({ sysIntervalMs: 1000 });
-  const one = await client(5, { clean: false, properties: { sessionExpiryInterval: 10 } });
-  one.send({ cmd: 'disconnect' });
-  await one.end();
+  const device = await client(5, { clean: false, properties: { sessionExpiryInterval: 10 } });
+  device.send({ cmd: 'disconnect' });
+  await device.end();
   const watcher = await client(5);
   await subscribe(watcher, '$SYS/broker/clients/expired');
   expect(`${(await watcher.expect('publish')).payload}`).toBe('0');
@@ -140,7 +142,7 @@ describe('a load average', () => {
   const valuesOf = (loads: LoadAverages) =>
     Object.fromEntries([...loads.values()].map(([name, read]) => [name, read()]));
 
-  it('comes to what happens a minute, the shorter its window the sooner', () => {
+  it('converges on the per-minute rate, faster with a shorter window', () => {
     let count = 0;
     const loads = new LoadAverages({ sent: () => count }, 0);
     for (let second = 10; second <= 60; second += 10) {

@@ -1,4 +1,4 @@
-// Wills that wait: the delay, the session's end, a client that comes back, a hub that starts again (section 3.1.3.2.2).
+// Will Delay Interval across session expiry, reconnects and restarts (section 3.1.3.2.2).
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
@@ -8,7 +8,7 @@ import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { connectPacket, eventually } from '../front-end-fixture.ts';
 
-interface Life {
+interface DeviceOptions {
   readonly delaySeconds?: number;
   readonly expirySeconds?: number;
   readonly clean?: boolean;
@@ -16,20 +16,20 @@ interface Life {
   readonly retain?: boolean;
 }
 
-class Hub {
+class TestBroker {
   readonly hub = new FakeHub();
   frontEnd: MqttFrontEnd = createMqttFrontEnd(this.hub);
   #port = 0;
 
-  static async started(): Promise<Hub> {
-    const started = new Hub();
+  static async started(): Promise<TestBroker> {
+    const started = new TestBroker();
     started.hub.topics.getOrCreate('wills');
     await started.start();
     onTestFinished(() => started.frontEnd.close());
     return started;
   }
 
-  /** Again, after a crash or a stop. */
+  /** Starts a new front end. Leaving the previous one open simulates a crash. */
   async start(): Promise<void> {
     const hooks = { authenticate: () => ({ principal: 'alice' }) };
     this.frontEnd = createMqttFrontEnd(this.hub, {}, hooks);
@@ -39,8 +39,14 @@ class Hub {
     this.#port = (await frontEnd.listen(listener)).port;
   }
 
-  async device(life: Life = {}): Promise<RawMqtt> {
-    const { delaySeconds = 10, expirySeconds = 100, clean = false, withWill = true, retain = false } = life;
+  async device(options: DeviceOptions = {}): Promise<RawMqtt> {
+    const {
+      delaySeconds = 10,
+      expirySeconds = 100,
+      clean = false,
+      withWill = true,
+      retain = false,
+    } = options;
     const client = await rawMqtt(this.#port, 5);
     const properties = { willDelayInterval: delaySeconds };
     const will = { topic: 'wills/device', payload: Buffer.from('gone'), qos: 1 as const, retain, properties };
@@ -56,19 +62,19 @@ class Hub {
     return client;
   }
 
-  /** The connection breaks; what is left of it is on disk. */
-  async lose(client: RawMqtt): Promise<void> {
+  /** Drops the connection and waits for the session to be stored. */
+  async dropConnection(client: RawMqtt): Promise<void> {
     client.socket.destroy();
-    await this.atRest();
+    await this.settle();
   }
 
-  async atRest(): Promise<void> {
+  async settle(): Promise<void> {
     for (let turn = 0; turn < 20; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
   }
 
-  async pass(seconds: number): Promise<void> {
+  async advanceSeconds(seconds: number): Promise<void> {
     this.hub.clock.advance(seconds * 1000);
-    await this.atRest();
+    await this.settle();
   }
 
   get published(): number {
@@ -78,147 +84,147 @@ class Hub {
 
 describe('a will with a delay', () => {
   it('is published when the delay has passed, once', async () => {
-    const hub = await Hub.started();
-    await hub.lose(await hub.device());
-    await hub.pass(9);
+    const hub = await TestBroker.started();
+    await hub.dropConnection(await hub.device());
+    await hub.advanceSeconds(9);
     expect(hub.published).toBe(0);
-    await hub.pass(1);
+    await hub.advanceSeconds(1);
     expect(hub.published).toBe(1);
-    await hub.pass(1000);
+    await hub.advanceSeconds(1000);
     expect(hub.published).toBe(1);
   });
 
-  it('is not when its client comes back in time [MQTT-3.1.3-9] [FAULTS 39]', async () => {
-    const hub = await Hub.started();
-    await hub.lose(await hub.device());
-    await hub.pass(9);
+  it('is cancelled by a reconnect within the delay [MQTT-3.1.3-9]', async () => {
+    const hub = await TestBroker.started();
+    await hub.dropConnection(await hub.device());
+    await hub.advanceSeconds(9);
     await hub.device({ withWill: false });
-    await hub.pass(50);
+    await hub.advanceSeconds(50);
     expect(hub.published).toBe(0);
   });
 
-  it('begins anew with the next connection that breaks', async () => {
-    const hub = await Hub.started();
-    await hub.lose(await hub.device());
-    await hub.pass(9);
-    await hub.lose(await hub.device());
-    await hub.pass(9);
+  it('restarts its delay on the next connection loss', async () => {
+    const hub = await TestBroker.started();
+    await hub.dropConnection(await hub.device());
+    await hub.advanceSeconds(9);
+    await hub.dropConnection(await hub.device());
+    await hub.advanceSeconds(9);
     expect(hub.published).toBe(0);
-    await hub.pass(1);
+    await hub.advanceSeconds(1);
     expect(hub.published).toBe(1);
   });
 
   it.each([
-    ['has no longer to live', { delaySeconds: 10, expirySeconds: 5 }, 5],
+    ['expires first', { delaySeconds: 10, expirySeconds: 5 }, 5],
     ['ends with its connection', { delaySeconds: 10, expirySeconds: 0 }, 0],
-  ])('is published when the session ends, if that %s [FAULTS 39]', async (_what, life, afterSeconds) => {
-    const hub = await Hub.started();
-    await hub.lose(await hub.device(life));
+  ])('is published early if the session %s', async (_label, options, afterSeconds) => {
+    const hub = await TestBroker.started();
+    await hub.dropConnection(await hub.device(options));
     if (afterSeconds > 0) {
-      await hub.pass(afterSeconds - 1);
+      await hub.advanceSeconds(afterSeconds - 1);
       expect(hub.published).toBe(0);
-      await hub.pass(1);
+      await hub.advanceSeconds(1);
     }
     await eventually(() => hub.published === 1);
-    await hub.pass(100);
+    await hub.advanceSeconds(100);
     expect(hub.published).toBe(1);
   });
 
-  it('is not published when a takeover goes on with the session [FAULTS 38]', async () => {
-    const hub = await Hub.started();
+  it('is not published when a takeover resumes the session', async () => {
+    const hub = await TestBroker.started();
     const first = await hub.device();
     await hub.device({ withWill: false });
     expect(await first.expect('disconnect')).toMatchObject({ reasonCode: 0x8e });
-    await hub.pass(50);
+    await hub.advanceSeconds(50);
     expect(hub.published).toBe(0);
   });
 
-  it('is when a takeover begins anew: the session has ended', async () => {
-    const hub = await Hub.started();
+  it('is published when a takeover uses Clean Start', async () => {
+    const hub = await TestBroker.started();
     await hub.device();
     await hub.device({ clean: true, withWill: false });
     await eventually(() => hub.published === 1);
-    await hub.pass(50);
+    await hub.advanceSeconds(50);
     expect(hub.published).toBe(1);
   });
 
   it('is not published after DISCONNECT, and is after DISCONNECT with will', async () => {
-    const hub = await Hub.started();
+    const hub = await TestBroker.started();
     const first = await hub.device();
     first.send({ cmd: 'disconnect' });
     await first.end();
-    await hub.pass(50);
+    await hub.advanceSeconds(50);
     expect(hub.published).toBe(0);
     const second = await hub.device();
     second.send({ cmd: 'disconnect', reasonCode: 4 });
     await second.end();
-    await hub.atRest();
-    await hub.pass(10);
+    await hub.settle();
+    await hub.advanceSeconds(10);
     expect(hub.published).toBe(1);
   });
 
-  it('waits across a stop of the hub', async () => {
-    const hub = await Hub.started();
-    await hub.lose(await hub.device());
-    await hub.pass(4);
+  it('keeps its deadline across a restart', async () => {
+    const hub = await TestBroker.started();
+    await hub.dropConnection(await hub.device());
+    await hub.advanceSeconds(4);
     await hub.frontEnd.close();
     await hub.start();
-    await hub.pass(5);
+    await hub.advanceSeconds(5);
     expect(hub.published).toBe(0);
-    await hub.pass(1);
+    await hub.advanceSeconds(1);
     expect(hub.published).toBe(1);
   });
 
   it('is published after a crash of the hub, counted from the next start', async () => {
-    const hub = await Hub.started();
+    const hub = await TestBroker.started();
     await hub.device();
     await hub.start();
-    await hub.pass(9);
+    await hub.advanceSeconds(9);
     expect(hub.published).toBe(0);
-    await hub.pass(1);
+    await hub.advanceSeconds(1);
     expect(hub.published).toBe(1);
   });
 
   it('may be retained', async () => {
-    const hub = await Hub.started();
-    await hub.lose(await hub.device({ retain: true }));
-    await hub.pass(10);
+    const hub = await TestBroker.started();
+    await hub.dropConnection(await hub.device({ retain: true }));
+    await hub.advanceSeconds(10);
     expect(hub.frontEnd.retained.count).toBe(1);
   });
 });
 
 it('a will without a delay is published at once, and not again by the next start', async () => {
-  const hub = await Hub.started();
-  await hub.lose(await hub.device({ delaySeconds: 0 }));
+  const hub = await TestBroker.started();
+  await hub.dropConnection(await hub.device({ delaySeconds: 0 }));
   await eventually(() => hub.published === 1);
-  await hub.atRest();
+  await hub.settle();
   await hub.start();
-  await hub.pass(1000);
+  await hub.advanceSeconds(1000);
   expect(hub.published).toBe(1);
 });
 
-it('of a client that was connected when the hub crashed, a will without a delay is published by the next start', async () => {
-  const hub = await Hub.started();
+it('a will without a delay is published on startup if its client was connected during a crash', async () => {
+  const hub = await TestBroker.started();
   await hub.device({ delaySeconds: 0 });
   await hub.start();
-  await hub.pass(0);
+  await hub.advanceSeconds(0);
   expect(hub.published).toBe(1);
 });
 
-it('of a client that is away, a will is still its own after a start: published as who has left it', async () => {
-  const hub = await Hub.started();
-  await hub.lose(await hub.device());
+it('a will is authorized as its original principal after a restart', async () => {
+  const hub = await TestBroker.started();
+  await hub.dropConnection(await hub.device());
   await hub.frontEnd.close();
   await hub.start();
-  const asked: Principal[] = [];
+  const principals: Principal[] = [];
   const { access } = hub.hub;
   Object.assign(access, {
     allowsMqtt: (principal: Principal) => {
-      asked.push(principal);
+      principals.push(principal);
       return true;
     },
   });
-  await hub.pass(10);
+  await hub.advanceSeconds(10);
   expect(hub.published).toBe(1);
-  expect(asked).toMatchObject([{ name: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1' }]);
+  expect(principals).toMatchObject([{ name: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1' }]);
 });
