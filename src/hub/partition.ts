@@ -307,7 +307,7 @@ export class HubPartition implements Partition {
       producerId: state.producerId,
       producerEpoch: state.epoch,
       // An epoch started by a transaction marker has no sequence yet.
-      lastSequence: state.covered === 0 ? -1 : state.lastSequence,
+      lastSequence: state.sequenceCount === 0 ? -1 : state.lastSequence,
       lastTimestampMs: state.usedAtMs,
       transactionStartOffset: producers.transactionStartOf(state.producerId),
       coordinatorEpoch: state.coordinatorEpoch,

@@ -9,7 +9,7 @@ const ENTRY_OVERHEAD_BYTES = 256;
 
 interface CachedRun extends LruNode<CachedRun> {
   readonly segment: Segment;
-  readonly number: number;
+  readonly runIndex: number;
   readonly run: AbortedRun;
 }
 
@@ -23,18 +23,18 @@ export class AbortedRunCache {
     this.#bytesMax = bytesMax;
   }
 
-  get(segment: Segment, number: number): AbortedRun | undefined {
-    const cached = this.#bySegment.get(segment)?.get(number);
+  get(segment: Segment, runIndex: number): AbortedRun | undefined {
+    const cached = this.#bySegment.get(segment)?.get(runIndex);
     if (cached === undefined) return undefined;
     this.#lru.touch(cached);
     return cached.run;
   }
 
-  put(segment: Segment, number: number, run: AbortedRun): void {
+  put(segment: Segment, runIndex: number, run: AbortedRun): void {
     const runs = this.#bySegment.get(segment) ?? new Map<number, CachedRun>();
-    if (runs.has(number)) return;
-    const added: CachedRun = { segment, number, run, older: undefined, newer: undefined };
-    runs.set(number, added);
+    if (runs.has(runIndex)) return;
+    const added: CachedRun = { segment, runIndex, run, older: undefined, newer: undefined };
+    runs.set(runIndex, added);
     this.#bySegment.set(segment, runs);
     this.#lru.add(added);
     this.#bytes += bytesOf(added);
@@ -43,7 +43,7 @@ export class AbortedRunCache {
       if (oldest === undefined) return;
       this.#lru.remove(oldest);
       this.#bytes -= bytesOf(oldest);
-      this.#bySegment.get(oldest.segment)?.delete(oldest.number);
+      this.#bySegment.get(oldest.segment)?.delete(oldest.runIndex);
     }
   }
 }

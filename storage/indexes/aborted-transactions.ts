@@ -72,8 +72,8 @@ class Search {
       if (this.isBefore(runs[middle]!)) low = middle + 1;
       else high = middle;
     }
-    for (let number = low; number < runs.length; number++) {
-      if (!this.collect(runs[number]!)) return;
+    for (let runIndex = low; runIndex < runs.length; runIndex++) {
+      if (!this.collect(runs[runIndex]!)) return;
     }
   }
 
@@ -105,17 +105,17 @@ export class AbortedTransactions {
 
   /**
    * Returns the aborted transactions that overlap a span in `segment`, sorted by first offset, or undefined if there
-   * are none. Returns `elsewhere` if the index database is needed.
+   * are none. Returns 'not-in-memory' if the index database is needed.
    */
-  inMemory(segment: Segment, span: Span): readonly AbortedTransaction[] | undefined | 'elsewhere' {
+  inMemory(segment: Segment, span: Span): readonly AbortedTransaction[] | undefined | 'not-in-memory' {
     const search = new Search(span);
     for (const current of this.#from(segment)) {
       const transactions = current.index?.transactions;
       if (transactions !== undefined) search.collectAll(transactions.runs);
-      if (current.index === undefined && current.times === undefined) return 'elsewhere';
+      if (current.index === undefined && current.times === undefined) return 'not-in-memory';
       const summary = transactions?.summary ?? current.times?.transactions;
       if (summary === undefined) continue;
-      if (transactions === undefined && search.mayBeIn(summary)) return 'elsewhere';
+      if (transactions === undefined && search.mayBeIn(summary)) return 'not-in-memory';
       if (search.hasEndedBy(summary.stableOffset)) break;
     }
     return search.result;
@@ -160,19 +160,19 @@ export class AbortedTransactions {
       if (search.isBefore(run)) low = middle + 1;
       else high = middle;
     }
-    for (let number = low; number < runs; number++) {
-      const run = await this.#loadRun(segment, number, abortedCount);
+    for (let runIndex = low; runIndex < runs; runIndex++) {
+      const run = await this.#loadRun(segment, runIndex, abortedCount);
       if (run === undefined || !search.collect(run)) return;
     }
   }
 
   /** Rebuilds the segment's index if the row is missing. Returns undefined if the segment was removed. */
-  async #loadRun(segment: Segment, number: number, abortedCount: number): Promise<AbortedRun | undefined> {
-    const length = runLength(number, abortedCount);
-    const run = await this.#index.abortedRun(segment, number, length);
+  async #loadRun(segment: Segment, runIndex: number, abortedCount: number): Promise<AbortedRun | undefined> {
+    const length = runLength(runIndex, abortedCount);
+    const run = await this.#index.abortedRun(segment, runIndex, length);
     if (run !== undefined) return run;
     if (!segment.gone) await this.#indexBuilder.repair(segment, true);
-    const rebuilt = await this.#index.abortedRun(segment, number, length);
+    const rebuilt = await this.#index.abortedRun(segment, runIndex, length);
     if (rebuilt !== undefined || segment.gone) return rebuilt;
     throw new StorageError('io', `${segment.path}: could not rebuild the aborted transaction index`);
   }

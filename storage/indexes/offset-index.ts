@@ -90,8 +90,8 @@ export class OffsetIndex {
     const runs = index.unstored(offset, withOpenRun);
     const aborted = index.transactions?.unstored(offset) ?? [];
     if (runs.length + aborted.length === 0) return;
-    const rows: IndexRow[] = aborted.map(({ number, run, length }) => ({
-      key: this.#key(SPACE_ABORTED, segment, number),
+    const rows: IndexRow[] = aborted.map(({ number: runIndex, run, length }) => ({
+      key: this.#key(SPACE_ABORTED, segment, runIndex),
       value: Buffer.from(run.bytes.subarray(0, length * ABORTED_BYTES)),
     }));
     const newest = aborted.at(-1);
@@ -166,13 +166,13 @@ export class OffsetIndex {
   }
 
   /** Loads a closed segment's run of aborted transactions. Returns undefined if it has fewer than `length`. */
-  async abortedRun(segment: Segment, number: number, length: number): Promise<AbortedRun | undefined> {
+  async abortedRun(segment: Segment, runIndex: number, length: number): Promise<AbortedRun | undefined> {
     const { abortedRuns } = this.#cache;
-    const cached = abortedRuns.get(segment, number);
+    const cached = abortedRuns.get(segment, runIndex);
     if (cached !== undefined) return cached;
-    const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, number));
+    const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, runIndex));
     const run = abortedRunOf(row, length);
-    if (run !== undefined) abortedRuns.put(segment, number, run);
+    if (run !== undefined) abortedRuns.put(segment, runIndex, run);
     return run;
   }
 
@@ -186,10 +186,10 @@ export class OffsetIndex {
     if (countRow.length !== 4) return 'lost';
     const count = viewOf(countRow).getUint32(0);
     const runs: AbortedRun[] = [];
-    for (let number = 0; number * ABORTED_RUN_LENGTH < count; number++) {
-      const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, number));
+    for (let runIndex = 0; runIndex * ABORTED_RUN_LENGTH < count; runIndex++) {
+      const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, runIndex));
       // Copy the row, because the run will be modified.
-      const run = abortedRunOf(row && Buffer.from(row), runLength(number, count));
+      const run = abortedRunOf(row && Buffer.from(row), runLength(runIndex, count));
       if (run === undefined) return 'lost';
       run.stored = run.length;
       run.truncate(run.countBelow(offset));

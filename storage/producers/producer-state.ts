@@ -5,7 +5,7 @@ export const SEQUENCE_MAX = 2 ** 31 - 1;
 /** Matches the maximum number of in-flight requests of an idempotent producer. */
 export const CACHED_BATCHES_MAX = 5;
 /** Beyond this distance, an old sequence number is indistinguishable from a future one after wraparound. */
-const COVERED_MAX = 2 ** 30;
+const SEQUENCE_COUNT_MAX = 2 ** 30;
 
 /** Any sequence number is accepted next. */
 const NO_SEQUENCE = -1;
@@ -37,7 +37,7 @@ export interface SequencedBatch extends StoredBatch {
 export interface SavedProducerState {
   readonly epoch: number;
   readonly lastSequence: number;
-  readonly covered: number;
+  readonly sequenceCount: number;
   /** Coordinator epoch and offset of the last transaction marker, or −1. */
   readonly coordinatorEpoch: number;
   readonly controlOffset: number;
@@ -65,7 +65,7 @@ export class ProducerState {
 
   #lastSequence = NO_SEQUENCE;
   /** Count of consecutive sequence numbers, up to the last, known to have been appended. */
-  #covered = 0;
+  #sequenceCount = 0;
   #cachedRecords = 0;
   #window: number[] = EMPTY_WINDOW.slice();
   #count = 0;
@@ -88,7 +88,7 @@ export class ProducerState {
     if (this.#slotOf(baseSequence, recordCount) >= 0) return 'duplicate';
     const last = sequenceAfter(baseSequence, recordCount - 1);
     const behind = sequenceDistance(last, this.#lastSequence);
-    const isOld = behind >= this.#cachedRecords && behind + recordCount <= this.#covered;
+    const isOld = behind >= this.#cachedRecords && behind + recordCount <= this.#sequenceCount;
     return isOld ? 'old-duplicate' : 'gap';
   }
 
@@ -116,8 +116,8 @@ export class ProducerState {
     return this.#lastSequence;
   }
 
-  get covered(): number {
-    return this.#covered;
+  get sequenceCount(): number {
+    return this.#sequenceCount;
   }
 
   /** Applies a batch. The log is authoritative, so a non-contiguous batch resets the state. */
@@ -136,7 +136,7 @@ export class ProducerState {
     this.#nextSlot = (this.#nextSlot + 1) % CACHED_BATCHES_MAX;
     this.#cachedRecords += recordCount;
     this.#lastSequence = sequenceAfter(baseSequence, recordCount - 1);
-    this.#covered = Math.min(this.#covered + recordCount, COVERED_MAX);
+    this.#sequenceCount = Math.min(this.#sequenceCount + recordCount, SEQUENCE_COUNT_MAX);
   }
 
   /** Applies a transaction marker. If it bumps the epoch, the next sequence number is 0. */
@@ -154,7 +154,7 @@ export class ProducerState {
     this.#reset(epoch);
     for (const batch of saved.batches) this.appended(epoch, batch);
     this.#lastSequence = saved.lastSequence;
-    this.#covered = saved.covered;
+    this.#sequenceCount = saved.sequenceCount;
     this.coordinatorEpoch = saved.coordinatorEpoch;
     this.controlOffset = saved.controlOffset;
   }
@@ -162,7 +162,7 @@ export class ProducerState {
   #reset(epoch: number): void {
     this.epoch = epoch;
     this.#lastSequence = NO_SEQUENCE;
-    this.#covered = 0;
+    this.#sequenceCount = 0;
     this.#cachedRecords = 0;
     this.#count = 0;
     this.#nextSlot = 0;

@@ -119,7 +119,7 @@ export class LogReader {
     const span = transactionalSpan(range);
     if (span === undefined) return range;
     const aborted = this.#options.aborted.inMemory(segment, span);
-    if (aborted === 'elsewhere') {
+    if (aborted === 'not-in-memory') {
       range.release();
       return undefined;
     }
@@ -230,9 +230,9 @@ export class LogReader {
   }
 
   async #entryBelow(segment: Segment, offset: number): Promise<ReadStart> {
-    const inMemory = segment.index?.floor(offset) ?? 'elsewhere';
+    const inMemory = segment.index?.floor(offset) ?? 'not-in-memory';
     if (inMemory === 'start') return START;
-    const entry = inMemory === 'elsewhere' ? await this.#options.index.floor(segment, offset) : inMemory;
+    const entry = inMemory === 'not-in-memory' ? await this.#options.index.floor(segment, offset) : inMemory;
     if (entry === undefined) {
       if (segment.byteSize > UNINDEXED_BYTES_MAX && !segment.gone) this.#options.onBadIndex(segment, false);
       return START;

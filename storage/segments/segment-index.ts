@@ -172,13 +172,13 @@ export class SegmentIndex {
     }
   }
 
-  /** Returns the entry at or below `offset`, `start` if there is none, or `elsewhere` if the database is needed. */
-  floor(offset: number): IndexEntry | 'start' | 'elsewhere' {
+  /** Returns the entry at or below `offset`, `start` if there is none, or 'not-in-memory' if the database is needed. */
+  floor(offset: number): IndexEntry | 'start' | 'not-in-memory' {
     return this.#find((run, index) => run.offsetAt(index) <= offset);
   }
 
   /** Returns the last entry whose preceding records are all older than `timestampMs`. */
-  floorByTime(timestampMs: number): IndexEntry | 'start' | 'elsewhere' {
+  floorByTime(timestampMs: number): IndexEntry | 'start' | 'not-in-memory' {
     return this.#find((run, index) => run.maxTimestampBeforeAt(index) < timestampMs);
   }
 
@@ -206,11 +206,11 @@ export class SegmentIndex {
     }
   }
 
-  #find(matches: (run: IndexRun, index: number) => boolean): IndexEntry | 'start' | 'elsewhere' {
+  #find(matches: (run: IndexRun, index: number) => boolean): IndexEntry | 'start' | 'not-in-memory' {
     for (let index = this.#runs.length - 1; index >= 0; index--) {
       const run = this.#runs[index]!;
       if (matches(run, 0)) return run.last((entry) => matches(run, entry));
     }
-    return this.#hasEarlier ? 'elsewhere' : 'start';
+    return this.#hasEarlier ? 'not-in-memory' : 'start';
   }
 }

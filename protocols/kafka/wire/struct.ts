@@ -15,7 +15,7 @@ interface Member {
 type Values = Record<string, unknown>;
 
 export function structCodec(fields: Fields, version: number, flexible: boolean): Codec {
-  const plain: Member[] = [];
+  const untagged: Member[] = [];
   const tagged: Member[] = [];
   /** Fields that the version lacks and that may not be dropped silently. */
   const unsupported: { readonly name: string; readonly field: Field<unknown, unknown> }[] = [];
@@ -24,15 +24,19 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
       if (!field.ignorable) unsupported.push({ name, field });
       continue;
     }
-    (field.tag === undefined ? plain : tagged).push({ name, field, codec: field.codec(version, flexible) });
+    (field.tag === undefined ? untagged : tagged).push({
+      name,
+      field,
+      codec: field.codec(version, flexible),
+    });
   }
   tagged.sort((left, right) => left.field.tag! - right.field.tag!);
-  const readPlain = compileRead(fields, plain);
-  const writePlain = compileWrite(plain);
+  const readUntagged = compileRead(fields, untagged);
+  const writeUntagged = compileWrite(untagged);
 
   return {
     read(reader) {
-      const values = readPlain(reader);
+      const values = readUntagged(reader);
       if (flexible) readTagged(reader, tagged, values);
       return values;
     },
@@ -41,11 +45,11 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
       const values = value as Readonly<Values>;
       for (let index = 0; index < unsupported.length; index++)
         requireDefault(unsupported[index]!, values, version);
-      writePlain(writer, values);
+      writeUntagged(writer, values);
       if (flexible) writeTagged(writer, tagged, values);
     },
-    byteLengthMin: plain.reduce((sum, member) => sum + member.codec.byteLengthMin, flexible ? 1 : 0),
-    memory: plain.reduce((sum, member) => sum + member.codec.memory, 24 + 8 * Object.keys(fields).length),
+    byteLengthMin: untagged.reduce((sum, member) => sum + member.codec.byteLengthMin, flexible ? 1 : 0),
+    memory: untagged.reduce((sum, member) => sum + member.codec.memory, 24 + 8 * Object.keys(fields).length),
   };
 }
 
@@ -54,27 +58,27 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
  * monomorphic; a generic builder is ten times slower (300 ns per struct). The source contains only schema field names,
  * never client input.
  */
-function compileRead(fields: Fields, plain: readonly Member[]): (reader: WireReader) => Values {
-  const reads = new Map(plain.map(({ name, codec }) => [name, codec.read]));
+function compileRead(fields: Fields, untagged: readonly Member[]): (reader: WireReader) => Values {
+  const reads = new Map(untagged.map(({ name, codec }) => [name, codec.read]));
   const entries = Object.entries(fields);
   const values = entries.map(([name, { defaultValue }]) => reads.get(name) ?? defaultValue);
   const properties = entries.map(([name], index) =>
     reads.has(name) ? `${JSON.stringify(name)}: v${index}(reader)` : `${JSON.stringify(name)}: v${index}`,
   );
   const parameters = entries.map((_entry, index) => `v${index}`);
-  const make = new Function(...parameters, `return (reader) => ({ ${properties.join(', ')} });`);
-  return make(...values) as (reader: WireReader) => Values;
+  const factory = new Function(...parameters, `return (reader) => ({ ${properties.join(', ')} });`);
+  return factory(...values) as (reader: WireReader) => Values;
 }
 
 /** Generates a function that writes the untagged fields, using defaults for missing ones. */
-function compileWrite(plain: readonly Member[]): (writer: WireWriter, values: Readonly<Values>) => void {
-  const statements = plain.map(({ name }, index) => {
+function compileWrite(untagged: readonly Member[]): (writer: WireWriter, values: Readonly<Values>) => void {
+  const statements = untagged.map(({ name }, index) => {
     const value = `values[${JSON.stringify(name)}]`;
     return `const v${index} = ${value}; w${index}(writer, v${index} === undefined ? d${index} : v${index});`;
   });
-  const parameters = plain.flatMap((_member, index) => [`w${index}`, `d${index}`]);
-  const make = new Function(...parameters, `return (writer, values) => { ${statements.join(' ')} };`);
-  return make(...plain.flatMap(({ field, codec }) => [codec.write, field.defaultValue])) as (
+  const parameters = untagged.flatMap((_member, index) => [`w${index}`, `d${index}`]);
+  const factory = new Function(...parameters, `return (writer, values) => { ${statements.join(' ')} };`);
+  return factory(...untagged.flatMap(({ field, codec }) => [codec.write, field.defaultValue])) as (
     writer: WireWriter,
     values: Readonly<Values>,
   ) => void;

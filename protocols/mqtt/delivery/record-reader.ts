@@ -97,7 +97,7 @@ export class RecordReader implements Origin {
     this.#lastEnd = cursor.attributesEnd;
     if (last !== undefined && this.#sameAttributes) return last;
     const match = this.#topics.match(cursor, source.name);
-    this.#last = cursor.headerCount === 0 && this.#topics.isByAttribute(cursor) ? match : undefined;
+    this.#last = cursor.headerCount === 0 && this.#topics.matchedByAttribute(cursor) ? match : undefined;
     this.#isLastRead = false;
     return match;
   }

@@ -4,14 +4,14 @@ import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 
 /** Buffer size classes. The two larger ones are pooled. */
 const BUFFER_BYTES = [1024, 16 * 1024, 64 * 1024] as const;
-const LARGEST = BUFFER_BYTES[2];
+const LARGE_CAPACITY = BUFFER_BYTES[2];
 
 /**
  * A large buffer ends with a window that mirrors part of the source range. Payloads can then be copied with
  * `copyWithin`, which allocates no subarray.
  */
 const WINDOW_BYTES = 16 * 1024;
-const LARGE_BUFFER_BYTES = LARGEST + WINDOW_BYTES;
+const LARGE_BUFFER_BYTES = LARGE_CAPACITY + WINDOW_BYTES;
 /** Larger payloads bypass the window, because the copy costs more than the allocation. */
 const WINDOWED_BYTES_MAX = 1024;
 
@@ -23,7 +23,7 @@ export class OutputBuffers {
   take(bytes: number): Buffer {
     if (bytes <= BUFFER_BYTES[0]) return Buffer.allocUnsafe(BUFFER_BYTES[0]);
     if (bytes <= BUFFER_BYTES[1]) return this.#medium.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES[1]);
-    if (bytes <= LARGEST) return this.#large.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
+    if (bytes <= LARGE_CAPACITY) return this.#large.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
     return Buffer.allocUnsafeSlow(bytes);
   }
 
@@ -89,7 +89,7 @@ export class Output {
   bytes: Buffer = EMPTY;
   #at = 0;
   /** The last flush needed a large buffer, so the next one probably will too. */
-  #isBusy = false;
+  #expectsLargeWrite = false;
   /** Usable length of `bytes`, excluding the window. */
   #capacity = 0;
   /** ID of the range mirrored in the window; 0 if none. */
@@ -125,7 +125,7 @@ export class Output {
   /** Marks `length` reserved bytes as written. */
   commit(length: number): void {
     this.#at += length;
-    if (this.#at + this.#chunkBytes >= LARGEST) this.flush();
+    if (this.#at + this.#chunkBytes >= LARGE_CAPACITY) this.flush();
     else this.#enqueue();
   }
 
@@ -144,7 +144,7 @@ export class Output {
       payloadStart >= this.#windowStart &&
       payloadEnd <= this.#windowEnd;
     if (!isInWindow) this.#moveWindow(slice);
-    const from = LARGEST + payloadStart - this.#windowStart;
+    const from = LARGE_CAPACITY + payloadStart - this.#windowStart;
     copyWithin.call(this.bytes, at, from, from + length);
   }
 
@@ -152,7 +152,7 @@ export class Output {
     this.#windowRange = rangeNumber;
     this.#windowStart = payloadStart;
     this.#windowEnd = Math.min(payloadStart + WINDOW_BYTES, rangeEnd);
-    this.bytes.set(payload.subarray(payloadStart, this.#windowEnd), LARGEST);
+    this.bytes.set(payload.subarray(payloadStart, this.#windowEnd), LARGE_CAPACITY);
   }
 
   /** Copies a complete packet. */
@@ -183,7 +183,7 @@ export class Output {
     this.#chunks.push(bytes);
     this.#chunkBytes += bytes.length;
     this.#inSocket.push(undefined);
-    if (this.#chunkBytes >= LARGEST) this.flush();
+    if (this.#chunkBytes >= LARGE_CAPACITY) this.flush();
     else this.#enqueue();
   }
 
@@ -200,7 +200,7 @@ export class Output {
       this.#sink.write(shared, this.#written);
       return;
     }
-    this.#isBusy = this.#at + this.#chunkBytes > BUFFER_BYTES[1];
+    this.#expectsLargeWrite = this.#at + this.#chunkBytes > BUFFER_BYTES[1];
     this.#finishChunk();
     const chunks = this.#chunks;
     if (chunks.length === 0) return;
@@ -228,11 +228,13 @@ export class Output {
   }
 
   #grow(length: number): void {
-    const isLargest = this.bytes.length >= LARGEST;
-    const needed = isLargest ? length : Math.max(length, this.#isBusy ? LARGEST : this.#at + length);
-    if (isLargest || needed > LARGEST) {
+    const isLargest = this.bytes.length >= LARGE_CAPACITY;
+    const needed = isLargest
+      ? length
+      : Math.max(length, this.#expectsLargeWrite ? LARGE_CAPACITY : this.#at + length);
+    if (isLargest || needed > LARGE_CAPACITY) {
       this.#finishChunk();
-      this.#use(this.#buffers.take(Math.max(length, this.#chunks.length > 0 ? LARGEST : 0)));
+      this.#use(this.#buffers.take(Math.max(length, this.#chunks.length > 0 ? LARGE_CAPACITY : 0)));
       return;
     }
     const grown = this.#buffers.take(needed);
@@ -243,7 +245,7 @@ export class Output {
 
   #use(bytes: Buffer): void {
     this.bytes = bytes;
-    this.#capacity = bytes.length === LARGE_BUFFER_BYTES ? LARGEST : bytes.length;
+    this.#capacity = bytes.length === LARGE_BUFFER_BYTES ? LARGE_CAPACITY : bytes.length;
     this.#windowRange = 0;
   }
 

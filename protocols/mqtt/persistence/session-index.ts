@@ -7,10 +7,10 @@ import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/sub
 
 /** The `…At` fields are offsets in the session's state partition; −1 if there is no such record. */
 export interface IndexEntry {
-  sessionAt: number;
-  cursorsAt: number;
-  deliveryAt: number;
-  receivedAt: number;
+  sessionOffset: number;
+  cursorsOffset: number;
+  deliveryOffset: number;
+  receivedOffset: number;
   expirySeconds: number;
   /** −1 if the client is connected, or was connected when the hub crashed. */
   disconnectedAtMs: number;
@@ -54,12 +54,13 @@ export class SessionIndex {
   }
 
   has(clientId: string): boolean {
-    return (this.#entries.get(clientId)?.sessionAt ?? -1) >= 0;
+    return (this.#entries.get(clientId)?.sessionOffset ?? -1) >= 0;
   }
 
   /** Drops entries without a session record, left by a deletion or a failed partition load. */
   removeOrphans(): void {
-    for (const [clientId, { sessionAt }] of this.#entries) if (sessionAt < 0) this.#entries.delete(clientId);
+    for (const [clientId, { sessionOffset }] of this.#entries)
+      if (sessionOffset < 0) this.#entries.delete(clientId);
   }
 
   /**
@@ -82,7 +83,7 @@ export class SessionIndex {
 
   summaryOf(clientId: string): SessionSummary | undefined {
     const entry = this.#entries.get(clientId);
-    if (entry === undefined || entry.sessionAt < 0) return undefined;
+    if (entry === undefined || entry.sessionOffset < 0) return undefined;
     const { expirySeconds, inFlightCount, chunks } = entry;
     let subscriptionCount = entry.inlineSubscriptionCount;
     for (let at = 2; at < chunks.length; at += CHUNK_FIELDS) subscriptionCount += chunks[at] as number;
@@ -102,13 +103,13 @@ export class SessionIndex {
   }
 
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {
-    if (value !== null) this.#entryOf(clientId).cursorsAt = offset;
-    else this.#clearOffset(clientId, 'cursorsAt');
+    if (value !== null) this.#entryOf(clientId).cursorsOffset = offset;
+    else this.#clearOffset(clientId, 'cursorsOffset');
   }
 
   applyReceived(clientId: string, value: Buffer | null, offset: number): void {
-    if (value !== null) this.#entryOf(clientId).receivedAt = offset;
-    else this.#clearOffset(clientId, 'receivedAt');
+    if (value !== null) this.#entryOf(clientId).receivedOffset = offset;
+    else this.#clearOffset(clientId, 'receivedOffset');
   }
 
   applySession(clientId: string, value: Buffer | null, offset: number): void {
@@ -118,7 +119,7 @@ export class SessionIndex {
     }
     const { session, subscriptions } = decodeSession(value);
     const entry = this.#entryOf(clientId);
-    entry.sessionAt = offset;
+    entry.sessionOffset = offset;
     entry.expirySeconds = session.expirySeconds;
     entry.disconnectedAtMs = session.disconnectedAtMs;
     entry.inlineSubscriptionCount = subscriptions?.length ?? 0;
@@ -128,11 +129,11 @@ export class SessionIndex {
 
   applyDelivery(clientId: string, value: Buffer | null, offset: number): void {
     if (value === null) {
-      this.#clearOffset(clientId, 'deliveryAt');
+      this.#clearOffset(clientId, 'deliveryOffset');
       return;
     }
     const entry = this.#entryOf(clientId);
-    entry.deliveryAt = offset;
+    entry.deliveryOffset = offset;
     entry.inFlightCount = countInFlight(value);
   }
 
@@ -147,11 +148,11 @@ export class SessionIndex {
     else chunks.splice(at, CHUNK_FIELDS, number, offset, countSubscriptions(value));
   }
 
-  #clearOffset(clientId: string, field: 'cursorsAt' | 'deliveryAt' | 'receivedAt'): void {
+  #clearOffset(clientId: string, field: 'cursorsOffset' | 'deliveryOffset' | 'receivedOffset'): void {
     const entry = this.#entries.get(clientId);
     if (entry === undefined) return;
     entry[field] = -1;
-    if (field === 'deliveryAt') entry.inFlightCount = 0;
+    if (field === 'deliveryOffset') entry.inFlightCount = 0;
   }
 
   /** Creates the entry on demand: after compaction, a session's other records may precede its session record. */
@@ -159,10 +160,10 @@ export class SessionIndex {
     const existing = this.#entries.get(clientId);
     if (existing !== undefined) return existing;
     const entry: IndexEntry = {
-      sessionAt: -1,
-      cursorsAt: -1,
-      deliveryAt: -1,
-      receivedAt: -1,
+      sessionOffset: -1,
+      cursorsOffset: -1,
+      deliveryOffset: -1,
+      receivedOffset: -1,
       expirySeconds: 0,
       disconnectedAtMs: -1,
       willDelaySeconds: -1,

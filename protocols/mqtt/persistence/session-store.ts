@@ -31,7 +31,7 @@ export interface SessionChanges {
   readonly session?: StoredSession | null;
   /** By chunk number. An empty list deletes the chunk. */
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]>;
-  readonly base?: PositionSnapshot | null;
+  /** The full cursor snapshot, which the delivery record overrides. */ readonly base?: PositionSnapshot | null;
   readonly delivery?: StoredDelivery | null;
   readonly received?: StoredReceived | null;
 }
@@ -103,9 +103,9 @@ export class SessionStore {
       records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
     };
     add(RECORD_KIND.SESSION, changes.session, encodeSession);
-    for (const [number, subscriptions] of changes.subscriptions ?? []) {
+    for (const [chunkNumber, subscriptions] of changes.subscriptions ?? []) {
       const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
-      records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, number, clientId), value });
+      records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
     }
     add(RECORD_KIND.CURSORS, changes.base, (base) => base.encode());
     add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
@@ -119,9 +119,9 @@ export class SessionStore {
 
   /** Returns the changes that delete all of a client's records except the session record. */
   removals(clientId: string): SessionChanges {
-    const { chunks = [], cursorsAt = -1 } = this.index.get(clientId) ?? {};
-    const subscriptions = new Map(chunksOf(chunks).map(({ number }) => [number, []]));
-    return { subscriptions, delivery: null, received: null, ...(cursorsAt < 0 ? {} : { base: null }) };
+    const { chunks = [], cursorsOffset = -1 } = this.index.get(clientId) ?? {};
+    const subscriptions = new Map(chunksOf(chunks).map(({ number: chunkNumber }) => [chunkNumber, []]));
+    return { subscriptions, delivery: null, received: null, ...(cursorsOffset < 0 ? {} : { base: null }) };
   }
 
   /** Returns undefined if there is no session. Rejects if a record cannot be read or decoded. */
@@ -131,7 +131,7 @@ export class SessionStore {
     const partition = this.#openTable.partitionOf(clientId);
     const [values, chunks] = await Promise.all([
       Promise.all(
-        [entry.sessionAt, entry.cursorsAt, entry.deliveryAt, entry.receivedAt].map((offset) =>
+        [entry.sessionOffset, entry.cursorsOffset, entry.deliveryOffset, entry.receivedOffset].map((offset) =>
           this.#value(partition, offset),
         ),
       ),
@@ -148,7 +148,7 @@ export class SessionStore {
       session,
       subscriptions: subscriptions ?? chunks.flatMap(([, chunk]) => chunk),
       chunkOf: new Map(
-        chunks.flatMap(([number, chunk]) => chunk.map(({ filter }) => [filter, number] as const)),
+        chunks.flatMap(([chunkNumber, chunk]) => chunk.map(({ filter }) => [filter, chunkNumber] as const)),
       ),
       delivery: { ...delivery, cursors },
       base,
@@ -166,7 +166,8 @@ export class SessionStore {
     for (const { filter } of subscriptions) chunks.set(filter);
     const byFilter = new Map(subscriptions.map((subscription) => [subscription.filter, subscription]));
     const changed = [...chunks.takeChanged()].map(
-      ([number, filters]) => [number, filters.flatMap((filter) => byFilter.get(filter) ?? [])] as const,
+      ([chunkNumber, filters]) =>
+        [chunkNumber, filters.flatMap((filter) => byFilter.get(filter) ?? [])] as const,
     );
     const failure = await this.write(clientId, { session, subscriptions: new Map(changed) });
     if (failure !== undefined) throw new Error(`Cannot upgrade session "${clientId}": ${failure.message}`);
@@ -178,9 +179,9 @@ export class SessionStore {
     chunks: readonly number[],
   ): Promise<(readonly [number, readonly StoredSubscription[]])[]> {
     return Promise.all(
-      chunksOf(chunks).map(async ({ number, offset }) => {
+      chunksOf(chunks).map(async ({ number: chunkNumber, offset }) => {
         const value = await this.#value(partition, offset);
-        return [number, value === undefined ? [] : decodeSubscriptions(value)] as const;
+        return [chunkNumber, value === undefined ? [] : decodeSubscriptions(value)] as const;
       }),
     );
   }
@@ -196,7 +197,7 @@ export class SessionStore {
   /** Replaces a topic's checkpoints. An empty list deletes them. */
   writeCheckpoints(topicId: string, positions: readonly LogPosition[]): Promise<undefined | AppendRejected> {
     const value = positions.length === 0 ? null : encodePositions(positions);
-    const record = { key: recordKey(RECORD_KIND.TAIL, topicId), value };
+    const record = { key: recordKey(RECORD_KIND.QOS2_CHECKPOINT, topicId), value };
     return this.#openTable.write(this.#openTable.partitionOf(topicId), [record]);
   }
 
@@ -262,7 +263,7 @@ export class SessionStore {
       case RECORD_KIND.SHARED_CURSORS:
         this.#applyGroup(id, { cursors: value ?? undefined });
         return;
-      case RECORD_KIND.TAIL:
+      case RECORD_KIND.QOS2_CHECKPOINT:
         if (value === null) this.#checkpoints.delete(id);
         else this.#checkpoints.set(id, decodePositions(value));
         return;

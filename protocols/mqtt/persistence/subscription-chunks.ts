@@ -20,28 +20,28 @@ export class SubscriptionChunks {
 
   /** @param stored chunk number by filter */
   constructor(stored: ReadonlyMap<string, number>) {
-    for (const [filter, number] of stored) this.#put(filter, number);
+    for (const [filter, chunkNumber] of stored) this.#put(filter, chunkNumber);
   }
 
   /** Marks a subscription as added or replaced. */
   set(filter: string): void {
-    let number = this.#chunkOf.get(filter);
-    if (number === undefined) {
-      number = this.#firstOpen();
-      this.#put(filter, number);
+    let chunkNumber = this.#chunkOf.get(filter);
+    if (chunkNumber === undefined) {
+      chunkNumber = this.#firstOpen();
+      this.#put(filter, chunkNumber);
     }
-    this.#changed.add(number);
+    this.#changed.add(chunkNumber);
   }
 
   delete(filter: string): void {
-    const number = this.#chunkOf.get(filter);
-    if (number === undefined) return;
+    const chunkNumber = this.#chunkOf.get(filter);
+    if (chunkNumber === undefined) return;
     this.#chunkOf.delete(filter);
-    this.#changed.add(number);
-    const chunk = this.#chunks.get(number) as Chunk;
+    this.#changed.add(chunkNumber);
+    const chunk = this.#chunks.get(chunkNumber) as Chunk;
     chunk.filters.delete(filter);
     chunk.characters -= filter.length;
-    this.#open.add(number);
+    this.#open.add(chunkNumber);
   }
 
   get hasChanged(): boolean {
@@ -51,28 +51,29 @@ export class SubscriptionChunks {
   /** Returns the filters of each chunk changed since the last call. An empty list means the chunk is deleted. */
   takeChanged(): Map<number, readonly string[]> {
     const changed = new Map<number, readonly string[]>();
-    for (const number of this.#changed) changed.set(number, [...(this.#chunks.get(number)?.filters ?? [])]);
+    for (const chunkNumber of this.#changed)
+      changed.set(chunkNumber, [...(this.#chunks.get(chunkNumber)?.filters ?? [])]);
     this.#changed.clear();
     return changed;
   }
 
-  #put(filter: string, number: number): void {
-    let chunk = this.#chunks.get(number);
+  #put(filter: string, chunkNumber: number): void {
+    let chunk = this.#chunks.get(chunkNumber);
     if (chunk === undefined) {
       chunk = { filters: new Set(), characters: 0 };
-      this.#chunks.set(number, chunk);
-      this.#next = Math.max(this.#next, number + 1);
+      this.#chunks.set(chunkNumber, chunk);
+      this.#next = Math.max(this.#next, chunkNumber + 1);
     }
     chunk.filters.add(filter);
     chunk.characters += filter.length;
-    this.#chunkOf.set(filter, number);
+    this.#chunkOf.set(filter, chunkNumber);
     const isFull = chunk.filters.size >= FILTERS_MAX || chunk.characters >= FILTER_CHARACTERS_MAX;
-    if (isFull) this.#open.delete(number);
-    else this.#open.add(number);
+    if (isFull) this.#open.delete(chunkNumber);
+    else this.#open.add(chunkNumber);
   }
 
   #firstOpen(): number {
-    for (const number of this.#open) return number;
+    for (const chunkNumber of this.#open) return chunkNumber;
     // Chunk numbers must fit in two bytes, so the last chunk takes any overflow.
     return Math.min(this.#next, SUBSCRIPTION_RECORDS_MAX - 1);
   }

@@ -27,7 +27,7 @@ export const RECORD_KIND = {
   CURSORS: 0x62,
   DELIVERY: 0x63,
   RECEIVED: 0x72,
-  TAIL: 0x71,
+  QOS2_CHECKPOINT: 0x71,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
 } as const;

@@ -49,7 +49,7 @@ export class RecordTopics<Subscriber> {
   }
 
   /** Whether {@link match} has just found the topic among the record's attributes. */
-  isByAttribute(cursor: RecordCursor): boolean {
+  matchedByAttribute(cursor: RecordCursor): boolean {
     const { nameStart, attributesStart, attributesEnd } = cursor;
     return nameStart > attributesStart && nameStart < attributesEnd && isTopic(cursor);
   }

@@ -56,7 +56,7 @@ it('decodes the documented example, which is plain MessagePack', async () => {
         epoch: 3,
         usedAtMs: 1_764_000_000_006,
         lastSequence: 44,
-        covered: 3,
+        sequenceCount: 3,
         transactionStart: 7,
         coordinatorEpoch: -1,
         controlOffset: -1,

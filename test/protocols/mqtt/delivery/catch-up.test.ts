@@ -2,14 +2,14 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
-import { Delivering, OUTPUT_BYTES_MAX, settle } from './delivery-fixture.ts';
+import { DeliveryFixture, OUTPUT_BYTES_MAX, settle } from './delivery-fixture.ts';
 
 const numbers = (count: number, from = 0) =>
   Array.from({ length: count }, (_, index) => String(from + index));
 
 describe('a client that does not acknowledge', () => {
   it('receives one in-flight window, then the rest from the log, once and in order', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 4, qos: 1 });
     for (const payload of numbers(50)) fixture.publish('t', 't/1', payload);
     await settle();
@@ -20,7 +20,7 @@ describe('a client that does not acknowledge', () => {
   });
 
   it('receives a message shortly after a single acknowledgement, since its TCP stack may be delaying the rest', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('collecting', '#', { inflightMax: 20, qos: 1 });
     for (const payload of numbers(50)) fixture.publish('t', 't/1', payload);
     await settle();
@@ -33,7 +33,7 @@ describe('a client that does not acknowledge', () => {
   });
 
   it('receives a batch immediately once half of its window is free', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('prompt', '#', { inflightMax: 20, qos: 1 });
     for (const payload of numbers(50)) fixture.publish('t', 't/1', payload);
     await settle();
@@ -45,7 +45,7 @@ describe('a client that does not acknowledge', () => {
   });
 
   it('causes one log read for a batch of acknowledgements', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 20, qos: 1 });
     for (const payload of numbers(50)) fixture.publish('t', 't/1', payload);
     await settle();
@@ -57,7 +57,7 @@ describe('a client that does not acknowledge', () => {
   });
 
   it('returns to live delivery after catching up', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
     for (const payload of numbers(10)) fixture.publish('t', 't/1', payload);
     await settle();
@@ -72,7 +72,7 @@ describe('a client that does not acknowledge', () => {
   });
 
   it('delays nobody else', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const [slow, quick] = [fixture.client('slow', { inflightMax: 1 }), fixture.client('quick')];
     slow.acknowledges = false;
     fixture.subscribe(slow, '#', { qos: 1 });
@@ -84,7 +84,7 @@ describe('a client that does not acknowledge', () => {
   });
 
   it('causes no log reads while its window is full', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     fixture.holdingClient('slow', '#', { inflightMax: 1, qos: 1 });
     for (const payload of numbers(20)) fixture.publish('t', 't/1', payload);
     await settle();
@@ -96,7 +96,7 @@ describe('a client that does not acknowledge', () => {
 
 describe('a client that does not read', () => {
   it('costs a bounded amount of memory, and gets everything when it reads again', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('stalled');
     fixture.subscribe(client, '#', { qos: 1 });
     client.stalled = true;
@@ -111,7 +111,7 @@ describe('a client that does not read', () => {
   });
 
   it('loses QoS 0 messages, which are counted and logged once', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const [stalled, quick] = [fixture.client('stalled'), fixture.client('quick')];
     fixture.subscribe(stalled, '#', { qos: 0 });
     fixture.subscribe(quick, '#', { qos: 0 });
@@ -131,7 +131,7 @@ describe('a client that does not read', () => {
 
 describe('catching up', () => {
   it('skips messages older than the subscription', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', 't/a', { inflightMax: 2, qos: 1 });
     for (const payload of numbers(6)) fixture.publish('t', 't/a', `a${payload}`);
     fixture.publish('t', 't/b', 'b too early');
@@ -144,7 +144,7 @@ describe('catching up', () => {
   });
 
   it('continues with other partitions if one is unreadable', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
     for (const payload of numbers(6))
       for (const topic of ['a', 'b', 'c']) fixture.publish(topic, topic, topic + payload);
@@ -161,7 +161,7 @@ describe('catching up', () => {
   });
 
   it('never advances past the dispatcher', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 4, qos: 1 });
     for (const payload of numbers(6)) fixture.publish('t', 't', payload);
     await settle();
@@ -182,7 +182,7 @@ describe('catching up', () => {
   });
 
   it('skips and counts records deleted by retention', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 1, qos: 1 });
     for (const payload of numbers(10)) fixture.publish('t', 't', payload);
     await settle();
@@ -195,7 +195,7 @@ describe('catching up', () => {
   });
 
   it('is not blocked by a partition that retention has emptied', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 1, qos: 1 });
     for (const payload of numbers(3)) fixture.publish('a', 'a', payload);
     for (const payload of ['x', 'y', 'z']) fixture.publish('c', 'c', payload);
@@ -207,7 +207,7 @@ describe('catching up', () => {
   });
 
   it('stops when the topic is deleted', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 1, qos: 1 });
     for (const payload of numbers(5)) fixture.publish('t', 't', payload);
     await settle();
@@ -219,7 +219,7 @@ describe('catching up', () => {
   });
 
   it('stops when the session closes', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 1, qos: 1 });
     for (const payload of numbers(5)) fixture.publish('t', 't', payload);
     await settle();
@@ -257,7 +257,7 @@ describe('catching up', () => {
     await fc.assert(
       fc.asyncProperty(steps, fc.integer({ min: 1, max: 9 }), async (sequence, inflightMax) => {
         // Small reads, so that partitions are interleaved.
-        const fixture = new Delivering(600);
+        const fixture = new DeliveryFixture(600);
         fixture.hub.flushMode = 'manual';
         fixture.hub.topics.partitions = 3;
         const client = fixture.holdingClient('slow', '#', { inflightMax, qos: 2 });

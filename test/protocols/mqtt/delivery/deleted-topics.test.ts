@@ -7,9 +7,9 @@ import type { Connected, Serving } from '../front-end-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
 import {
   crash,
-  KEPT,
   leave,
   message,
+  PERSISTENT,
   ping,
   publishPacket,
   subscribe,
@@ -57,7 +57,7 @@ async function advanceSeconds({ hub }: Serving, seconds: number): Promise<void> 
 describe('topics created in bulk', () => {
   it('deliver each message once to online and offline # subscribers', async () => {
     const broker = await serve();
-    const offline = await broker.client(5, { clientId: 'away', ...KEPT });
+    const offline = await broker.client(5, { clientId: 'away', ...PERSISTENT });
     await subscribe(offline, '#', 1);
     await leave(offline);
     const [online, publisher] = [await broker.client(5), await broker.client(5)];
@@ -65,7 +65,7 @@ describe('topics created in bulk', () => {
     await publishToNewTopics(publisher);
     const expected = Array.from({ length: TOPICS }, (_, index) => `storm-${index}/x`).sort();
     expect((await receiveAll(online, TOPICS)).sort()).toEqual(expected);
-    const resumed = await broker.client(5, { clientId: 'away', ...KEPT });
+    const resumed = await broker.client(5, { clientId: 'away', ...PERSISTENT });
     expect((await receiveAll(resumed, TOPICS)).sort()).toEqual(expected);
     await ping(resumed);
     await ping(online);
@@ -75,19 +75,19 @@ describe('topics created in bulk', () => {
     const broker = await serve();
     const { hub } = broker;
     await hub.produce('stays', { value: 'before' });
-    const options = { clientId: 'away', ...KEPT };
+    const options = { clientId: 'away', ...PERSISTENT };
     const offline = await broker.client(5, options);
     await subscribe(offline, '#', 1);
     await leave(offline);
     const slow = await broker.client(5, {
       clientId: 'slow',
-      ...KEPT,
-      properties: { ...KEPT.properties, receiveMaximum: 1 },
+      ...PERSISTENT,
+      properties: { ...PERSISTENT.properties, receiveMaximum: 1 },
     });
     await subscribe(slow, '#', 1);
     const [online, publisher] = [
-      await broker.client(5, { clientId: 'here', ...KEPT }),
-      await broker.client(5, { clientId: 'publisher', ...KEPT }),
+      await broker.client(5, { clientId: 'here', ...PERSISTENT }),
+      await broker.client(5, { clientId: 'publisher', ...PERSISTENT }),
     ];
     await subscribe(online, '#', 1);
     await publishToNewTopics(publisher, DELETED);
@@ -125,7 +125,7 @@ describe('topics created in bulk', () => {
     const broker = await serve();
     const publisher = await broker.client(5);
     await publishToNewTopics(publisher, 100);
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, '#', 1);
     await broker.hub.produce('storm-3', { value: 'in flight' });
     await message(client);

@@ -141,7 +141,7 @@ export class FakeClient implements Sink {
   }
 }
 
-export class Delivering {
+export class DeliveryFixture {
   readonly hub = new FakeHub();
   readonly counters = newCounters();
   readonly dispatchers: Dispatchers;

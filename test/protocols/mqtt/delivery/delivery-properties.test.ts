@@ -38,8 +38,8 @@ class Client {
     return this.#connection !== undefined;
   }
 
-  async connect(serving: Serving, step: number): Promise<void> {
-    this.#connection = await serving.client(5, {
+  async connect(broker: Serving, step: number): Promise<void> {
+    this.#connection = await broker.client(5, {
       clientId: this.model.clientId,
       clean: false,
       properties: { sessionExpiryInterval: 3600, receiveMaximum: this.#receiveMaximum },
@@ -211,15 +211,15 @@ const step = fc.oneof(
 type Step = typeof step extends fc.Arbitrary<infer Value> ? Value : never;
 
 class Simulation {
-  readonly serving: Serving;
+  readonly broker: Serving;
   readonly clients: readonly Client[];
   readonly members: readonly Client[];
   readonly publisher = new Client('publisher', 100);
   readonly records: ModelRecord[] = [];
   #step = 0;
 
-  constructor(serving: Serving, receiveMaximums: readonly number[]) {
-    this.serving = serving;
+  constructor(broker: Serving, receiveMaximums: readonly number[]) {
+    this.broker = broker;
     this.clients = Array.from(
       { length: CLIENTS },
       (_, index) => new Client(`c${index}`, receiveMaximums[index]!),
@@ -232,7 +232,7 @@ class Simulation {
 
   async start(): Promise<void> {
     for (const device of [...this.clients, ...this.members, this.publisher])
-      await device.connect(this.serving, 0);
+      await device.connect(this.broker, 0);
     for (const device of this.members) await device.subscribe(this.#subscription(SHARED, MEMBER_OPTIONS));
   }
 
@@ -274,7 +274,7 @@ class Simulation {
 
   async end(): Promise<void> {
     const everybody = [...this.clients, ...this.members];
-    for (const device of everybody) if (!device.isConnected) await device.connect(this.serving, ++this.#step);
+    for (const device of everybody) if (!device.isConnected) await device.connect(this.broker, ++this.#step);
     // An acknowledgement by one member can unblock delivery to another.
     for (let round = 0; round < 2; round++) for (const device of everybody) await device.drain();
   }
@@ -304,7 +304,7 @@ class Simulation {
 
   async #toggleConnection(device: Client, isAbrupt: boolean): Promise<void> {
     if (device.isConnected) await device.leave(this.#step, isAbrupt);
-    else await device.connect(this.serving, this.#step);
+    else await device.connect(this.broker, this.#step);
   }
 }
 
@@ -357,15 +357,15 @@ it('every client receives the messages the model predicts, in order', { timeout:
       fc.array(fc.constantFrom(1, 2, 5, 100), { minLength: CLIENTS, maxLength: CLIENTS }),
       fc.array(step, { minLength: 20, maxLength: 120, size: 'max' }),
       async (receiveMaximums, steps) => {
-        const serving = await serve();
-        const simulation = new Simulation(serving, receiveMaximums);
+        const broker = await serve();
+        const simulation = new Simulation(broker, receiveMaximums);
         try {
           await simulation.start();
           for (const action of steps) await simulation.run(action);
           await simulation.end();
           check(simulation);
         } finally {
-          await serving.frontEnd.close();
+          await broker.frontEnd.close();
         }
       },
     ),

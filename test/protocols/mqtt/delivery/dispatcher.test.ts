@@ -4,11 +4,11 @@ import { describe, expect, it } from 'vitest';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
 import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 import type { FakeClient } from './delivery-fixture.ts';
-import { Delivering, settle } from './delivery-fixture.ts';
+import { DeliveryFixture, settle } from './delivery-fixture.ts';
 
 describe('a dispatcher', () => {
   it('delivers only messages published after the subscription', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     fixture.publish('t', 't/1', 'before');
     await settle();
@@ -19,7 +19,7 @@ describe('a dispatcher', () => {
   });
 
   it('does not deliver an existing backlog to a new subscription', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const [old, newer] = [fixture.client('old'), fixture.client('young')];
     fixture.subscribe(old, 't/#');
     fixture.publish('t', 't/1', 'committed, not yet sent');
@@ -33,7 +33,7 @@ describe('a dispatcher', () => {
   });
 
   it('sends what was published before an UNSUBSCRIBE, and nothing after it', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     fixture.hub.flushMode = 'manual';
     const client = fixture.client('c');
     fixture.subscribe(client, 't/#');
@@ -46,7 +46,7 @@ describe('a dispatcher', () => {
   });
 
   it('replaces a subscription without losing or repeating a message [MQTT-3.8.4-3]', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     fixture.hub.flushMode = 'manual';
     const client = fixture.client('c');
     fixture.subscribe(client, 't/#');
@@ -59,7 +59,7 @@ describe('a dispatcher', () => {
   });
 
   it('delivers newly created topics from their first record', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     fixture.subscribe(client, '#');
     await fixture.hub.produce('made-by-kafka', { value: 'first' });
@@ -68,7 +68,7 @@ describe('a dispatcher', () => {
   });
 
   it('skips internal topics', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     fixture.hub.topics.getOrCreate('__consumer_offsets', true);
     const client = fixture.client('c');
     fixture.subscribe(client, '#');
@@ -78,7 +78,7 @@ describe('a dispatcher', () => {
   });
 
   it('reads nothing while nobody is subscribed', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     fixture.subscribe(client, '#');
     fixture.unsubscribe(client, '#');
@@ -88,7 +88,7 @@ describe('a dispatcher', () => {
   });
 
   it('delivers one copy at the highest QoS with all identifiers', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     fixture.subscribe(client, 't/#', { qos: 0, identifier: 1 });
     fixture.subscribe(client, 't/1', { qos: 1, identifier: 2 });
@@ -98,7 +98,7 @@ describe('a dispatcher', () => {
   });
 
   it('honours No Local', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('me');
     fixture.subscribe(client, 't/#', { noLocal: true });
     fixture.publish('t', 't/1', 'own', { clientId: 'me' });
@@ -108,7 +108,7 @@ describe('a dispatcher', () => {
   });
 
   it('forwards RETAIN only with Retain As Published [MQTT-3.3.1-12]', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const [plain, asPublished] = [fixture.client('a'), fixture.client('b')];
     fixture.subscribe(plain, '#');
     fixture.subscribe(asPublished, '#', { retainAsPublished: true });
@@ -118,7 +118,7 @@ describe('a dispatcher', () => {
   });
 
   it('skips a message above Maximum Packet Size, and counts it [MQTT-3.1.2-24]', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c', { packetBytesMax: 50 });
     fixture.subscribe(client, '#');
     fixture.publish('t', 't', 'x'.repeat(100));
@@ -130,7 +130,7 @@ describe('a dispatcher', () => {
   });
 
   it('skips clients without read access to the topic', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     fixture.hub.denied.add('read secret');
     const client = fixture.client('c');
     fixture.subscribe(client, '#');
@@ -141,7 +141,7 @@ describe('a dispatcher', () => {
   });
 
   it('skips and counts records deleted by retention', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     fixture.hub.flushMode = 'manual';
     const client = fixture.client('c');
     fixture.subscribe(client, '#');
@@ -155,7 +155,7 @@ describe('a dispatcher', () => {
   });
 
   it('yields to the event loop during expensive matching', async () => {
-    const fixture = new Delivering(1 << 20);
+    const fixture = new DeliveryFixture(1 << 20);
     fixture.hub.flushMode = 'manual';
     const client = fixture.client('c');
     const levels = 12;
@@ -178,7 +178,7 @@ describe('a dispatcher', () => {
   });
 
   it('yields to the event loop during a large fan-out', async () => {
-    const fixture = new Delivering(1 << 20);
+    const fixture = new DeliveryFixture(1 << 20);
     fixture.hub.flushMode = 'manual';
     const clients = Array.from({ length: 300 }, (_, index) => fixture.client(`c${index}`));
     for (const client of clients) fixture.subscribe(client, '#', { qos: 1 });
@@ -197,7 +197,7 @@ describe('a dispatcher', () => {
   });
 
   it('delivers from a topic that is deleted and recreated', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     fixture.subscribe(client, '#');
     fixture.publish('t', 't', 'old');
@@ -308,7 +308,7 @@ describe('live delivery', () => {
   it('matches the reference model, in order and without duplicates', async () => {
     await fc.assert(
       fc.asyncProperty(liveSteps, async (steps) => {
-        const fixture = new Delivering();
+        const fixture = new DeliveryFixture();
         fixture.hub.flushMode = 'manual';
         const scan = new LinearScan();
         const subscribers = [0, 1, 2].map((index) =>
@@ -360,7 +360,7 @@ describe('live delivery', () => {
         fc.array(subscribeStep, { minLength: 1, maxLength: 12 }),
         fc.array(publishStep, { minLength: 1, maxLength: 12 }),
         async (subscriptions, publishes) => {
-          const fixture = new Delivering();
+          const fixture = new DeliveryFixture();
           const client = fixture.client('client-0');
           const active = new Map<string, (typeof subscriptions)[number]>();
           for (const step of subscriptions) {

@@ -3,9 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { eventually, serve } from '../front-end-fixture.ts';
 import {
   crash,
-  KEPT,
   leave,
   message,
+  PERSISTENT,
   ping,
   publishPacket,
   recordCount,
@@ -19,7 +19,7 @@ const DUPLICATE = publishPacket('t', 'once', { qos: 2, messageId: 5, dup: true }
 describe('inbound QoS 2', () => {
   it('deduplicates an unreleased publish after a crash', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     const connect = await crash(broker);
@@ -37,7 +37,7 @@ describe('inbound QoS 2', () => {
 
   it('allows reuse of a packet ID released before a crash', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     client.send({ cmd: 'pubrel', messageId: 5 });
@@ -53,7 +53,7 @@ describe('inbound QoS 2', () => {
 
   it('sends PUBCOMP only after the release is durable', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(broker);
@@ -70,14 +70,14 @@ describe('inbound QoS 2', () => {
 
   it('deduplicates a publish that was unflushed when its connection closed', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(publishPacket('t', 'first', { qos: 2, messageId: 1 }));
     await client.expect('pubrec');
     broker.hub.flushMode = 'manual';
     client.send(FIRST);
     await ping(client);
     client.socket.destroy();
-    const next = broker.client(5, { clientId: 'p', ...KEPT });
+    const next = broker.client(5, { clientId: 'p', ...PERSISTENT });
     await eventually(() => broker.frontEnd.listeners()[0]?.connections === 1);
     broker.hub.flushMode = 'immediate';
     (broker.hub.topics.partition('t', 0) as unknown as { flush(): void }).flush();
@@ -91,11 +91,11 @@ describe('inbound QoS 2', () => {
     const broker = await serve();
     let counter = 0;
     Object.assign(broker.hub.random, { below: () => ++counter });
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     client.socket.destroy();
-    await broker.client(5, { clientId: 'p', ...KEPT, clean: true });
+    await broker.client(5, { clientId: 'p', ...PERSISTENT, clean: true });
     const connect = await crash(broker);
     const resumed = await connect('p');
     resumed.send(FIRST);
@@ -105,7 +105,7 @@ describe('inbound QoS 2', () => {
 
   it('recovery does not scan the log before the last checkpoint', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     broker.hub.clock.advance(10_001);
@@ -124,7 +124,7 @@ describe('inbound QoS 2', () => {
 
   it('recovery on a full disk blocks only the affected session, until space is freed', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(broker);
@@ -142,7 +142,7 @@ describe('inbound QoS 2', () => {
 
   it('recovers a packet ID that the previous recovery failed to store, despite later checkpoints', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(broker);
@@ -165,14 +165,14 @@ describe('inbound QoS 2', () => {
 
   it('discards an unstored recovered packet ID on a clean start and advances the checkpoint', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'p', ...KEPT });
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
     client.send(FIRST);
     await client.expect('pubrec');
     const log = stateLogOf(broker);
     log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     const connect = await crash(broker);
     log.rejection = undefined;
-    const next = await connect('p', { ...KEPT, clean: true });
+    const next = await connect('p', { ...PERSISTENT, clean: true });
     next.send(DUPLICATE);
     await next.expect('pubrec');
     expect(recordCount(broker, 't')).toBe(2);
@@ -189,7 +189,7 @@ describe('inbound QoS 2', () => {
 describe('outbound QoS 2', () => {
   it('does not resend a message after a crash if its redelivery got PUBREC', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 's', ...KEPT });
+    const client = await broker.client(5, { clientId: 's', ...PERSISTENT });
     await subscribe(client, '#', 2);
     await broker.hub.produce('t', { value: 'foreign' });
     const publisher = await broker.client(5);
@@ -197,7 +197,7 @@ describe('outbound QoS 2', () => {
     await message(client);
     const { messageId } = await message(client);
     client.socket.destroy();
-    const second = await broker.client(5, { clientId: 's', ...KEPT });
+    const second = await broker.client(5, { clientId: 's', ...PERSISTENT });
     await message(second);
     expect(await message(second)).toMatchObject({ messageId, dup: true });
     second.send({ cmd: 'pubrec', messageId: messageId! });
@@ -210,7 +210,7 @@ describe('outbound QoS 2', () => {
 
   it('stores the packet ID before PUBLISH and the PUBREC before PUBREL', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 's', ...KEPT });
+    const client = await broker.client(5, { clientId: 's', ...PERSISTENT });
     await subscribe(client, '#', 2);
     const publisher = await broker.client(5);
     const log = stateLogOf(broker);
@@ -239,7 +239,7 @@ describe('outbound QoS 2', () => {
 
   it('resends PUBLISH after a crash, or PUBREL if PUBREC was received, with the same ID', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 's', ...KEPT });
+    const client = await broker.client(5, { clientId: 's', ...PERSISTENT });
     await subscribe(client, '#', 2);
     const publisher = await broker.client(5);
     for (const payload of ['1', '2'])

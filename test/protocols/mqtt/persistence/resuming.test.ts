@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 import { mappingRule } from '../mapping/rule-fixture.ts';
-import { crash, KEPT, leave, ping, stateLogOf, subscribe } from './sessions-fixture.ts';
+import { crash, leave, PERSISTENT, ping, stateLogOf, subscribe } from './sessions-fixture.ts';
 
 async function publish(client: Connected, topic: string, payload: string, qos: 0 | 1 = 1): Promise<void> {
   client.send({ cmd: 'publish', topic, payload, qos, messageId: 7, dup: false, retain: false });
@@ -16,13 +16,13 @@ function ack(client: Connected, { messageId }: IPublishPacket): void {
 
 /** Creates a persistent session with one subscription, then disconnects. */
 async function createOfflineSession(broker: Serving, filter: string, qos: 0 | 1 | 2 = 1): Promise<void> {
-  const client = await broker.client(5, { clientId: 'kept', ...KEPT });
+  const client = await broker.client(5, { clientId: 'kept', ...PERSISTENT });
   expect(client.connack.sessionPresent).toBe(false);
   await subscribe(client, filter, qos);
   await leave(client);
 }
 
-const connectPersistent = (broker: Serving) => broker.client(5, { clientId: 'kept', ...KEPT });
+const connectPersistent = (broker: Serving) => broker.client(5, { clientId: 'kept', ...PERSISTENT });
 
 describe('a persistent session', () => {
   it('receives its offline backlog in order, then live messages', async () => {
@@ -175,7 +175,7 @@ describe('a persistent session', () => {
   it('is rejected above the session limit', async () => {
     const broker = await serve({ sessionsMax: 1 });
     await leave(await connectPersistent(broker));
-    expect((await broker.client(5, { clientId: 'another', ...KEPT })).connack.reasonCode).toBe(0x97);
+    expect((await broker.client(5, { clientId: 'another', ...PERSISTENT })).connack.reasonCode).toBe(0x97);
     expect((await broker.client(4, { clientId: 'another', clean: false })).connack.returnCode).toBe(3);
     expect((await broker.client(5, { clientId: 'another' })).connack.reasonCode).toBe(0);
     expect((await connectPersistent(broker)).connack.sessionPresent).toBe(true);
@@ -345,7 +345,7 @@ describe('a session backlog', () => {
     for (const value of ['1', '2', '3']) await broker.hub.produce('t', { value });
     for (let count = 0; count < 3; count++) await client.expect('publish');
     await leave(client);
-    const smallWindow = { ...KEPT, properties: { ...KEPT.properties, receiveMaximum: 1 } };
+    const smallWindow = { ...PERSISTENT, properties: { ...PERSISTENT.properties, receiveMaximum: 1 } };
     const resumed = await broker.client(5, { clientId: 'kept', ...smallWindow });
     const received: string[] = [];
     for (let count = 0; count < 3; count++) {

@@ -7,7 +7,7 @@ import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { connectPacket } from '../front-end-fixture.ts';
 
-export const KEPT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 
 export const stateLogOf = ({ hub }: Serving) => hub.stateLog('__mqtt_sessions');
 
@@ -57,7 +57,7 @@ export async function crash(
   const frontEnd = createMqttFrontEnd(broker.hub, { closeTimeoutMs: 1000, ...options });
   const { port } = await frontEnd.listen({ name: 'again', host: '127.0.0.1', port: 0, connectionsMax: 100 });
   onTestFinished(() => frontEnd.close());
-  return async (clientId, connect = KEPT) => {
+  return async (clientId, connect = PERSISTENT) => {
     const raw = await rawMqtt(port, 5);
     raw.send(connectPacket(5, { clientId, ...connect }));
     return Object.assign(raw, { connack: await raw.expect('connack') });

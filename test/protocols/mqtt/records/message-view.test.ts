@@ -1,6 +1,6 @@
 // Records of Kafka and MQTT as subscribers see them: topic, QoS, properties, expiry.
 import { describe, expect, it } from 'vitest';
-import { Delivering, settle } from '../delivery/delivery-fixture.ts';
+import { DeliveryFixture, settle } from '../delivery/delivery-fixture.ts';
 
 type Headers = readonly (readonly [string | Buffer, string | Buffer | undefined])[];
 
@@ -11,7 +11,7 @@ async function deliver(record: {
   readonly headers?: Headers;
   readonly timestampMs?: number;
 }) {
-  const fixture = new Delivering();
+  const fixture = new DeliveryFixture();
   const [v4, v5] = [fixture.client('v4', { version: 4 }), fixture.client('v5')];
   fixture.subscribe(v4, '#');
   fixture.subscribe(v5, '#');
@@ -124,13 +124,13 @@ describe('a Kafka record', () => {
 
 describe('message expiry', () => {
   it('is forwarded as the remaining time, rounded up', async () => {
-    const now = new Delivering().hub.clock.now();
+    const now = new DeliveryFixture().hub.clock.now();
     const { v5 } = await deliver({ value: 'v', headers: [['mqtt.expiry', '60']], timestampMs: now - 10_500 });
     expect(v5?.properties?.messageExpiryInterval).toBe(50);
   });
 
   it('drops and counts expired messages', async () => {
-    const now = new Delivering().hub.clock.now();
+    const now = new DeliveryFixture().hub.clock.now();
     const record = { value: 'v', headers: [['mqtt.expiry', '60']] as Headers, timestampMs: now - 60_000 };
     const { v4, v5, counters } = await deliver(record);
     expect([v4, v5]).toEqual([undefined, undefined]);
@@ -138,7 +138,7 @@ describe('message expiry', () => {
   });
 
   it('does not affect messages in flight', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     client.acknowledges = false;
     fixture.subscribe(client, '#');
@@ -154,7 +154,7 @@ describe('message expiry', () => {
 
 describe('a large payload', () => {
   it.each([32_768, 32_769, 300_000])('of %i bytes arrives byte for byte at every QoS', async (length) => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const [a, b] = [fixture.client('a'), fixture.client('b', { version: 4 })];
     fixture.subscribe(a, '#', { qos: 2, identifier: 7 });
     fixture.subscribe(b, '#', { qos: 0 });
@@ -172,7 +172,7 @@ describe('a large payload', () => {
 
 describe('QoS 0 fan-out', () => {
   it('delivers the same messages to subscribers of both versions', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const clients = [4, 4, 5, 5].map((version, index) =>
       fixture.client(`c${index}`, { version: version as 4 | 5 }),
     );

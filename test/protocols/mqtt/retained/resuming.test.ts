@@ -4,10 +4,14 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { crash, KEPT, ping, subscribe } from '../persistence/sessions-fixture.ts';
+import { crash, PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = ['a', 'b', 'c', 'd', 'e'];
-const SMALL_WINDOW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };
+const SMALL_WINDOW = {
+  clientId: 'one',
+  clean: false,
+  properties: { ...PERSISTENT.properties, receiveMaximum: 1 },
+};
 
 async function serveWithRetained(): Promise<Serving> {
   const broker = await serve();
@@ -67,7 +71,7 @@ it('delivers only the new value of a message replaced while offline', async () =
   await first.expect('publish');
   await dropConnection(first, broker);
   await retain(await broker.client(5), 'd', 'new');
-  const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: KEPT.properties });
+  const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: PERSISTENT.properties });
   const received = await receive(resumed, 5);
   expect(received.filter(({ topic }) => topic === 'd').map(({ payload }) => `${payload}`)).toEqual(['new']);
   await ping(resumed);
@@ -86,7 +90,7 @@ it('delivers all retained messages after a crash during delivery', async () => {
 
 it('does not repeat a completed, checkpointed delivery after a crash', async () => {
   const broker = await serveWithRetained();
-  const first = await broker.client(5, { clientId: 'one', ...KEPT });
+  const first = await broker.client(5, { clientId: 'one', ...PERSISTENT });
   await subscribe(first, '#', 1);
   await receive(first, TOPICS.length);
   await ping(first);
@@ -118,10 +122,10 @@ it('does not resume at QoS 0', async () => {
   const broker = await serve({ outputBytesMax: 0 });
   const publisher = await broker.client(5);
   await retain(publisher, 'a', 'x');
-  const first = await broker.client(5, { clientId: 'one', ...KEPT });
+  const first = await broker.client(5, { clientId: 'one', ...PERSISTENT });
   await subscribe(first, 'a', 0);
   await dropConnection(first, broker);
-  const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+  const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
   await settle();
   await ping(resumed);
 });

@@ -3,12 +3,16 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { KEPT, ping, subscribe } from '../persistence/sessions-fixture.ts';
+import { PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = Array.from({ length: 120 }, (_, number) => `site/${number % 10}/${number}`);
 /** Every message has to be read from the log. */
 const UNCACHED = { retainedCacheBytesMax: 0 };
-const SMALL_WINDOW = { clientId: 'one', clean: false, properties: { ...KEPT.properties, receiveMaximum: 1 } };
+const SMALL_WINDOW = {
+  clientId: 'one',
+  clean: false,
+  properties: { ...PERSISTENT.properties, receiveMaximum: 1 },
+};
 
 const logOf = ({ hub }: Serving) => hub.stateLog('__mqtt_retained');
 
@@ -89,7 +93,7 @@ it('resumes after a reconnect, with the new values of replaced messages', async 
   const delivered = new Set(topicsOf([...sent, inFlight]));
   const changed = RETAINED_TOPICS.filter((topic) => !delivered.has(topic)).slice(0, 5);
   for (const topic of changed) await retain(publisher, topic, 'changed');
-  const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: KEPT.properties });
+  const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: PERSISTENT.properties });
   const rest = await receive(resumed, RETAINED_TOPICS.length - sent.length);
   expect(topicsOf([...sent, ...rest])).toEqual(RETAINED_TOPICS);
   const isChanged = ({ payload }: IPublishPacket) => `${payload}` === 'changed';

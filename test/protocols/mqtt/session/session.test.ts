@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import type { FakeClient } from '../delivery/delivery-fixture.ts';
-import { Delivering, settle } from '../delivery/delivery-fixture.ts';
+import { DeliveryFixture, settle } from '../delivery/delivery-fixture.ts';
 
 /** Redelivers all records of a topic, which is faster than publishing new ones. */
-function sendAgain(fixture: Delivering, client: FakeClient, topic: string): void {
+function sendAgain(fixture: DeliveryFixture, client: FakeClient, topic: string): void {
   const partition = fixture.partition(topic);
   const source = { partition, name: NO_MAPPINGS.nameOf(topic), position: 0, closed: false };
   const reader = fixture.newReader();
@@ -18,7 +18,7 @@ function sendAgain(fixture: Delivering, client: FakeClient, topic: string): void
 
 describe('outbound packet IDs', () => {
   it('roll over and skip those that are in use', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c', { version: 4 });
     client.acknowledges = false;
     for (let index = 0; index < 500; index++) fixture.publish('t', 't', '');
@@ -45,7 +45,7 @@ describe('outbound packet IDs', () => {
   });
 
   it('stay in use until PUBCOMP', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('c', '#', { qos: 2 });
     fixture.publish('t', 't', 'x', { qos: 2 });
     await settle();
@@ -63,7 +63,7 @@ describe('outbound packet IDs', () => {
   });
 
   it('are released by a PUBREC with an error code', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('c', '#', { qos: 2 });
     fixture.publish('t', 't', 'x', { qos: 2 });
     await settle();
@@ -79,7 +79,7 @@ describe('outbound packet IDs', () => {
     ['PUBCOMP', 1],
     ['PUBCOMP', 2],
   ] as const)('reject an unexpected %s at QoS %i', async (kind, qos) => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('c', '#', { qos: 2 });
     fixture.publish('t', 't', 'x', { qos });
     await settle();
@@ -93,7 +93,7 @@ describe('outbound packet IDs', () => {
   });
 
   it('get 0x92 in PUBREL and PUBCOMP if unknown', async () => {
-    const fixture = new Delivering();
+    const fixture = new DeliveryFixture();
     const client = fixture.client('c');
     client.acknowledges = false;
     client.session.pubrec(77, 0);

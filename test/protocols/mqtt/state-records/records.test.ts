@@ -29,9 +29,9 @@ import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 import {
   crash,
-  KEPT,
   leave,
   message,
+  PERSISTENT,
   ping,
   publishPacket,
   stateLogOf,
@@ -67,7 +67,7 @@ async function advanceSecond({ hub }: Serving): Promise<void> {
 describe('cursors of very many partitions', () => {
   it('are written in full on SUBSCRIBE, then only for partitions with deliveries', async () => {
     const broker = await serveManyTopics();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, '#', 1);
     expect(written(broker, 0).find(({ kind }) => kind === 'b')!.bytes).toBeGreaterThan(TOPICS * 3);
     const before = recordsOf(broker).length;
@@ -84,7 +84,7 @@ describe('cursors of very many partitions', () => {
 
   it.each(['a crash', 'a stop', 'another connection'])('are restored after %s', async (scenario) => {
     const broker = await serveManyTopics();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, 't1', 1);
     await subscribe(client, 't2', 1);
     for (const topic of ['t1', 't3', 't2', 't1'])
@@ -99,7 +99,7 @@ describe('cursors of very many partitions', () => {
     if (scenario !== 'a crash') await leave(client);
     const connect =
       scenario === 'another connection'
-        ? (clientId: string) => broker.client(5, { clientId, ...KEPT })
+        ? (clientId: string) => broker.client(5, { clientId, ...PERSISTENT })
         : await crash(broker);
     for (const topic of ['t3', 't2', 't1', 'made-meanwhile'])
       await broker.hub.produce(topic, { value: 'second' });
@@ -112,7 +112,7 @@ describe('cursors of very many partitions', () => {
 
   it('do not replay older records for a newly added filter', async () => {
     const broker = await serveManyTopics();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, 't1', 1);
     await broker.hub.produce('t2', { value: 'before' });
     await broker.hub.produce('t3', { value: 'before' });
@@ -131,7 +131,7 @@ describe('cursors of very many partitions', () => {
 
   it('are checkpointed after a minute even without deliveries', async () => {
     const broker = await serveManyTopics();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, 't1', 1);
     const before = recordsOf(broker).length;
     for (let index = 2; index < TOPICS; index++) await broker.hub.produce(`t${index}`, { value: 'new' });
@@ -145,8 +145,8 @@ describe('cursors of very many partitions', () => {
   it('use the same base snapshot across sessions, and are not rewritten on reconnect', async () => {
     const broker = await serveManyTopics();
     const [first, second] = [
-      await broker.client(5, { clientId: 'one', ...KEPT }),
-      await broker.client(5, { clientId: 'two', ...KEPT }),
+      await broker.client(5, { clientId: 'one', ...PERSISTENT }),
+      await broker.client(5, { clientId: 'two', ...PERSISTENT }),
     ];
     await subscribe(first, '#', 1);
     await subscribe(second, '#', 1);
@@ -157,7 +157,7 @@ describe('cursors of very many partitions', () => {
     ]);
     const before = recordsOf(broker).length;
     await leave(first);
-    const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+    const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await leave(resumed);
     await eventually(() => written(broker, before).length >= 5);
     expect(written(broker, before).map(({ kind }) => kind)).not.toContain('b');
@@ -165,7 +165,7 @@ describe('cursors of very many partitions', () => {
 
   it('leave the session resumable after a failed write', async () => {
     const broker = await serveManyTopics();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     const log = stateLogOf(broker);
     log.rejection = { refused: 'storage', message: 'the disk is gone' };
     client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 1 }] });
@@ -174,7 +174,7 @@ describe('cursors of very many partitions', () => {
     log.rejection = undefined;
     await ended;
     await broker.hub.produce('t5', { value: 'new' });
-    const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+    const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     // The subscription was never acknowledged and is absent, but the session is readable.
     expect(resumed.connack.reasonCode).toBe(0);
     await ping(resumed);
@@ -184,7 +184,7 @@ describe('cursors of very many partitions', () => {
 describe('very many subscriptions', () => {
   it('rewrite only the changed chunk', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     const total = 500;
     for (let index = 0; index < total; index++) {
       client.send({
@@ -202,7 +202,7 @@ describe('very many subscriptions', () => {
     await leave(client);
     await broker.hub.produce('plant', { key: 'plant/7/commands', value: 'go' });
     await broker.hub.produce('plant', { key: 'the/last', value: 'no such topic' });
-    const resumed = await broker.client(5, { clientId: 'one', ...KEPT });
+    const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     expect((await message(resumed)).topic).toBe('plant/7/commands');
     resumed.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['plant/7/commands'] });
     await resumed.expect('unsuback');
@@ -217,7 +217,7 @@ describe('very many subscriptions', () => {
 
   it('leave nothing behind when the session ends', async () => {
     const broker = await serve();
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     for (let index = 0; index < 150; index++) await subscribe(client, `a/${index}`, 1);
     client.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 0 } });
     await client.end();
@@ -301,7 +301,7 @@ describe('state record codecs', () => {
   it('upgrade a version 1 session on reconnect', async () => {
     const broker = await serve();
     await broker.hub.produce('a', { value: 'old' });
-    const client = await broker.client(5, { clientId: 'one', ...KEPT });
+    const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, 'a', 1);
     await subscribe(client, 'b', 1);
     await leave(client);
