@@ -45,6 +45,7 @@ export class BatchWriter {
   #staged: Uint8Array;
   #isStaging = false;
   readonly #window = new SourceWindow();
+  /** A source buffer whose bytes do not change, so it may be copied ahead in bulk. */
   lastingSource: Uint8Array | undefined;
   /** Set if a record has headers, or by a caller that needs to find the batch later. */
   isMarked = false;

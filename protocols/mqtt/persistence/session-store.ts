@@ -31,7 +31,8 @@ export interface SessionChanges {
   readonly session?: StoredSession | null;
   /** By chunk number. An empty list deletes the chunk. */
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]>;
-  /** The full cursor snapshot, which the delivery record overrides. */ readonly base?: PositionSnapshot | null;
+  /** The full cursor snapshot, which the delivery record overrides. */
+  readonly base?: PositionSnapshot | null;
   readonly delivery?: StoredDelivery | null;
   readonly received?: StoredReceived | null;
 }
