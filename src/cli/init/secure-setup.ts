@@ -105,6 +105,7 @@ function clientCommands(host: string): string {
   mosquitto_pub -h ${host} -p ${PORTS.mqtt} --cafile ca.pem -u admin -P ${password} -q 1 -t hello -m 'hello over TLS'
   kcat -C -b ${address(PORTS.kafka)} -t hello -e -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem \\
     -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username=admin -X sasl.password=${password}
+  POLYLOG_USER=admin POLYLOG_PASSWORD=${password} polylog topics list
   curl --cacert ca.pem -u admin:${password} https://${address(PORTS.http)}/api/v1/topics/hello/offsets
 `;
 }
