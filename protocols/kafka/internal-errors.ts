@@ -10,7 +10,7 @@ export function reportInternalError(hub: Hub, operation: string, error: unknown)
 }
 
 /** Maps an error thrown while decoding a batch. Anything but a RecordsError is an internal error. */
-export function recordsCode(hub: Hub, operation: string, error: unknown): ErrorCode {
+export function recordsErrorCode(hub: Hub, operation: string, error: unknown): ErrorCode {
   return error instanceof RecordsError
     ? RECORDS_ERROR_CODES[error.code]
     : reportInternalError(hub, operation, error);

@@ -53,10 +53,10 @@ interface ReadStart {
   /** Suggested read size, or 0 if unknown. */
   readonly byteLength: number;
   /** Number of consecutive sequential file reads so far. */
-  readonly run: number;
+  readonly sequentialReads: number;
 }
 
-const START: ReadStart = { position: 0, expectedOffset: -1, byteLength: 0, run: 0 };
+const START: ReadStart = { position: 0, expectedOffset: -1, byteLength: 0, sequentialReads: 0 };
 
 export class LogReader {
   readonly #store: StoreContext;
@@ -131,7 +131,7 @@ export class LogReader {
   async read(offset: number, maxBytes: number, bound: number, isolation: Isolation): Promise<RecordRange> {
     const request = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), bound };
     for (;;) {
-      const range = await this.#readList(request);
+      const range = await this.#readSegments(request);
       const isComplete = range !== 'gone' && (isolation === 'all' || (await this.#findAborted(range)));
       if (isComplete) return range;
       const logStartOffset = this.#options.logStartOffset();
@@ -169,16 +169,16 @@ export class LogReader {
   }
 
   /** Continues into later segments if compaction left a gap at the offset. */
-  async #readList(request: ReadRequest): Promise<RecordRange | 'gone'> {
+  async #readSegments(request: ReadRequest): Promise<RecordRange | 'gone'> {
     const { segments } = this.#options;
     const { all } = segments;
-    let run = 0;
+    let sequentialReads = 0;
     for (let index = segments.floorIndex(request.offset); index < all.length; index++) {
       const segment = all[index]!;
       if (segment.gone) return 'gone';
       if (segment.baseOffset >= request.bound) break;
-      const known = this.#knownStart(segment, request.offset, run);
-      run = known?.run ?? 0;
+      const known = this.#knownStart(segment, request.offset, sequentialReads);
+      sequentialReads = known?.sequentialReads ?? 0;
       const { path, flushedBytes } = segment;
       try {
         const range = await this.#readSegment(segment, known, request);
@@ -194,12 +194,16 @@ export class LogReader {
     return emptyRange(request.offset);
   }
 
-  /** Finds the start without the index, if possible. @param run carried over from the previous segment */
-  #knownStart(segment: Segment, offset: number, run: number): ReadStart | undefined {
-    if (offset <= segment.baseOffset) return { ...START, run };
-    const end = this.#positions?.find(offset, segment) ?? -1;
-    if (this.#positions === undefined || end < 0) return undefined;
-    return { ...START, position: this.#positions.positionAt(end), run: this.#positions.runAt(end) };
+  /** Finds the start without the index, if possible. @param sequentialReads carried over from the previous segment */
+  #knownStart(segment: Segment, offset: number, sequentialReads: number): ReadStart | undefined {
+    if (offset <= segment.baseOffset) return { ...START, sequentialReads };
+    const slot = this.#positions?.find(offset, segment) ?? -1;
+    if (this.#positions === undefined || slot < 0) return undefined;
+    return {
+      ...START,
+      position: this.#positions.positionAt(slot),
+      sequentialReads: this.#positions.sequentialReadsAt(slot),
+    };
   }
 
   /** Returns undefined if the segment ends before the offset. */
@@ -212,10 +216,10 @@ export class LogReader {
       if (known.position >= segment.flushedBytes) return undefined;
       const block = await this.#readAhead?.take(segment, known.position);
       if (block !== undefined) {
-        if (segment.gone) return releasing(block, 'gone');
+        if (segment.gone) return releaseAndReturn(block, 'gone');
         // Prefetch first, so that the I/O overlaps checksum verification.
         this.#readAhead?.prefetch(segment, block.position + block.completeBytes);
-        return this.#rangeOf(block, known.position - block.position, request, known.run);
+        return this.#rangeOf(block, known.position - block.position, request, known.sequentialReads);
       }
     }
     const start = known ?? (await this.#entryBelow(segment, request.offset));
@@ -238,7 +242,7 @@ export class LogReader {
       return START;
     }
     const byteLength = entry.nextPosition - entry.position;
-    return { position: entry.position, expectedOffset: entry.offset, byteLength, run: 0 };
+    return { position: entry.position, expectedOffset: entry.offset, byteLength, sequentialReads: 0 };
   }
 
   /** Scans to the batch that contains or follows the offset. Returns `mismatch` if the index entry was wrong. */
@@ -247,18 +251,18 @@ export class LogReader {
     start: ReadStart,
     request: ReadRequest,
   ): Promise<RecordRange | 'gone' | 'mismatch' | undefined> {
-    const isSequential = start.run > 0 && this.#canReadAhead();
+    const isSequential = start.sequentialReads > 0 && this.#canReadAhead();
     const byteLengthMin = isSequential ? READ_AHEAD_BLOCK_BYTES : READ_BYTES_MIN;
     let byteLength = Math.max(request.maxBytes, Math.min(start.byteLength, SCAN_BYTES), byteLengthMin);
     let { position, expectedOffset } = start;
     if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'mismatch' : undefined;
     for (;;) {
       const block = await this.#load(segment, position, byteLength);
-      if (segment.gone) return releasing(block, 'gone');
+      if (segment.gone) return releaseAndReturn(block, 'gone');
       let at = 0;
       let status = block.check(at);
       if (expectedOffset >= 0 && (status !== 'good' || block.baseOffsetAt(at) !== expectedOffset)) {
-        return releasing(block, 'mismatch');
+        return releaseAndReturn(block, 'mismatch');
       }
       while (status === 'good' && block.lastOffsetAt(at) < request.offset) {
         at = block.endOf(at);
@@ -270,12 +274,12 @@ export class LogReader {
           // The pool never reuses a buffer of this size, so its contents stay valid after release.
           this.#oversized = new WeakRef(block);
         }
-        return this.#rangeOf(block, at, request, start.run);
+        return this.#rangeOf(block, at, request, start.sequentialReads);
       }
       const isAtEnd = position + block.length === segment.flushedBytes;
-      if (isAtEnd && at === block.length) return releasing(block, undefined);
+      if (isAtEnd && at === block.length) return releaseAndReturn(block, undefined);
       if (isAtEnd || status !== 'short')
-        throw this.#corrupt(releasing(block, segment), position + at, status);
+        throw this.#corrupt(releaseAndReturn(block, segment), position + at, status);
       block.release();
       position += at;
       expectedOffset = -1;
@@ -302,24 +306,29 @@ export class LogReader {
   }
 
   /** Returns the batches from `at` and releases the block. Undefined if they are past the segment's end offset. */
-  #rangeOf(block: FileBlock, at: number, request: ReadRequest, run: number): RecordRange | undefined {
+  #rangeOf(
+    block: FileBlock,
+    at: number,
+    request: ReadRequest,
+    sequentialReads: number,
+  ): RecordRange | undefined {
     const { segment } = block;
     const status = block.check(at);
     if (status !== 'good') {
       this.#readAhead?.evict(block);
-      throw this.#corrupt(releasing(block, segment), block.position + at, status);
+      throw this.#corrupt(releaseAndReturn(block, segment), block.position + at, status);
     }
     // Ignore batches that overlap the next segment. They remain when a crash undoes a truncation.
     const bound = Math.min(request.bound, segment.endOffset);
     if (block.lastOffsetAt(at) >= bound) {
-      return releasing(block, bound < request.bound ? undefined : emptyRange(request.offset));
+      return releaseAndReturn(block, bound < request.bound ? undefined : emptyRange(request.offset));
     }
     const range = block.rangeFrom(at, request.maxBytes, bound);
     const end = block.position + range.end;
     this.#positions ??= new ReadPositionCache();
-    this.#positions.put(range.nextOffset, segment, end, run + 1);
+    this.#positions.put(range.nextOffset, segment, end, sequentialReads + 1);
     this.#readAhead?.markRead(block, end);
-    return releasing(block, range);
+    return releaseAndReturn(block, range);
   }
 
   #canReadAhead(): boolean {
@@ -341,7 +350,7 @@ export function emptyRange(offset: number): RecordRange {
 
 const NO_BYTES = Buffer.alloc(0);
 
-function releasing<Result>(block: FileBlock, result: Result): Result {
+function releaseAndReturn<Result>(block: FileBlock, result: Result): Result {
   block.release();
   return result;
 }

@@ -7,7 +7,7 @@ export class ReadPositionCache {
   readonly #offsets: number[] = [];
   readonly #segments: Segment[] = [];
   readonly #positions: number[] = [];
-  readonly #runs: number[] = [];
+  readonly #sequentialReads: number[] = [];
   #next = 0;
 
   /** Returns the slot for the batch that starts, or will start, at `offset`; otherwise −1. */
@@ -23,20 +23,20 @@ export class ReadPositionCache {
   }
 
   /** Number of consecutive sequential file reads that ended at this slot. */
-  runAt(index: number): number {
-    return this.#runs[index]!;
+  sequentialReadsAt(index: number): number {
+    return this.#sequentialReads[index]!;
   }
 
-  put(offset: number, segment: Segment, position: number, run: number): void {
+  put(offset: number, segment: Segment, position: number, sequentialReads: number): void {
     const slot = this.find(offset, segment);
     if (slot >= 0) {
-      if (run > this.#runs[slot]!) this.#runs[slot] = run;
+      if (sequentialReads > this.#sequentialReads[slot]!) this.#sequentialReads[slot] = sequentialReads;
       return;
     }
     this.#offsets[this.#next] = offset;
     this.#segments[this.#next] = segment;
     this.#positions[this.#next] = position;
-    this.#runs[this.#next] = run;
+    this.#sequentialReads[this.#next] = sequentialReads;
     this.#next = (this.#next + 1) % READ_POSITIONS_MAX;
   }
 }

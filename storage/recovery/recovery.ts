@@ -113,7 +113,7 @@ export async function recoverLog(
       file: newest,
       checkpoint,
       flushedBytes: failure?.flushedBytesOf(newest.baseOffset),
-      provenOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
+      durableOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
     };
     tailResult = await store.scans
       .run(() => recoverNewest(store, tail, producers))

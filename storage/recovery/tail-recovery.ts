@@ -45,7 +45,7 @@ interface NewestFile {
   /** The flushed size before a failure in this process. Later bytes are truncated. */
   readonly flushedBytes: number | undefined;
   /** Data below this offset was once flushed, so an invalid batch there is corruption and not a torn write. */
-  readonly provenOffset: number;
+  readonly durableOffset: number;
 }
 
 export async function recoverNewest(
@@ -53,7 +53,7 @@ export async function recoverNewest(
   newest: NewestFile,
   producers: ProducerRecovery,
 ): Promise<TailResult> {
-  const { directory, file, checkpoint, flushedBytes, provenOffset } = newest;
+  const { directory, file, checkpoint, flushedBytes, durableOffset } = newest;
   const path = join(directory, file.name);
   const claimed = startOfScan(file, checkpoint);
   const end = Math.min(flushedBytes ?? file.byteSize, file.byteSize);
@@ -78,8 +78,8 @@ export async function recoverNewest(
     store.counters.recoveredBytes += byteSize - start.position;
     if (
       byteSize < end &&
-      offset < provenOffset &&
-      (await validBatchFollows(handle, byteSize, file, offset, provenOffset))
+      offset < durableOffset &&
+      (await validBatchFollows(handle, byteSize, file, offset, durableOffset))
     ) {
       const message = `${path} is corrupt at byte ${byteSize}, offset ${offset}; the partition is readable only up to that offset`;
       store.log.error('log.damaged', { path, position: byteSize, offset });
@@ -175,13 +175,13 @@ async function scanBatches(
   }
 }
 
-/** A valid batch below `provenOffset` after an invalid one indicates corruption and not a torn tail. */
+/** A valid batch below `durableOffset` after an invalid one indicates corruption and not a torn tail. */
 async function validBatchFollows(
   handle: OpenFile,
   position: number,
   file: SegmentFile,
   offset: number,
-  provenOffset: number,
+  durableOffset: number,
 ): Promise<boolean> {
   const bytes = Buffer.allocUnsafeSlow(Math.min(file.byteSize - position, CORRUPTION_SEARCH_BYTES_MAX));
   const loaded = await handle.read(bytes, 0, bytes.length, position);
@@ -189,7 +189,7 @@ async function validBatchFollows(
   for (let at = 1; at < loaded; at++) {
     if (verifyBatch(bytes, view, at, loaded) !== 'good') continue;
     const base = batchBaseOffsetAt(view, at);
-    return base > offset && base < provenOffset;
+    return base > offset && base < durableOffset;
   }
   return false;
 }
@@ -197,12 +197,12 @@ async function validBatchFollows(
 /** Backs up the tail and truncates it, even if the backup fails. Preallocated zeros are not backed up. */
 async function truncateTail(
   store: StoreContext,
-  { directory, file, provenOffset }: NewestFile,
+  { directory, file, durableOffset }: NewestFile,
   handle: OpenFile,
   { position, offset }: BatchBoundary,
 ): Promise<void> {
   const bytesEnd = await endOfNonZeroBytes(handle, position, file.byteSize);
-  const isPreallocated = bytesEnd === position && offset >= provenOffset;
+  const isPreallocated = bytesEnd === position && offset >= durableOffset;
   const cutBytes = isPreallocated ? 0 : Math.min(bytesEnd + CUT_ZEROS_MAX, file.byteSize) - position;
   const name = cutFileName(segmentFileName(file.leaderEpoch, file.baseOffset), position);
   let keptAs: string | undefined = name;

@@ -55,7 +55,7 @@ export class FetchSession {
   readonly id: number;
   readonly usesTopicIds: boolean;
   /** The address of the client that opened it. */
-  readonly client: string;
+  readonly clientAddress: string;
   /** Only this user can resume or close the session. */
   readonly user: string;
   readonly createdMs: number;
@@ -75,7 +75,7 @@ export class FetchSession {
   constructor(id: number, usesTopicIds: boolean, owner: Principal, upTo: Visibility, nowMs: number) {
     this.id = id;
     this.usesTopicIds = usesTopicIds;
-    this.client = owner.remoteAddress;
+    this.clientAddress = owner.remoteAddress;
     this.user = owner.name;
     this.#upTo = upTo;
     this.createdMs = nowMs;

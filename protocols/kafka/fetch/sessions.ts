@@ -85,7 +85,7 @@ export class FetchSessions {
     if (sessionEpoch === FIRST_EPOCH || sessionEpoch === NO_SESSION_EPOCH) {
       this.#close(session);
       const opensSession = sessionEpoch === FIRST_EPOCH;
-      return { kind: 'full', fetched: fetchedOf(request, usesTopicIds), opensSession };
+      return { kind: 'full', fetched: requestedPartitions(request, usesTopicIds), opensSession };
     }
     if (session === undefined) return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     if (session.epoch !== sessionEpoch) return rejected(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
@@ -102,12 +102,16 @@ export class FetchSessions {
     for (const topic of request.forgottenTopicsData) {
       for (const partition of topic.partitions) session.forget(topic, partition);
     }
-    this.#count(session, 0, session.byteLength - bytesBefore);
+    this.#addUsage(session, 0, session.byteLength - bytesBefore);
     if (session.size === 0) {
       this.#close(session);
-      return { kind: 'full', fetched: fetchedOf(request, session.usesTopicIds), opensSession: false };
+      return {
+        kind: 'full',
+        fetched: requestedPartitions(request, session.usesTopicIds),
+        opensSession: false,
+      };
     }
-    const addressUsage = this.#usageByAddress.get(session.client) ?? NO_USAGE;
+    const addressUsage = this.#usageByAddress.get(session.clientAddress) ?? NO_USAGE;
     if (
       addressUsage.byteLength > this.#addressLimits.bytesMax ||
       this.#usage.byteLength > this.#limits.bytesMax
@@ -136,7 +140,7 @@ export class FetchSessions {
     for (const partition of fetched) session.upsert(partition);
     for (;;) {
       const isAddressFull = !hasCapacity(
-        this.#usageByAddress.get(session.client) ?? NO_USAGE,
+        this.#usageByAddress.get(session.clientAddress) ?? NO_USAGE,
         session,
         this.#addressLimits,
       );
@@ -147,7 +151,7 @@ export class FetchSessions {
       this.#evictedCount++;
     }
     this.#sessions.set(session.id, session);
-    this.#count(session, 1, session.byteLength);
+    this.#addUsage(session, 1, session.byteLength);
     return session;
   }
 
@@ -169,7 +173,7 @@ export class FetchSessions {
     if (incoming.byteLength > this.#addressLimits.bytesMax) return undefined;
     let smallest: FetchSession | undefined;
     for (const session of this.#sessions.values()) {
-      if (sameAddressOnly && session.client !== incoming.client) continue;
+      if (sameAddressOnly && session.clientAddress !== incoming.clientAddress) continue;
       if (nowMs - session.usedMs > this.#limits.protectedMs) return session;
       if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= incoming.size) continue;
       if (smallest === undefined || session.size < smallest.size) smallest = session;
@@ -180,17 +184,17 @@ export class FetchSessions {
   #close(session: FetchSession | undefined): void {
     if (session === undefined || !this.#sessions.delete(session.id)) return;
     session.close();
-    this.#count(session, -1, -session.byteLength);
+    this.#addUsage(session, -1, -session.byteLength);
   }
 
-  #count({ client }: FetchSession, sessions: number, bytes: number): void {
-    const addressUsage = this.#usageByAddress.get(client) ?? { sessions: 0, byteLength: 0 };
+  #addUsage({ clientAddress }: FetchSession, sessions: number, bytes: number): void {
+    const addressUsage = this.#usageByAddress.get(clientAddress) ?? { sessions: 0, byteLength: 0 };
     for (const usage of [this.#usage, addressUsage]) {
       usage.sessions += sessions;
       usage.byteLength += bytes;
     }
-    if (addressUsage.sessions > 0) this.#usageByAddress.set(client, addressUsage);
-    else this.#usageByAddress.delete(client);
+    if (addressUsage.sessions > 0) this.#usageByAddress.set(clientAddress, addressUsage);
+    else this.#usageByAddress.delete(clientAddress);
   }
 
   #newId(): number {
@@ -210,7 +214,7 @@ function epochAfter(epoch: number): number {
 }
 
 /** Lists the partitions in request order. The last duplicate wins. */
-function fetchedOf({ topics }: FetchRequest, usesTopicIds: boolean): FetchedPartition[] {
+function requestedPartitions({ topics }: FetchRequest, usesTopicIds: boolean): FetchedPartition[] {
   const fetched: FetchedPartition[] = [];
   const indexes = new Map<string, Map<number, number>>();
   for (const topic of topics) {

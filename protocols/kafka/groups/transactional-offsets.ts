@@ -8,8 +8,8 @@ import type { OffsetMarkerTarget } from '../transactions/markers.ts';
 import type { TopicPartition, TransactionalProducer } from '../transactions/transaction.ts';
 import {
   OFFSET_COMMIT_VERSIONS,
+  producerErrorCode,
   type TransactionVerification,
-  writerCode,
 } from '../transactions/verification.ts';
 import { checkTransactionalCommit } from './classic/membership.ts';
 import { checkMemberCommit, EPOCH_VERSION_MIN } from './consumer/members.ts';
@@ -95,7 +95,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
       version >= OFFSET_COMMIT_VERSIONS.implicitAddSince
         ? await verification.add(producer, [partition], 2, [groupId])
         : ((await verification.verify(producer, [partition]))[0] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
-    return writerCode(code, version, OFFSET_COMMIT_VERSIONS, ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
+    return producerErrorCode(code, version, OFFSET_COMMIT_VERSIONS, ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
   }
 
   /** Writes in chunks. The transaction may end between chunks, so each one is verified. */

@@ -30,7 +30,7 @@ import {
   type Outcome,
 } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { recordsCode } from '../internal-errors.ts';
+import { recordsErrorCode } from '../internal-errors.ts';
 import { ProduceRequest, ProduceResponse } from '../messages/produce.ts';
 import { COMPRESSION } from '../records/compression.ts';
 import { RecordsError } from '../records/errors.ts';
@@ -52,7 +52,7 @@ import {
   writeRecords,
 } from '../records/record-mapping.ts';
 import { findForbiddenTopic } from '../security/record-guard.ts';
-import { PRODUCE_VERSIONS, writerCode } from '../transactions/verification.ts';
+import { PRODUCE_VERSIONS, producerErrorCode } from '../transactions/verification.ts';
 
 const ACKS: ReadonlyMap<number, Acks> = new Map([
   [-1, 'flushed'],
@@ -76,7 +76,7 @@ interface Item {
   result: PartitionResult | undefined;
   appended: Appended | undefined;
   logAppendTimeMs: number;
-  /** Index into `Produce.acknowledgements`. */
+  /** Index into `ProduceState.acknowledgements`. */
   acknowledgement: number;
 }
 
@@ -87,7 +87,7 @@ interface Producer {
 
 /** An item that may be appended once its records are decompressed. */
 interface CheckedItem {
-  readonly work: Produce;
+  readonly work: ProduceState;
   readonly item: Item;
   readonly config: TopicConfig;
   readonly partition: Partition;
@@ -95,7 +95,7 @@ interface CheckedItem {
 }
 
 /** State shared by the items of one request. */
-interface Produce {
+interface ProduceState {
   readonly request: ProduceRequest;
   readonly call: Call;
   readonly items: readonly Item[];
@@ -104,7 +104,7 @@ interface Produce {
   /** In append order. Consecutive appends that share a flush share an entry. */
   readonly acknowledgements: Promise<Acknowledgement>[];
   /** With acks=1, these resolve when the records become visible to consumers. */
-  readonly settling: Promise<unknown>[];
+  readonly visibilityWaits: Promise<unknown>[];
   appendedBytes: number;
   appendedRecords: number;
   throttleTimeMs: number;
@@ -131,13 +131,13 @@ function handleProduce(
     for (const data of partitionData) items.push(itemOf(topic, data));
   }
   const acks = ACKS.get(request.acks);
-  const work: Produce = {
+  const work: ProduceState = {
     request,
     call,
     items,
     acks,
     acknowledgements: [],
-    settling: [],
+    visibilityWaits: [],
     appendedBytes: 0,
     appendedRecords: 0,
     throttleTimeMs: 0,
@@ -148,7 +148,7 @@ function handleProduce(
 }
 
 /** Adds all new partitions to the transaction together, with a single coordinator write. */
-function addToTransaction(work: Produce): Promise<unknown> | undefined {
+function addToTransaction(work: ProduceState): Promise<unknown> | undefined {
   const { transactionalId } = work.request;
   if (transactionalId === null) return undefined;
   const additions: { readonly item: Item; readonly producer: Producer; readonly partition: Partition }[] = [];
@@ -156,7 +156,8 @@ function addToTransaction(work: Produce): Promise<unknown> | undefined {
     const topic = item.topic === undefined ? undefined : work.call.kafka.hub.topics.get(item.topic);
     const partition = topic?.partitions[item.data.index];
     const producer = transactionalProducerOf(item.data.records);
-    if (partition === undefined || producer === undefined || isOpen(partition, producer)) continue;
+    if (partition === undefined || producer === undefined || hasOpenTransaction(partition, producer))
+      continue;
     if (checkItem(work, item, topic, partition) === ERROR_CODES.NONE)
       additions.push({ item, producer, partition });
   }
@@ -181,25 +182,25 @@ function addToTransaction(work: Produce): Promise<unknown> | undefined {
 }
 
 function needsNoVerification({ partition, batch }: CheckedItem): boolean {
-  return !batch.isTransactional || isOpen(partition, batch);
+  return !batch.isTransactional || hasOpenTransaction(partition, batch);
 }
 
-function isOpen(partition: Partition, { producerId, producerEpoch }: Producer): boolean {
+function hasOpenTransaction(partition: Partition, { producerId, producerEpoch }: Producer): boolean {
   return partition.transactionStart(producerId, producerEpoch) >= 0;
 }
 
-async function appendVerified(checked: CheckedItem, section: Buffer): Promise<void> {
+async function appendVerified(checked: CheckedItem, recordBytes: Buffer): Promise<void> {
   const { work, item, partition, batch } = checked;
   const { producerId, producerEpoch } = batch;
   const identity = { transactionalId: work.request.transactionalId ?? '', producerId, producerEpoch };
   const [code] = await work.call.kafka.transactions.verify(identity, [partition]);
   // Append synchronously after verification, so that no marker can come in between.
-  if (code === ERROR_CODES.NONE) append(checked, section);
+  if (code === ERROR_CODES.NONE) append(checked, recordBytes);
   else item.result = notInTransaction(work, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
-function notInTransaction({ call }: Produce, item: Item, code: ErrorCode): PartitionResult {
-  const clientCode = writerCode(code, call.version, PRODUCE_VERSIONS, ERROR_CODES.NOT_ENOUGH_REPLICAS);
+function notInTransaction({ call }: ProduceState, item: Item, code: ErrorCode): PartitionResult {
+  const clientCode = producerErrorCode(code, call.version, PRODUCE_VERSIONS, ERROR_CODES.NOT_ENOUGH_REPLICAS);
   const message =
     clientCode === ERROR_CODES.INVALID_TXN_STATE ? 'Partition was not added to the transaction' : null;
   return failure(item, clientCode, message);
@@ -217,7 +218,7 @@ function itemOf(topic: string | undefined, data: PartitionData): Item {
 }
 
 /** Processes items in order. Returns a promise only to wait for decompression, verification or backpressure. */
-function processItems(work: Produce, from: number): Promise<void> | undefined {
+function processItems(work: ProduceState, from: number): Promise<void> | undefined {
   for (let index = from; index < work.items.length; index++) {
     const pending = processItem(work, work.items[index] as Item);
     if (pending !== undefined) return pending.then(() => processItems(work, index + 1));
@@ -225,7 +226,7 @@ function processItems(work: Produce, from: number): Promise<void> | undefined {
   return undefined;
 }
 
-function processItem(work: Produce, item: Item): Promise<void> | undefined {
+function processItem(work: ProduceState, item: Item): Promise<void> | undefined {
   const { hub, settings } = work.call.kafka;
   if (item.result !== undefined) return undefined;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
@@ -241,9 +242,9 @@ function processItem(work: Produce, item: Item): Promise<void> | undefined {
     if (batch.compression === COMPRESSION.zstd && work.call.version < ZSTD_VERSION_MIN)
       throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
     const checked: CheckedItem = { work, item, config, partition, batch };
-    const section = decompressBatch(batch, settings.decompressedBytesMax);
-    if (section instanceof Promise || !needsNoVerification(checked)) {
-      return Promise.resolve(section)
+    const recordBytes = decompressBatch(batch, settings.decompressedBytesMax);
+    if (recordBytes instanceof Promise || !needsNoVerification(checked)) {
+      return Promise.resolve(recordBytes)
         .then((decompressed) =>
           needsNoVerification(checked)
             ? append(checked, decompressed)
@@ -251,7 +252,7 @@ function processItem(work: Produce, item: Item): Promise<void> | undefined {
         )
         .catch((error: unknown) => failItem(work, item, error));
     }
-    append(checked, section);
+    append(checked, recordBytes);
   } catch (error) {
     failItem(work, item, error);
   }
@@ -260,13 +261,13 @@ function processItem(work: Produce, item: Item): Promise<void> | undefined {
 
 /** Checks that do not require decoding the records. */
 function checkItem(
-  work: Produce,
+  work: ProduceState,
   item: Item,
   topic: TopicView | undefined,
   partition: Partition | undefined,
 ): ErrorCode {
   if (work.acks === undefined) return ERROR_CODES.INVALID_REQUIRED_ACKS;
-  if (!mayBeTransactional(work, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+  if (!isTransactionAuthorized(work, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
   if (item.topic === undefined) return ERROR_CODES.UNKNOWN_TOPIC_ID;
   if (!allows(work.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic?.internal === true) return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
@@ -277,14 +278,14 @@ function checkItem(
 /** Runs in the same tick as the append, because rules can change during decompression or verification. */
 function checkRecordAccess(
   { work: { call }, item, partition, batch }: CheckedItem,
-  section: Buffer,
+  recordBytes: Buffer,
 ): PartitionResult | undefined {
   const { access } = call.kafka.hub;
   if (!access.enforced) return undefined;
   const code = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (!authorize(call, 'write', 'topic', partition.topic)) return failure(item, code, null);
   const guard = access.recordGuard(call.principal, partition.topic);
-  const forbidden = guard && findForbiddenTopic(guard, batch, section);
+  const forbidden = guard && findForbiddenTopic(guard, batch, recordBytes);
   if (forbidden === undefined) return undefined;
   access.denied(call.principal, 'write', 'mqtt', forbidden);
   return failure(
@@ -295,9 +296,9 @@ function checkRecordAccess(
 }
 
 /** Throws RecordsError, and appends nothing, if a record is invalid. */
-function append(checked: CheckedItem, section: Buffer): void {
+function append(checked: CheckedItem, recordBytes: Buffer): void {
   const { work, item, config, partition, batch } = checked;
-  item.result = checkRecordAccess(checked, section);
+  item.result = checkRecordAccess(checked, recordBytes);
   if (item.result !== undefined) return;
   const nowMs = work.call.kafka.hub.clock.now();
   const isLogAppendTime = config.messageTimestampType === 'LogAppendTime';
@@ -308,14 +309,16 @@ function append(checked: CheckedItem, section: Buffer): void {
     latestTimestampMs: nowMs + config.messageTimestampAfterMaxMs,
     requireKeys: config.cleanupPolicy.startsWith('compact'),
   };
-  const options = batchOptionsOf(batch, section, work.acks ?? 'flushed', isLogAppendTime);
-  const appended = partition.append(options, (writer) => writeRecords(writer, batch, section, writeOptions));
+  const options = batchOptionsOf(batch, recordBytes, work.acks ?? 'flushed', isLogAppendTime);
+  const appended = partition.append(options, (writer) =>
+    writeRecords(writer, batch, recordBytes, writeOptions),
+  );
   if (appended.refused !== undefined) {
     item.result = failure(item, APPEND_ERROR_CODES[appended.refused], appended.message);
     return;
   }
   const { counters } = work.call.kafka;
-  work.appendedBytes += section.length;
+  work.appendedBytes += recordBytes.length;
   if (appended.duplicate !== true) {
     work.appendedRecords += batch.recordCount;
     counters.recordsAppended += batch.recordCount;
@@ -324,7 +327,7 @@ function append(checked: CheckedItem, section: Buffer): void {
   item.appended = appended;
   item.logAppendTimeMs = appended.duplicate === true ? appended.logAppendTimeMs : logAppendTimeMs;
   item.acknowledgement = pushUnlessLast(work.acknowledgements, appended.acknowledged);
-  if (appended.settled !== undefined) pushUnlessLast(work.settling, appended.settled);
+  if (appended.settled !== undefined) pushUnlessLast(work.visibilityWaits, appended.settled);
 }
 
 /** Returns the index of `value`. */
@@ -334,7 +337,7 @@ function pushUnlessLast<T>(values: T[], value: T): number {
 }
 
 /** A transactional batch requires an authorized transactional id (KIP-98). */
-function mayBeTransactional({ request, call }: Produce, { data }: Item): boolean {
+function isTransactionAuthorized({ request, call }: ProduceState, { data }: Item): boolean {
   const { transactionalId } = request;
   return transactionalId === null
     ? transactionalProducerOf(data.records) === undefined
@@ -352,31 +355,34 @@ function transactionalProducerOf(records: Buffer | null): Producer | undefined {
   };
 }
 
-async function awaitAcknowledgements(work: Produce): Promise<void> {
+async function awaitAcknowledgements(work: ProduceState): Promise<void> {
   await Promise.all(work.acknowledgements);
   work.appendedBytes = 0;
 }
 
 /** Charges the bytes as sent, including rejected batches, and returns the throttle time. */
-function chargeQuota({ call, items, appendedRecords }: Produce): number {
+function chargeQuota({ call, items, appendedRecords }: ProduceState): number {
   const bytes = items.reduce((sum, { data }) => sum + (data.records?.length ?? 0), 0);
   return call.throttle.produced(call, bytes, appendedRecords);
 }
 
 /** Reuses a lone acknowledgement promise, so that requests sharing a flush are also responded to together. */
-function outcomeOf(work: Produce): Outcome<ProduceResponse> {
+function outcomeOf(work: ProduceState): Outcome<ProduceResponse> {
   if (work.call.kafka.hub.quotas.active) work.throttleTimeMs = chargeQuota(work);
-  const { acknowledgements, settling, appendedBytes } = work;
+  const { acknowledgements, visibilityWaits, appendedBytes } = work;
   const [first] = acknowledgements;
   if (first === undefined) return respond(work, []);
-  const settled = settling.length > 1 ? Promise.all(settling) : settling[0];
+  const settled = visibilityWaits.length > 1 ? Promise.all(visibilityWaits) : visibilityWaits[0];
   const options = { settled, heldBytes: appendedBytes };
   return acknowledgements.length === 1
     ? DeferredResponse.of(first, (only) => respond(work, [only]), options)
     : DeferredResponse.of(Promise.all(acknowledgements), (all) => respond(work, all), options);
 }
 
-function respond(work: Produce, acknowledgements: readonly Acknowledgement[]): ProduceResponse | NoResponse {
+function respond(
+  work: ProduceState,
+  acknowledgements: readonly Acknowledgement[],
+): ProduceResponse | NoResponse {
   const results = work.items.map((item) => resultOf(item, acknowledgements));
   if (work.request.acks === 0)
     return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? CLOSE_CONNECTION : NO_RESPONSE;
@@ -401,8 +407,8 @@ function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): Par
   return { index: item.data.index, errorCode: ERROR_CODES.NONE, baseOffset, logAppendTimeMs, logStartOffset };
 }
 
-function failItem(work: Produce, item: Item, error: unknown): void {
-  const code = recordsCode(work.call.kafka.hub, `Produce to ${item.topic}-${item.data.index}`, error);
+function failItem(work: ProduceState, item: Item, error: unknown): void {
+  const code = recordsErrorCode(work.call.kafka.hub, `Produce to ${item.topic}-${item.data.index}`, error);
   item.result =
     error instanceof RecordsError
       ? {

@@ -37,7 +37,7 @@ export const OFFSET_COMMIT_VERSIONS: WriterVersions = { implicitAddSince: 5, abo
  * Translates a coordinator error for a Produce or TxnOffsetCommit response. Transient errors become `retriable`, a code
  * that the client retries without looking up its transaction coordinator.
  */
-export function writerCode(
+export function producerErrorCode(
   code: ErrorCode,
   version: number,
   { implicitAddSince, abortableSince }: WriterVersions,

@@ -277,16 +277,16 @@ export class Qos2Recovery {
     }
     if (stored === undefined) return undefined;
     const { session, received } = stored;
-    const known = new Map(received.known.map((position) => [keyOf(position), position.offset]));
+    const completeUpTo = new Map(received.completeUpTo.map((position) => [keyOf(position), position.offset]));
     const unknown = found.filter(
       ({ sessionNumber, publish }) =>
-        sessionNumber === session.sessionNumber && publish.offset >= (known.get(keyOf(publish)) ?? 0),
+        sessionNumber === session.sessionNumber && publish.offset >= (completeUpTo.get(keyOf(publish)) ?? 0),
     );
     if (unknown.length === 0) return undefined;
     const byPacketId = new Map(received.publishes.map((publish) => [publish.packetId, publish]));
     for (const { publish } of unknown) byPacketId.set(publish.packetId, publish);
     return this.#store.write(clientId, {
-      received: { known: ends, publishes: [...byPacketId.values()] },
+      received: { completeUpTo: ends, publishes: [...byPacketId.values()] },
     });
   }
 }

@@ -14,7 +14,7 @@ export class ReceivedPublishes {
   constructor(stored: StoredReceived) {
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
-    for (const position of stored.known) this.#next.set(keyOf(position), position);
+    for (const position of stored.completeUpTo) this.#next.set(keyOf(position), position);
   }
 
   packetIds(): IterableIterator<number> {
@@ -55,7 +55,7 @@ export class ReceivedPublishes {
 
   /** @param scanStart the start of the recovery scan. Positions at or below it need not be stored. */
   snapshot(scanStart: (position: LogPosition) => number): StoredReceived {
-    const known = new Map(this.#next);
+    const completeUpTo = new Map(this.#next);
     const publishes: ReceivedPublish[] = [];
     for (const [packetId, publish] of this.#publishes) {
       const { topicId, partition, offset } = publish;
@@ -65,14 +65,14 @@ export class ReceivedPublishes {
       }
       // The outcome is unknown, so leave this publish to the recovery scan.
       const key = keyOf(publish);
-      const next = known.get(key);
-      if (next === undefined || next.offset > offset) known.set(key, { topicId, partition, offset });
+      const next = completeUpTo.get(key);
+      if (next === undefined || next.offset > offset) completeUpTo.set(key, { topicId, partition, offset });
     }
-    for (const [key, position] of known) {
+    for (const [key, position] of completeUpTo) {
       const from = scanStart(position);
-      if (position.offset <= from) known.delete(key);
+      if (position.offset <= from) completeUpTo.delete(key);
       if (from === Number.POSITIVE_INFINITY) this.#next.delete(key);
     }
-    return { known: [...known.values()], publishes };
+    return { completeUpTo: [...completeUpTo.values()], publishes };
   }
 }

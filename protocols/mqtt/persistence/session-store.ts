@@ -51,7 +51,7 @@ export interface StoredRecords {
 }
 
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
-const NO_RECEIVED: StoredReceived = { known: [], publishes: [] };
+const NO_RECEIVED: StoredReceived = { completeUpTo: [], publishes: [] };
 
 export const EMPTY_RECORDS: Omit<StoredRecords, 'session'> = {
   subscriptions: [],

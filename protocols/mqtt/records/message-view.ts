@@ -43,7 +43,7 @@ export class MessageView implements PublishParts {
   #expirySeconds = -1;
   #payloadFormat = -1;
   /** Position of the last record's attributes; −1 if it had headers or properties. */
-  #plainStart = -1;
+  #reusableAttributesAt = -1;
   /** Whether there is anything for {@link buildProperties} to do. */
   #hasProperties = false;
   #propertiesBuilt = false;
@@ -68,7 +68,7 @@ export class MessageView implements PublishParts {
     if (this.#expirySeconds >= 0) {
       this.remainingMs = cursor.timestampMs + this.#expirySeconds * 1000 - nowMs;
     }
-    this.#plainStart = this.#hasProperties ? -1 : cursor.attributesStart;
+    this.#reusableAttributesAt = this.#hasProperties ? -1 : cursor.attributesStart;
   }
 
   /**
@@ -76,9 +76,9 @@ export class MessageView implements PublishParts {
    * record had properties; the caller must then use {@link read}.
    */
   readWithSameAttributes(cursor: RecordCursor): boolean {
-    if (this.#plainStart < 0) return false;
-    const moved = cursor.attributesStart - this.#plainStart;
-    this.#plainStart = cursor.attributesStart;
+    if (this.#reusableAttributesAt < 0) return false;
+    const moved = cursor.attributesStart - this.#reusableAttributesAt;
+    this.#reusableAttributesAt = cursor.attributesStart;
     this.payloadStart = cursor.valueEnd < 0 ? 0 : cursor.valueStart;
     this.payloadEnd = Math.max(cursor.valueEnd, 0);
     this.isShared = false;
@@ -124,7 +124,7 @@ export class MessageView implements PublishParts {
 
   #reset(): void {
     this.#block.length = 0;
-    this.#plainStart = -1;
+    this.#reusableAttributesAt = -1;
     this.isShared = false;
     this.expiryAt = -1;
     this.#sharedPacket3 = undefined;

@@ -66,7 +66,7 @@ export interface StoredWill {
 
 export interface StoredReceived {
   /** Every publish of the session below these positions has been released or is listed in `publishes`. */
-  readonly known: readonly LogPosition[];
+  readonly completeUpTo: readonly LogPosition[];
   readonly publishes: readonly ReceivedPublish[];
 }
 
@@ -170,7 +170,7 @@ function readPrincipal(parser: RecordParser): Principal | undefined {
 export function encodeReceived(received: StoredReceived): Buffer {
   const writer = new RecordWriter();
   writer.byte(RECEIVED_VERSION);
-  writePositions(writer, received.known);
+  writePositions(writer, received.completeUpTo);
   writer.integer(received.publishes.length);
   for (const { packetId, topicId, partition, offset } of received.publishes) {
     writer.integer(packetId);
@@ -183,12 +183,12 @@ export function encodeReceived(received: StoredReceived): Buffer {
 
 export function decodeReceived(value: Buffer): StoredReceived {
   const { parser } = openRecord(value, RECEIVED_VERSION);
-  const known = readPositions(parser);
+  const completeUpTo = readPositions(parser);
   const publishes = readList(parser, 5, () => ({
     packetId: parser.integer(),
     topicId: parser.topicId(),
     partition: parser.integer(),
     offset: parser.integer(),
   }));
-  return { known, publishes };
+  return { completeUpTo, publishes };
 }

@@ -47,10 +47,10 @@ export function requireTopic(topics: Topics, name: string): TopicView {
 }
 
 /** @throws AdminError not_found */
-export function requirePartition(topic: TopicView, number: number) {
-  const partition = topic.partitions[number];
+export function requirePartition(topic: TopicView, index: number) {
+  const partition = topic.partitions[index];
   if (partition !== undefined) return partition;
-  throw new AdminError('not_found', `topic "${topic.name}" has no partition ${number}`, {
+  throw new AdminError('not_found', `topic "${topic.name}" has no partition ${index}`, {
     field: 'partition',
     hint: `the highest partition is ${topic.partitions.length - 1}`,
   });
@@ -59,7 +59,7 @@ export function requirePartition(topic: TopicView, number: number) {
 /** Resolves a comma-separated partition list; undefined selects all. @throws AdminError not_found */
 export function selectPartitions(topic: TopicView, list: string | undefined) {
   if (list === undefined) return topic.partitions;
-  return [...new Set(list.split(',').map(Number))].map((number) => requirePartition(topic, number));
+  return [...new Set(list.split(',').map(Number))].map((index) => requirePartition(topic, index));
 }
 
 export function offsetRangeHint({ logStartOffset, highWatermark }: Partition): string {

@@ -28,8 +28,8 @@ export class DeclaredTopics {
   checkAddPartitions(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
     if (declared === undefined || declared.partitions === -1) return undefined;
-    const at = declared.origin?.partitions ?? locationOf(declared);
-    return declaredError(name, `has ${declared.partitions} partitions declared`, at, 'change it');
+    const location = declared.origin?.partitions ?? locationOf(declared);
+    return declaredError(name, `has ${declared.partitions} partitions declared`, location, 'change it');
   }
 
   /** @param config the topic's complete overrides after the proposed change */
@@ -38,8 +38,8 @@ export class DeclaredTopics {
     if (declared === undefined) return undefined;
     for (const [key, value] of Object.entries(declared.config)) {
       if (Object.hasOwn(config, key) && config[key] === value) continue;
-      const at = declared.origin?.config[key] ?? locationOf(declared);
-      return declaredError(name, `has ${key}=${value} declared`, at, 'change it');
+      const location = declared.origin?.config[key] ?? locationOf(declared);
+      return declaredError(name, `has ${key}=${value} declared`, location, 'change it');
     }
     return undefined;
   }
@@ -65,7 +65,7 @@ function locationOf({ origin }: DeclaredTopic): string {
   return origin?.topic ?? 'the configuration';
 }
 
-function declaredError(name: string, declaration: string, at: string, remedy: string): TopicError {
-  const message = `topic "${name}" ${declaration} at ${at}; ${remedy} there and reload`;
-  return { error: 'declared', message, declaredAt: at };
+function declaredError(name: string, declaration: string, location: string, remedy: string): TopicError {
+  const message = `topic "${name}" ${declaration} at ${location}; ${remedy} there and reload`;
+  return { error: 'declared', message, declaredAt: location };
 }

@@ -121,8 +121,8 @@ it('a non-contiguous batch in the log resets the state', () => {
 it('restores equivalent state from snapshot fields', () => {
   const state = producer(SEQUENCE_MAX - 3, [2, 2, 2, 2, 2, 2, 2]);
   const restored = new ProducerState(7, 0, owner);
-  const { epoch, lastSequence, covered, coordinatorEpoch, controlOffset, batches } = state;
-  restored.restore({ epoch, lastSequence, covered, coordinatorEpoch, controlOffset, batches });
+  const { epoch, lastSequence, sequenceCount, coordinatorEpoch, controlOffset, batches } = state;
+  restored.restore({ epoch, lastSequence, sequenceCount, coordinatorEpoch, controlOffset, batches });
   expect(restored.batches).toEqual(state.batches);
   for (const sequence of [0, 1, 9, 10, SEQUENCE_MAX - 3, SEQUENCE_MAX - 5]) {
     for (const count of [1, 2]) {
