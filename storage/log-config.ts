@@ -49,7 +49,7 @@ export const DEFAULT_LOG_CONFIG: LogConfig = {
 };
 
 /** Clamps the config to the limits of the file format. */
-export function withinBounds(config: LogConfig): LogConfig {
+export function clampLogConfig(config: LogConfig): LogConfig {
   if (config.segmentBytes <= SEGMENT_BYTES_MAX) return config;
   return { ...config, segmentBytes: SEGMENT_BYTES_MAX };
 }

@@ -14,7 +14,7 @@ const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
 /** Version 2: signature, version and command, address family, length. */
 const FIXED_BYTES = SIGNATURE.length + 4;
 /** Limit for version 2 addresses and TLVs. The protocol allows 65,535. */
-const VARIABLE_BYTES_MAX = 4096;
+const PAYLOAD_BYTES_MAX = 4096;
 
 const NEED_MORE: ProxyHeader = { kind: 'need-more' };
 
@@ -67,14 +67,15 @@ const ADDRESS_BYTES: ReadonlyMap<number, number> = new Map([
 function readBinary(bytes: Buffer): ProxyHeader {
   const command = bytes[SIGNATURE.length]!;
   const family = bytes[SIGNATURE.length + 1]!;
-  const variable = bytes.readUInt16BE(SIGNATURE.length + 2);
+  const payloadBytes = bytes.readUInt16BE(SIGNATURE.length + 2);
   if (command !== COMMAND.LOCAL && command !== COMMAND.PROXY) return malformed('invalid PROXY v2 command');
-  if (variable > VARIABLE_BYTES_MAX) return malformed(`PROXY v2 header is too long (${variable} bytes)`);
-  const length = FIXED_BYTES + variable;
+  if (payloadBytes > PAYLOAD_BYTES_MAX)
+    return malformed(`PROXY v2 header is too long (${payloadBytes} bytes)`);
+  const length = FIXED_BYTES + payloadBytes;
   if (bytes.length < length) return NEED_MORE;
   if (command === COMMAND.LOCAL) return { kind: 'complete', length, address: undefined };
   const addressBytes = ADDRESS_BYTES.get(family);
-  if (addressBytes === undefined || variable < addressBytes) return malformed('invalid PROXY v2 address');
+  if (addressBytes === undefined || payloadBytes < addressBytes) return malformed('invalid PROXY v2 address');
   return { kind: 'complete', length, address: sourceOf(family, bytes.subarray(FIXED_BYTES)) };
 }
 

@@ -41,12 +41,12 @@ export async function planCompaction(
   for (const [index, segment] of segments.entries()) {
     if (!needsTimes) break;
     if (segment.endOffset <= checkpoint.cleanedOffset) continue;
-    const { firstMs, lastMs } = agesOf(segment, await times(segment), now);
-    if (lastMs < config.minCompactionLagMs) {
+    const { firstAgeMs, newestAgeMs } = agesOf(segment, await times(segment), now);
+    if (newestAgeMs < config.minCompactionLagMs) {
       segments = segments.slice(0, index);
       break;
     }
-    if (firstMs > config.maxCompactionLagMs) isOverdue = true;
+    if (firstAgeMs > config.maxCompactionLagMs) isOverdue = true;
   }
   let cleanBytes = 0;
   let dirtyBytes = 0;
@@ -60,10 +60,14 @@ export async function planCompaction(
   }
   const dirtyRatio = dirtyBytes === 0 ? 0 : dirtyBytes / (cleanBytes + dirtyBytes);
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyRatio >= config.minCleanableDirtyRatio);
-  const expired = tombstonesExpireBelow(checkpoint.rounds, now.wallMs, config.deleteRetentionMs);
+  const tombstoneExpiryOffset = tombstonesExpireBelow(
+    checkpoint.rounds,
+    now.wallMs,
+    config.deleteRetentionMs,
+  );
   const first = segments[0];
-  const hasExpired = first !== undefined && expired > first.baseOffset;
-  if (!isDue && !hasExpired) return undefined;
+  const hasExpiredTombstones = first !== undefined && tombstoneExpiryOffset > first.baseOffset;
+  if (!isDue && !hasExpiredTombstones) return undefined;
   return { segments, dirtyRatio, isOverdue, dirtyOffsets };
 }
 
@@ -72,12 +76,12 @@ function agesOf(
   segment: Segment,
   times: SegmentTimes | undefined,
   now: ClockReading,
-): { readonly firstMs: number; readonly lastMs: number } {
-  if (times === undefined) return { firstMs: 0, lastMs: 0 };
+): { readonly firstAgeMs: number; readonly newestAgeMs: number } {
+  if (times === undefined) return { firstAgeMs: 0, newestAgeMs: 0 };
   const { firstTimestampMs, maxTimestampMs, appendedAtMs } = times;
   const { appendedAtMonotonicMs } = segment;
   return {
-    firstMs: ageMsOf({ maxTimestampMs: firstTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
-    lastMs: ageMsOf({ maxTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
+    firstAgeMs: ageMsOf({ maxTimestampMs: firstTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
+    newestAgeMs: ageMsOf({ maxTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
   };
 }

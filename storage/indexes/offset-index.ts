@@ -90,7 +90,7 @@ export class OffsetIndex {
     const runs = index.unstored(offset, withOpenRun);
     const aborted = index.transactions?.unstored(offset) ?? [];
     if (runs.length + aborted.length === 0) return;
-    const rows: IndexRow[] = aborted.map(({ number: runIndex, run, length }) => ({
+    const rows: IndexRow[] = aborted.map(({ runIndex, run, length }) => ({
       key: this.#key(SPACE_ABORTED, segment, runIndex),
       value: Buffer.from(run.bytes.subarray(0, length * ABORTED_BYTES)),
     }));

@@ -9,7 +9,7 @@ import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import { IndexBuilder } from '../indexes/rebuild.ts';
-import { type LogConfig, withinBounds } from '../log-config.ts';
+import { clampLogConfig, type LogConfig } from '../log-config.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
 import type { LogFailure, RecoveredLog } from '../recovery/recovery.ts';
@@ -91,7 +91,7 @@ export class PartitionLog implements FlusherHost {
       store,
       this.#context,
       this.#flusher,
-      withinBounds(options.config),
+      clampLogConfig(options.config),
       recovered,
     );
     this.#metadata = new LogMetadataFiles(store, options.directory, this.#context.background, recovered, {
@@ -171,7 +171,7 @@ export class PartitionLog implements FlusherHost {
 
   /** Applies from the next append or maintenance cycle. */
   setConfig(config: LogConfig): void {
-    this.#appender.config = withinBounds(config);
+    this.#appender.config = clampLogConfig(config);
     this.#flusher.setPolicy(config);
   }
 

@@ -92,8 +92,8 @@ export function abortedRunOf(row: Buffer | undefined, length: number): AbortedRu
   return new AbortedRun(row, length);
 }
 
-export function runLength(number: number, abortedCount: number): number {
-  return Math.min(ABORTED_RUN_LENGTH, abortedCount - number * ABORTED_RUN_LENGTH);
+export function runLength(runIndex: number, abortedCount: number): number {
+  return Math.min(ABORTED_RUN_LENGTH, abortedCount - runIndex * ABORTED_RUN_LENGTH);
 }
 
 export class SegmentTransactions {
@@ -142,11 +142,13 @@ export class SegmentTransactions {
   }
 
   /** Runs with unpersisted entries below the flushed `offset`. An entry must not be persisted before its marker. */
-  unstored(offset: number): { readonly number: number; readonly run: AbortedRun; readonly length: number }[] {
-    return this.#runs.flatMap((run, number) => {
+  unstored(
+    offset: number,
+  ): { readonly runIndex: number; readonly run: AbortedRun; readonly length: number }[] {
+    return this.#runs.flatMap((run, runIndex) => {
       if (run.stored === run.length) return [];
       const length = run.countBelow(offset);
-      return length > run.stored ? [{ number, run, length }] : [];
+      return length > run.stored ? [{ runIndex, run, length }] : [];
     });
   }
 

@@ -12,7 +12,7 @@ import type {
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
 import { type GroupAdministration, hasMembers } from './administration.ts';
 import type { Group } from './classic/group.ts';
-import { type ConsumerGroup, currentOf, groupEpochOf, stateOf } from './consumer/consumer-group.ts';
+import { type ConsumerGroup, currentAssignmentOf, groupEpochOf, stateOf } from './consumer/consumer-group.ts';
 import { assignorOf } from './consumer/target-assignment.ts';
 import { decodeAssignment } from './consumer-protocol.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
@@ -99,7 +99,7 @@ function viewOf({ group, consumer }: GroupEntry, topics: Topics): GroupView {
   return consumer === undefined ? classicView(group) : consumerView(consumer, topics);
 }
 
-/** The epoch is what the generation is to the classic protocol, the assignor what its protocol is. */
+/** Reports the group epoch as `generation` and the assignor as `protocol`. */
 function consumerView(group: ConsumerGroup, topics: Topics): GroupView {
   return {
     groupId: group.groupId,
@@ -112,7 +112,7 @@ function consumerView(group: ConsumerGroup, topics: Topics): GroupView {
       groupInstanceId: instanceId,
       clientId,
       clientHost: clientHost.replace(/^\//, ''),
-      assignment: [...currentOf(group, memberId).assigned].flatMap(([topicId, partitions]) => {
+      assignment: [...currentAssignmentOf(group, memberId).assigned].flatMap(([topicId, partitions]) => {
         const topic = topics.getById(topicId)?.name;
         return topic === undefined ? [] : [{ topic, partitions }];
       }),

@@ -6,7 +6,7 @@ import {
   type Assignment,
   type ConsumerGroup,
   type ConsumerMember,
-  currentOf,
+  currentAssignmentOf,
   groupEpochOf,
   NO_PARTITIONS,
   stateOf,
@@ -80,7 +80,7 @@ function describeGroup(call: Call, group: ConsumerGroup): GroupResult {
 
 function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): MemberResult {
   const { memberId, instanceId, rackId, clientId, clientHost } = member;
-  const { epoch, assigned, pendingRevocation } = currentOf(group, memberId);
+  const { epoch, assigned, pendingRevocation } = currentAssignmentOf(group, memberId);
   return {
     memberId,
     instanceId,

@@ -67,10 +67,10 @@ export const publishHandler: PacketHandler = {
       const retainRejection = retained.checkLimits(topic, retainedLength, payloadLength === 0);
       if (retainRejection !== 0)
         return reject(client, retainRejection, `Retained message limit exceeded for "${topic}"`);
-      fillFrom(client, route, bytes);
+      prepareRecord(client, route, bytes);
       stored = retained.publish(topic, partition, record.fill);
     } else {
-      fillFrom(client, route, bytes);
+      prepareRecord(client, route, bytes);
       stored = client.context.hub.publish(partition, record.fill);
     }
     client.context.counters.publishesReceived++;
@@ -177,7 +177,7 @@ function awaitTopic(client: ConnectedClient, route: Route): Handled {
   });
 }
 
-function fillFrom(client: ConnectedClient, route: Route, bytes: Buffer): void {
+function prepareRecord(client: ConnectedClient, route: Route, bytes: Buffer): void {
   const withProperties = bounds.propertiesEnd > bounds.propertiesStart;
   record.key = route.recordKey;
   record.timestampMs = client.receivedAtMs;
@@ -190,7 +190,7 @@ function fillFrom(client: ConnectedClient, route: Route, bytes: Buffer): void {
   record.attributes =
     withProperties && properties.hasStandardProperties
       ? encodeAttributes(attributesOf(client, route), { bytes, values: properties })
-      : plainAttributes(client, route);
+      : cachedAttributes(client, route);
 }
 
 function attributesOf({ session }: ConnectedClient, route: Route) {
@@ -200,7 +200,7 @@ function attributesOf({ session }: ConnectedClient, route: Route) {
 }
 
 /** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
-function plainAttributes(client: ConnectedClient, route: Route): Uint8Array {
+function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   if (route.key.length > CACHED_TOPIC_BYTES_MAX) return encodeAttributes(attributesOf(client, route));
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);

@@ -12,7 +12,7 @@ import {
   type Assignment,
   type ConsumerGroup,
   type ConsumerMember,
-  currentOf,
+  currentAssignmentOf,
   groupEpochOf,
   subscriptionKey,
 } from './consumer-group.ts';
@@ -144,7 +144,7 @@ function checkSync(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTran
   const isOtherType = protocolType !== null && protocolType !== CONSUMER_PROTOCOL_TYPE;
   if (isOtherType || (protocolName !== null && protocolName !== chosen))
     return ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL;
-  const { epoch, state } = currentOf(group, memberId);
+  const { epoch, state } = currentAssignmentOf(group, memberId);
   // A member that is revoking partitions rejoins afterwards, and gets the new epoch then.
   if (groupEpochOf(group) <= epoch || state === 'unrevoked') return ERROR_CODES.NONE;
   ensureTimer(ctx, 'join', memberId, member.rebalanceTimeoutMs);
@@ -164,7 +164,7 @@ export function heartbeatClassic(
   setTimer(ctx, 'session', memberId, classic?.sessionTimeoutMs ?? ctx.settings.sessionTimeoutMs);
   // Topic changes are picked up lazily, by the next heartbeat.
   refreshTarget(group, false, ctx);
-  const { epoch, state } = currentOf(group, memberId);
+  const { epoch, state } = currentAssignmentOf(group, memberId);
   const isComplete = epoch === groupEpochOf(group) && state === 'stable';
   if (
     isComplete ||
@@ -205,14 +205,16 @@ function checkClassicMember(group: ConsumerGroup, identity: MemberIdentity): Err
   }
   const member = group.members.get(memberId);
   if (member === undefined || member.classic === null) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-  return currentOf(group, memberId).epoch === generation ? ERROR_CODES.NONE : ERROR_CODES.ILLEGAL_GENERATION;
+  return currentAssignmentOf(group, memberId).epoch === generation
+    ? ERROR_CODES.NONE
+    : ERROR_CODES.ILLEGAL_GENERATION;
 }
 
 /** Encodes a member's assignment in the embedded protocol version of its subscription. */
 export function classicAssignment(group: ConsumerGroup, memberId: string, topics: TopicImage): Buffer {
   const metadata = group.members.get(memberId)?.classic?.protocols[0]?.metadata;
   const version = (metadata === undefined ? undefined : decodeSubscription(metadata)?.version) ?? 0;
-  const assigned = [...currentOf(group, memberId).assigned].flatMap(([topicId, partitions]) => {
+  const assigned = [...currentAssignmentOf(group, memberId).assigned].flatMap(([topicId, partitions]) => {
     const topic = topics.byId(topicId)?.name;
     return topic === undefined ? [] : [{ topic, partitions }];
   });

@@ -82,7 +82,7 @@ export interface ConsumerGroup {
   targetEpoch: number | null;
   readonly members: Map<string, ConsumerMember>;
   readonly targets: Map<string, Assignment>;
-  readonly currents: Map<string, CurrentAssignment>;
+  readonly currentAssignments: Map<string, CurrentAssignment>;
   readonly regexes: Map<string, ResolvedRegex>;
   /** instanceId → memberId. */
   readonly staticMembers: Map<string, string>;
@@ -105,7 +105,7 @@ export function createConsumerGroup(groupId: string, nowMs: number): ConsumerGro
     targetEpoch: null,
     members: new Map(),
     targets: new Map(),
-    currents: new Map(),
+    currentAssignments: new Map(),
     regexes: new Map(),
     staticMembers: new Map(),
     owners: new Map(),
@@ -200,7 +200,7 @@ function applyCurrent(
   memberId: string,
   current: CurrentAssignment | null,
 ): CurrentAssignment | null {
-  const before = put(group.currents, memberId, current);
+  const before = put(group.currentAssignments, memberId, current);
   if (
     before !== null &&
     before.assigned === current?.assigned &&
@@ -237,7 +237,11 @@ function disown({ owners }: ConsumerGroup, memberId: string, assignment: Assignm
 /** The tombstones that delete the group. The group's own record comes last. */
 export function tombstonesOf(group: ConsumerGroup): ConsumerRecord[] {
   return [
-    ...[...group.currents.keys()].map((memberId) => ({ kind: 'current' as const, memberId, value: null })),
+    ...[...group.currentAssignments.keys()].map((memberId) => ({
+      kind: 'current' as const,
+      memberId,
+      value: null,
+    })),
     ...[...group.targets.keys()].map((memberId) => ({ kind: 'target' as const, memberId, value: null })),
     ...[...group.members.keys()].map((memberId) => ({ kind: 'member' as const, memberId, value: null })),
     ...[...group.regexes.keys()].map((regex) => ({ kind: 'regex' as const, regex, value: null })),
@@ -289,8 +293,8 @@ export function targetEpochOf(group: ConsumerGroup): number {
   return group.targetEpoch ?? 0;
 }
 
-export function currentOf(group: ConsumerGroup, memberId: string): CurrentAssignment {
-  return group.currents.get(memberId) ?? JOINING;
+export function currentAssignmentOf(group: ConsumerGroup, memberId: string): CurrentAssignment {
+  return group.currentAssignments.get(memberId) ?? JOINING;
 }
 
 /** The epoch in which a partition was assigned, if the member owns it or has yet to revoke it. */
@@ -304,7 +308,7 @@ export function assignmentEpochOf(
 }
 
 function isReconciled(group: ConsumerGroup, memberId: string): boolean {
-  const { state, epoch } = currentOf(group, memberId);
+  const { state, epoch } = currentAssignmentOf(group, memberId);
   return state === 'stable' && epoch === targetEpochOf(group);
 }
 

@@ -6,7 +6,7 @@ import {
   type ConsumerGroup,
   type ConsumerMember,
   type CurrentAssignment,
-  currentOf,
+  currentAssignmentOf,
   STATIC_LEAVE_EPOCH,
   sameAssignment,
   subscriptionKey,
@@ -52,7 +52,7 @@ export function heartbeat(
   if (rejection !== undefined) return rejection;
   const { memberId } = request;
   const isNew = prepareMember(group, request, ctx);
-  const before = currentOf(group, memberId);
+  const before = currentAssignmentOf(group, memberId);
   const isChanged = updateMember(group, request, ctx) || isNew;
   refreshTarget(group, isChanged, ctx);
   const after = reconcile(group, memberId, request.owned, ctx);
@@ -78,7 +78,7 @@ export function checkHeartbeat(
   if (memberEpoch === 0) {
     // A classic member cannot announce a temporary leave, so it can be replaced at any time.
     const isHeld = isReplacement && group.members.get(holderId)?.classic === null;
-    if (isHeld && currentOf(group, holderId).epoch !== STATIC_LEAVE_EPOCH)
+    if (isHeld && currentAssignmentOf(group, holderId).epoch !== STATIC_LEAVE_EPOCH)
       return groupFailure(
         'UNRELEASED_INSTANCE_ID',
         `Instance id ${instanceId} is held by member ${holderId}.`,
@@ -90,7 +90,7 @@ export function checkHeartbeat(
   if (isReplacement)
     return groupFailure('FENCED_INSTANCE_ID', `Instance id ${instanceId} is held by member ${holderId}.`);
   if (!isMember) return groupFailure('UNKNOWN_MEMBER_ID', `Member ${memberId} is not a member of the group.`);
-  return checkEpoch(currentOf(group, memberId), request);
+  return checkEpoch(currentAssignmentOf(group, memberId), request);
 }
 
 /** Tolerates a lost response: the previous epoch is accepted if the member owns only assigned partitions. */

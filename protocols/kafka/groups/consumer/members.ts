@@ -4,7 +4,7 @@ import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import {
   assignmentEpochOf,
   type ConsumerGroup,
-  currentOf,
+  currentAssignmentOf,
   NO_PARTITIONS,
   STATIC_LEAVE_EPOCH,
   shouldDowngrade,
@@ -50,9 +50,9 @@ export function leave(
 
 /** The member keeps its partitions until it returns or its session expires. */
 function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerTransition): void {
-  const current = currentOf(group, memberId);
+  const current = currentAssignmentOf(group, memberId);
   const { epoch, assigned } = current;
-  const since = [...assigned].map(
+  const assignmentEpochs = [...assigned].map(
     ([topicId, partitions]) =>
       [
         topicId,
@@ -66,7 +66,7 @@ function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerT
     previousEpoch: epoch,
     state: 'stable' as const,
     assigned,
-    assignmentEpochs: new Map(since),
+    assignmentEpochs: new Map(assignmentEpochs),
   };
   write(group, ctx, { kind: 'current', memberId, value: { ...value, pendingRevocation: NO_PARTITIONS } });
   clearTimer(ctx, 'rebalance', memberId);
@@ -88,7 +88,7 @@ export function removeMembers(
 
 function deleteMember(group: ConsumerGroup, memberId: string, ctx: ConsumerTransition): void {
   clearTimers(ctx, memberId);
-  if (group.currents.has(memberId)) write(group, ctx, { kind: 'current', memberId, value: null });
+  if (group.currentAssignments.has(memberId)) write(group, ctx, { kind: 'current', memberId, value: null });
   if (group.targets.has(memberId)) write(group, ctx, { kind: 'target', memberId, value: null });
   write(group, ctx, { kind: 'member', memberId, value: null });
 }
@@ -103,17 +103,17 @@ export function replaceStaticMember(
   const member = group.members.get(oldMemberId);
   if (member === undefined) return;
   const target = group.targets.get(oldMemberId);
-  const current = currentOf(group, oldMemberId);
+  const current = currentAssignmentOf(group, oldMemberId);
   deleteMember(group, oldMemberId, ctx);
   write(group, ctx, { kind: 'member', memberId, value: { ...member, memberId } });
   if (target !== undefined) write(group, ctx, { kind: 'target', memberId, value: target });
   write(group, ctx, { kind: 'current', memberId, value: { ...current, epoch: 0, previousEpoch: 0 } });
 }
 
-export function dropUnusedRegex(group: ConsumerGroup, before: string | null, ctx: ConsumerTransition): void {
-  if (before === null || !group.regexes.has(before)) return;
-  for (const { topicRegex } of group.members.values()) if (topicRegex === before) return;
-  write(group, ctx, { kind: 'regex', regex: before, value: null });
+export function dropUnusedRegex(group: ConsumerGroup, regex: string | null, ctx: ConsumerTransition): void {
+  if (regex === null || !group.regexes.has(regex)) return;
+  for (const { topicRegex } of group.members.values()) if (topicRegex === regex) return;
+  write(group, ctx, { kind: 'regex', regex, value: null });
 }
 
 /** Stores new results for the regexes that are still in use. */
@@ -125,10 +125,11 @@ export function regexesResolved(
   const used = new Set([...group.members.values()].map(({ topicRegex }) => topicRegex));
   let isChanged = false;
   for (const [regex, topics] of topicsByRegex) {
-    const before = group.regexes.get(regex)?.topics;
-    if (!used.has(regex) || (before !== undefined && before.join() === topics.join())) continue;
+    const previousTopics = group.regexes.get(regex)?.topics;
+    if (!used.has(regex) || (previousTopics !== undefined && previousTopics.join() === topics.join()))
+      continue;
     write(group, ctx, { kind: 'regex', regex, value: { topics, resolvedAtMs: ctx.nowMs } });
-    if (topics.length > 0 || before !== undefined) isChanged = true;
+    if (topics.length > 0 || previousTopics !== undefined) isChanged = true;
   }
   if (isChanged) refreshTarget(group, true, ctx);
 }
@@ -141,7 +142,7 @@ export function timerFired(
   ctx: ConsumerTransition,
 ): void {
   if (!group.members.has(memberId)) return;
-  if (kind === 'rebalance' && currentOf(group, memberId).state !== 'unrevoked') return;
+  if (kind === 'rebalance' && currentAssignmentOf(group, memberId).state !== 'unrevoked') return;
   removeMembers(group, [memberId], ctx);
 }
 
@@ -149,7 +150,7 @@ export function timerFired(
 export function startSessions(group: ConsumerGroup, ctx: ConsumerTransition): void {
   for (const { memberId, classic, rebalanceTimeoutMs } of group.members.values()) {
     setTimer(ctx, 'session', memberId, classic?.sessionTimeoutMs ?? ctx.settings.sessionTimeoutMs);
-    if (classic === null && currentOf(group, memberId).state === 'unrevoked')
+    if (classic === null && currentAssignmentOf(group, memberId).state === 'unrevoked')
       setTimer(ctx, 'rebalance', memberId, rebalanceTimeoutMs);
   }
 }
@@ -184,7 +185,7 @@ export function checkMemberCommit(
   if (member.classic === null && version < EPOCH_VERSION_MIN) return ERROR_CODES.UNSUPPORTED_VERSION;
   const error = checkEpoch(group, identity);
   if (error !== ERROR_CODES.STALE_MEMBER_EPOCH || identity.epoch < 0) return error;
-  const current = currentOf(group, identity.memberId);
+  const current = currentAssignmentOf(group, identity.memberId);
   const isStillOwned = ({ topicId, partition }: TopicIdPartition): boolean =>
     identity.epoch >= (assignmentEpochOf(current, topicId, partition) ?? Number.POSITIVE_INFINITY);
   return identity.epoch < current.epoch && partitions.every(isStillOwned) ? ERROR_CODES.NONE : error;
@@ -197,7 +198,7 @@ export function checkOffsetFetch(group: ConsumerGroup, identity: MemberEpoch): E
 }
 
 function checkEpoch(group: ConsumerGroup, { memberId, epoch }: MemberEpoch): ErrorCode {
-  if (currentOf(group, memberId).epoch === epoch) return ERROR_CODES.NONE;
+  if (currentAssignmentOf(group, memberId).epoch === epoch) return ERROR_CODES.NONE;
   const isClassic = group.members.get(memberId)?.classic !== null;
   return isClassic ? ERROR_CODES.ILLEGAL_GENERATION : ERROR_CODES.STALE_MEMBER_EPOCH;
 }

@@ -10,7 +10,7 @@ import {
   type AssignmentEpochs,
   type ConsumerGroup,
   type CurrentAssignment,
-  currentOf,
+  currentAssignmentOf,
   NO_PARTITIONS,
   sameAssignment,
   targetEpochOf,
@@ -25,7 +25,7 @@ export function reconcile(
   owned: Assignment | null,
   ctx: ConsumerTransition,
 ): CurrentAssignment {
-  const before = currentOf(group, memberId);
+  const before = currentAssignmentOf(group, memberId);
   const after = nextAssignment(group, memberId, before, owned);
   if (after === before) return before;
   write(group, ctx, { kind: 'current', memberId, value: after });
@@ -174,5 +174,5 @@ function split(group: ConsumerGroup, memberId: string, missing: Assignment) {
 /** Whether another member still owns part of this member's target. */
 export function waitsForOthers(group: ConsumerGroup, memberId: string): boolean {
   const target = group.targets.get(memberId) ?? NO_PARTITIONS;
-  return split(group, memberId, compare(currentOf(group, memberId).assigned, target).missing).taken;
+  return split(group, memberId, compare(currentAssignmentOf(group, memberId).assigned, target).missing).taken;
 }

@@ -6,17 +6,17 @@ import type { AssignedMember, SubscribedTopic } from './assignor.ts';
 import { type Assignment, NO_PARTITIONS } from './consumer-group.ts';
 
 export function assignUniformly(members: readonly AssignedMember[]): ReadonlyMap<string, Assignment> {
-  const shares = members.map((member) => new Share(member));
+  const builders = members.map((member) => new AssignmentBuilder(member));
   const states = topicStatesOf(members);
-  keepPrevious(shares, states);
+  keepPrevious(builders, states);
   const first = members[0]?.topics;
-  if (members.every(({ topics }) => topics === first)) assignHomogeneous(shares, states);
-  else assignHeterogeneous(shares, states);
-  return new Map(shares.map((share) => [share.member.memberId, share.assignment()]));
+  if (members.every(({ topics }) => topics === first)) assignHomogeneous(builders, states);
+  else assignHeterogeneous(builders, states);
+  return new Map(builders.map((builder) => [builder.member.memberId, builder.assignment()]));
 }
 
 /** One member's assignment under construction. Copy-on-write, because most members keep their partitions. */
-class Share {
+class AssignmentBuilder {
   readonly member: AssignedMember;
   #kept: Assignment;
   #changed: Map<string, number[]> | undefined;
@@ -87,22 +87,22 @@ function topicStatesOf(members: readonly AssignedMember[]): ReadonlyMap<string, 
 }
 
 /** Members keep their partitions of topics they still subscribe to. The first owner wins a conflict. */
-function keepPrevious(shares: readonly Share[], states: ReadonlyMap<string, TopicState>): void {
+function keepPrevious(builders: readonly AssignmentBuilder[], states: ReadonlyMap<string, TopicState>): void {
   const subscribed = new Map<readonly SubscribedTopic[], ReadonlySet<string>>();
-  for (const share of shares) {
-    const { topics, previous } = share.member;
+  for (const builder of builders) {
+    const { topics, previous } = builder.member;
     const topicIds = subscribed.get(topics) ?? new Set(topics.map(({ topicId }) => topicId));
     subscribed.set(topics, topicIds);
     const stateOf = (topicId: string) => (topicIds.has(topicId) ? states.get(topicId) : undefined);
     const count = countIfAllFree(previous, stateOf);
-    if (count !== undefined) share.keep(previous, count);
+    if (count !== undefined) builder.keep(previous, count);
     for (const [topicId, partitions] of previous) {
       const state = stateOf(topicId);
       if (state === undefined) continue;
       for (const partition of partitions) {
         if (state.isTaken[partition] !== 0) continue;
         state.isTaken[partition] = 1;
-        if (count === undefined) share.add(topicId, partition);
+        if (count === undefined) builder.add(topicId, partition);
       }
     }
   }
@@ -136,32 +136,35 @@ function* unassigned(
   }
 }
 
-function assignHomogeneous(shares: readonly Share[], states: ReadonlyMap<string, TopicState>): void {
+function assignHomogeneous(
+  builders: readonly AssignmentBuilder[],
+  states: ReadonlyMap<string, TopicState>,
+): void {
   let total = 0;
   for (const { topic } of states.values()) total += topic.partitions;
-  const minQuota = Math.floor(total / Math.max(1, shares.length));
-  let remainder = total % Math.max(1, shares.length);
+  const minQuota = Math.floor(total / Math.max(1, builders.length));
+  let remainder = total % Math.max(1, builders.length);
   const free = [...unassigned(states.values())].reverse();
-  for (const share of shares) {
+  for (const builder of builders) {
     // Members that already have an extra partition keep it.
-    const quota = share.count > minQuota && remainder > 0 ? minQuota + 1 : minQuota;
+    const quota = builder.count > minQuota && remainder > 0 ? minQuota + 1 : minQuota;
     if (quota > minQuota) remainder--;
-    while (share.count > quota) {
-      const taken = share.take();
+    while (builder.count > quota) {
+      const taken = builder.take();
       if (taken === undefined) break;
       free.push(taken);
     }
   }
-  for (const share of shares) {
+  for (const builder of builders) {
     let quota = minQuota;
-    if (share.count <= minQuota && remainder > 0) {
+    if (builder.count <= minQuota && remainder > 0) {
       quota = minQuota + 1;
       remainder--;
     }
-    while (share.count < quota) {
+    while (builder.count < quota) {
       const next = free.pop();
       if (next === undefined) break;
-      share.add(next.topicId, next.partition);
+      builder.add(next.topicId, next.partition);
     }
   }
 }
@@ -171,15 +174,18 @@ const BALANCING_PASSES_MAX = 8;
 /** Above this many topic subscriptions, partitions are assigned round-robin instead of balanced. */
 const BALANCED_SUBSCRIPTIONS_MAX = 200_000;
 
-function assignHeterogeneous(shares: readonly Share[], states: ReadonlyMap<string, TopicState>): void {
-  const subscribers = new Map<string, Share[]>();
+function assignHeterogeneous(
+  builders: readonly AssignmentBuilder[],
+  states: ReadonlyMap<string, TopicState>,
+): void {
+  const subscribers = new Map<string, AssignmentBuilder[]>();
   let subscriptions = 0;
-  for (const share of shares) {
-    subscriptions += share.member.topics.length;
-    for (const { topicId } of share.member.topics) {
+  for (const builder of builders) {
+    subscriptions += builder.member.topics.length;
+    for (const { topicId } of builder.member.topics) {
       const list = subscribers.get(topicId);
-      if (list === undefined) subscribers.set(topicId, [share]);
-      else list.push(share);
+      if (list === undefined) subscribers.set(topicId, [builder]);
+      else list.push(builder);
     }
   }
   if (subscriptions > BALANCED_SUBSCRIPTIONS_MAX) {
@@ -195,7 +201,7 @@ function assignHeterogeneous(shares: readonly Share[], states: ReadonlyMap<strin
     (a, b) =>
       (subscribers.get(a.topic.topicId)?.length ?? 0) - (subscribers.get(b.topic.topicId)?.length ?? 0),
   );
-  for (const state of ordered) fill(state, subscribers.get(state.topic.topicId) ?? []);
+  for (const state of ordered) assignUnassigned(state, subscribers.get(state.topic.topicId) ?? []);
   for (let pass = 0; pass < BALANCING_PASSES_MAX; pass++) {
     let moved = false;
     for (const { topic } of ordered) {
@@ -206,7 +212,7 @@ function assignHeterogeneous(shares: readonly Share[], states: ReadonlyMap<strin
 }
 
 /** Gives a topic's unassigned partitions to its least loaded subscribers. */
-function fill(state: TopicState, subscribers: readonly Share[]): void {
+function assignUnassigned(state: TopicState, subscribers: readonly AssignmentBuilder[]): void {
   const free = [...unassigned([state])];
   if (free.length === 0 || subscribers.length === 0) return;
   const byCount = [...subscribers].sort((a, b) => a.count - b.count);
@@ -221,22 +227,22 @@ function fill(state: TopicState, subscribers: readonly Share[]): void {
 }
 
 /** Moves one topic's partitions from its most to its least loaded subscribers. */
-function balance(topicId: string, subscribers: readonly Share[]): boolean {
+function balance(topicId: string, subscribers: readonly AssignmentBuilder[]): boolean {
   if (subscribers.length < 2) return false;
   const byCount = [...subscribers].sort((a, b) => b.count - a.count);
   let moved = false;
-  let emptiest = byCount.length - 1;
-  for (const [index, full] of byCount.entries()) {
-    while (full.has(topicId)) {
-      while (emptiest > index && (byCount[emptiest]?.count ?? 0) + 1 >= full.count) emptiest--;
-      const empty = byCount[emptiest];
-      if (empty === undefined || emptiest <= index || empty.count + 1 >= full.count) break;
-      const taken = full.take(topicId);
+  let leastLoaded = byCount.length - 1;
+  for (const [index, donor] of byCount.entries()) {
+    while (donor.has(topicId)) {
+      while (leastLoaded > index && (byCount[leastLoaded]?.count ?? 0) + 1 >= donor.count) leastLoaded--;
+      const recipient = byCount[leastLoaded];
+      if (recipient === undefined || leastLoaded <= index || recipient.count + 1 >= donor.count) break;
+      const taken = donor.take(topicId);
       if (taken === undefined) break;
-      empty.add(topicId, taken.partition);
+      recipient.add(topicId, taken.partition);
       moved = true;
     }
-    emptiest = byCount.length - 1;
+    leastLoaded = byCount.length - 1;
   }
   return moved;
 }

@@ -6,7 +6,7 @@ import { ERROR_CODES } from '../../../../../protocols/kafka/error-codes.ts';
 import {
   applyRecord,
   createConsumerGroup,
-  currentOf,
+  currentAssignmentOf,
   stateOf,
   tombstonesOf,
 } from '../../../../../protocols/kafka/groups/consumer/consumer-group.ts';
@@ -154,7 +154,11 @@ describe('epochs', () => {
     simulation.send('a', { memberEpoch: 2, owned: new Map([[FIRST_TOPIC_ID, [0, 1, 2, 3]]]) });
     simulation.send('a', { memberEpoch: 2, owned: new Map([[FIRST_TOPIC_ID, [0, 1]]]) });
     simulation.send('b', { memberEpoch: 3, owned: new Map() });
-    const current = { kind: 'current' as const, memberId: 'a', value: currentOf(simulation.group, 'a') };
+    const current = {
+      kind: 'current' as const,
+      memberId: 'a',
+      value: currentAssignmentOf(simulation.group, 'a'),
+    };
     const { key, value } = encodeConsumerRecord('g', current);
     const read = createConsumerGroup('g', 0);
     const member = simulation.group.members.get('a') ?? null;
@@ -168,7 +172,7 @@ describe('epochs', () => {
           9,
           partitions.map((partition) => ({ topicId: FIRST_TOPIC_ID, partition })),
         );
-      expect(currentOf(group, 'a').epoch).toBe(3);
+      expect(currentAssignmentOf(group, 'a').epoch).toBe(3);
       expect(commit(2, 0, 1)).toBe(0);
       expect(commit(2, 0, 2)).toBe(ERROR_CODES.STALE_MEMBER_EPOCH);
       expect(commit(1, 0)).toBe(ERROR_CODES.STALE_MEMBER_EPOCH);
@@ -362,7 +366,7 @@ property.prop([steps])('a partition never has two owners, and replay restores th
       simulation.sendHeartbeat(memberId, { topicNames: number > 2 ? ['t', 'u'] : ['u'] });
     else simulation.sendHeartbeat(memberId, { serverAssignor: 'range' });
     const seen = new Set<string>();
-    for (const { assigned, pendingRevocation } of group.currents.values()) {
+    for (const { assigned, pendingRevocation } of group.currentAssignments.values()) {
       for (const [topicId, partitions] of [...assigned, ...pendingRevocation]) {
         for (const partition of partitions) {
           expect(seen.has(`${topicId} ${partition}`)).toBe(false);
@@ -372,7 +376,7 @@ property.prop([steps])('a partition never has two owners, and replay restores th
       }
     }
     for (const memberId of group.members.keys())
-      expect(currentOf(group, memberId).epoch).toBeLessThanOrEqual(group.targetEpoch ?? 0);
+      expect(currentAssignmentOf(group, memberId).epoch).toBeLessThanOrEqual(group.targetEpoch ?? 0);
   }
   const { emptySinceMs: _now, subscriptionsVersion: _version, ...returned } = simulation.replayed();
   expect(group).toMatchObject(returned);

@@ -226,7 +226,7 @@ export class ConsumerSimulation {
   assigned(): Record<string, string> {
     const shown: Record<string, string> = {};
     for (const memberId of this.group.members.keys())
-      shown[memberId] = this.show(this.group.currents.get(memberId)?.assigned ?? NO_PARTITIONS);
+      shown[memberId] = this.show(this.group.currentAssignments.get(memberId)?.assigned ?? NO_PARTITIONS);
     return shown;
   }
 
