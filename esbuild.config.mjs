@@ -1,5 +1,6 @@
 // Bundles the compiled command (dist/src/main.js) into dist/command/main.cjs, because loading hundreds of modules
 // would dominate start-up time. The library entry points (`polylog`, `polylog/aedes`) are not bundled.
+// Also bundles the dashboard into dist/dashboard/.
 import fs from 'node:fs';
 import path from 'node:path';
 import { build } from 'esbuild';
@@ -23,7 +24,7 @@ const levelBinding = {
     ),
 };
 
-const { outputFiles } = await build({
+const command = await build({
   absWorkingDir: import.meta.dirname,
   entryPoints: ['dist/src/main.js'],
   outfile: 'dist/command/main.cjs',
@@ -45,11 +46,39 @@ const { outputFiles } = await build({
   logLevel: 'warning',
 });
 
-const [{ path: file, contents }] = outputFiles;
-if (!fs.existsSync(file) || !fs.readFileSync(file).equals(contents)) {
+/** The bundled browser libraries are MIT-licensed, which requires their notices in every copy. */
+const notices = ['preact', 'uplot', 'msgpackr'].map((name) => {
+  const license = fs.readFileSync(path.join(import.meta.dirname, 'node_modules', name, 'LICENSE'), 'utf8');
+  return `/*! ${name}\n${license}*/`;
+});
+
+const dashboard = await build({
+  absWorkingDir: path.join(import.meta.dirname, 'src/dashboard'),
+  entryPoints: [
+    { in: 'main.tsx', out: 'app' },
+    { in: 'styles/app.css', out: 'app' },
+    'index.html',
+    'icon.svg',
+  ],
+  outdir: '../../dist/dashboard',
+  loader: { '.html': 'copy', '.svg': 'copy' },
+  write: false,
+  bundle: true,
+  format: 'esm',
+  target: ['chrome120', 'firefox120', 'safari17'],
+  minify: true,
+  footer: { js: notices.join('\n') },
+  logLevel: 'warning',
+});
+
+for (const output of command.outputFiles) writeIfChanged(output, 0o755);
+for (const output of dashboard.outputFiles) writeIfChanged(output, 0o644);
+
+function writeIfChanged({ path: file, contents }, mode) {
+  if (fs.existsSync(file) && fs.readFileSync(file).equals(contents)) return;
   // Replaced atomically: another process may be starting the command.
   const temporary = `${file}.${process.pid}.new`;
   fs.mkdirSync(path.dirname(file), { recursive: true });
-  fs.writeFileSync(temporary, contents, { mode: 0o755 });
+  fs.writeFileSync(temporary, contents, { mode });
   fs.renameSync(temporary, file);
 }

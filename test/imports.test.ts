@@ -16,7 +16,7 @@ const LAYERS = {
     'network handlers requests quotas configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
     'admin handlers transports system security share retained persistence delivery publish session state-records subscriptions output mapping records packets',
-  'src/admin/': 'openapi node mqtt transactions groups tail records topics http',
+  'src/admin/': 'dashboard monitoring openapi node mqtt transactions groups tail records topics http',
   'src/cli/': 'bench log messages admin init server terminal',
 };
 
@@ -38,6 +38,8 @@ function brokenRule(from, to) {
     if (source < 0 || target < 0) return `a sub-folder of ${parent} is missing from LAYERS`;
     if (source > target) return 'a layer imports only lower layers';
   }
+  if (from.startsWith('src/dashboard/') !== to.startsWith('src/dashboard/'))
+    return 'the dashboard and the hub share only the HTTP API';
   if (to.startsWith('storage/base/')) return undefined;
   if (from.startsWith('storage/base/')) return 'the base layer imports nothing else';
   if (to.startsWith('storage/') && !from.startsWith('storage/')) {
@@ -72,7 +74,7 @@ function cyclesOf(graph) {
 describe('the source', () => {
   const sources = ['src', 'protocols', 'storage']
     .flatMap((folder) => readdirSync(folder, { recursive: true }).map((file) => join(folder, file)))
-    .filter((file) => file.endsWith('.ts'))
+    .filter((file) => /\.tsx?$/.test(file))
     .map((file) => [file, specifiersOf(readFileSync(file, 'utf8'))]);
   const graph = new Map(
     sources.map(([file, specifiers]) => [
@@ -94,7 +96,9 @@ describe('the source', () => {
 
   it('imports only declared runtime dependencies', () => {
     const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
+    // The dashboard's libraries are bundled at build time.
     const packages = sources
+      .filter(([file]) => !file.startsWith('src/dashboard/'))
       .flatMap(([, specifiers]) => specifiers.filter((name) => !/^(\.|node:)/.test(name)))
       .map((name) => /^(@[^/]+\/)?[^/]+/.exec(name)[0]);
     expect(packages).toContain('classic-level');

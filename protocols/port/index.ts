@@ -20,6 +20,7 @@ export type * from './hub.ts';
 export type * from './kafka-admin.ts';
 export type * from './metrics.ts';
 export type * from './mqtt-admin.ts';
+export type * from './mqtt-inspector.ts';
 export type * from './partition.ts';
 export type * from './quotas.ts';
 export type * from './records.ts';

@@ -1,4 +1,5 @@
 // Client, session and retained message administration, implemented by the MQTT front end.
+import type { MqttRecordReader, SubscriberView } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Principal } from './security.ts';
 
@@ -10,6 +11,8 @@ export interface MessagingDirectory {
   readonly retained: MqttRetainedAdmin;
   readonly publisher: MessagePublisher;
   readonly mappings: MqttMappingAdmin;
+  readonly subscribers: MqttSubscriberAdmin;
+  readonly records: MqttRecordReader;
   /**
    * Subscribes from inside the process; access rules apply, hooks do not. Resolves once the subscription is active.
    * @param from where a replay of stored messages starts; undefined for retained and live messages
@@ -67,6 +70,8 @@ export interface MqttClientAdmin {
   /** Returns IDs only, so that views are built just for the requested page. */
   ids(query: NameQuery): NamePage;
   get(clientId: string): ClientView | undefined;
+  /** Returns the clients with the highest value, highest first. Clients at zero are left out. */
+  top(by: 'backlog' | 'dropped', query: NameQuery): readonly ClientView[];
   subscriptions(clientId: string): readonly SubscriptionView[];
   /** Disconnects the client and resolves once its state is on disk. False if it is not connected. */
   disconnect(clientId: string): Promise<boolean>;
@@ -90,6 +95,17 @@ export interface ClientView {
   readonly partitionsBehind: number;
   /** Bytes waiting to be written to the socket. */
   readonly pendingBytes: number;
+  /** Offsets left to catch up on, including those of non-matching records. */
+  readonly backlog: number;
+  /** Messages that this connection lost to slow reading, its packet size limit, queue limits or retention. */
+  readonly dropped: number;
+}
+
+/** Persistent sessions, and connected clients that have subscriptions. */
+export interface MqttSubscriberAdmin {
+  ids(query: NameQuery): NamePage;
+  /** Rejects if the log cannot be read. @param onlyTopic limits the positions to one Kafka topic */
+  read(clientId: string, onlyTopic?: string): Promise<SubscriberView | undefined>;
 }
 
 /** Persistent sessions. */
@@ -167,6 +183,8 @@ export interface MqttRetainedAdmin {
   find(query: RetainedQuery): Promise<RetainedPage>;
   /** Durably deletes the retained messages that match, and returns their count. Skips those that `principal` may not write. */
   clear(filter: string, principal?: Principal): Promise<number | AppendRejected>;
+  /** Yields the matching topics on which the principal may perform the operation, in no particular order. */
+  topics(filter: string, principal: Principal, operation: 'read' | 'write'): AsyncIterable<string>;
   /** Returns why a topic filter is invalid, or undefined if it is valid. */
   illegalFilter(filter: string): string | undefined;
 }
@@ -245,7 +263,8 @@ export interface MqttMappingAdmin {
   list(): readonly MappingView[];
   /** Returns an error message if the topic is invalid. */
   ofTopic(topic: string, clientId: string): TopicMapping | string;
-  ofFilter(filter: string): FilterMapping | string;
+  /** @param onlyTopic limits the result to one Kafka topic */
+  ofFilter(filter: string, onlyTopic?: string): FilterMapping | string;
   /** @param topicHeader the MQTT topic stored in the record, if any */
   ofRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping;
 }

@@ -11,6 +11,7 @@ import { HttpAuthenticator } from './auth/authenticator.ts';
 import { checkAnonymousWrite, checkSameOrigin } from './auth/browser.ts';
 import { admitRequest, challenges } from './auth/guard.ts';
 import { authRoutes } from './auth/routes.ts';
+import { dashboardRoutes } from './dashboard/routes.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
 import { decodeBody } from './http/body-text.ts';
@@ -22,12 +23,17 @@ import type { ProcessControls } from './http/process-controls.ts';
 import type { RequestLimits } from './http/request-limits.ts';
 import { RouteMethods } from './http/route-methods.ts';
 import type { AdminTarget } from './http/target.ts';
+import { consumerRoutes } from './monitoring/consumer-routes.ts';
+import type { History } from './monitoring/history.ts';
+import { overviewRoutes } from './monitoring/overview-routes.ts';
 import { mqttClientRoutes } from './mqtt/clients.ts';
 import { mappingRoutes } from './mqtt/mappings.ts';
 import { mqttPublishRoutes } from './mqtt/publish.ts';
+import { recordFormsRoute } from './mqtt/record-forms.ts';
 import { mqttRetainedRoutes } from './mqtt/retained.ts';
 import { mqttSessionRoutes } from './mqtt/sessions.ts';
 import { mqttSubscriptionRoutes } from './mqtt/subscriptions.ts';
+import { topicTreeRoute } from './mqtt/topic-tree.ts';
 import { configRoutes } from './node/config.ts';
 import { healthRoutes } from './node/health.ts';
 import { infoRoutes } from './node/info.ts';
@@ -57,6 +63,7 @@ export interface HttpServerOptions {
   readonly log: Logger;
   readonly metrics: LazyMetrics;
   readonly counters: HttpCounters;
+  readonly history: History;
   readonly limits: RequestLimits;
   readonly operations?: ProcessControls;
 }
@@ -100,6 +107,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   measureRequests(server, options.counters);
   trackRoutes(server, routeMethods);
   addRoutes(server, options, auth);
+  dashboardRoutes(server);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
     const hint = 'see /api/v1/openapi.json for the available routes';
     throw new AdminError('not_found', `no route matches ${pathOf(request)}`, { hint });
@@ -116,6 +124,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   ruleRoutes(server, target);
   quotaRoutes(server, target);
   infoRoutes(server, target, version);
+  overviewRoutes(server, target, options.history);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);
   loggerRoutes(server, target, operations);
@@ -125,13 +134,16 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   recordRoutes(server, target, limits);
   produceRoutes(server, target, limits);
   recordRoute(server, target, limits);
+  recordFormsRoute(server, target, limits);
   tailRoute(server, target, limits, auth);
+  consumerRoutes(server, target, options.history);
   groupRoutes(server, target);
   groupOffsetRoutes(server, target);
   transactionRoutes(server, target);
   mqttClientRoutes(server, target);
   mqttSessionRoutes(server, target);
   mqttSubscriptionRoutes(server, target);
+  topicTreeRoute(server, target);
   mqttRetainedRoutes(server, target);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);

@@ -1,5 +1,6 @@
 // Opens and closes the admin API's listeners. The HTTP server is imported lazily, so a hub without an admin listener
 // never loads it.
+
 import { lookup } from 'node:dns/promises';
 import { Listener } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
@@ -10,6 +11,7 @@ import { HttpCounters } from './http/counters.ts';
 import type { ProcessControls } from './http/process-controls.ts';
 import { createRequestLimits } from './http/request-limits.ts';
 import type { AdminTarget } from './http/target.ts';
+import { History } from './monitoring/history.ts';
 import { LazyMetrics } from './node/lazy-metrics.ts';
 import type { HttpServerOptions } from './server.ts';
 
@@ -37,7 +39,8 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
   const metrics = new LazyMetrics({ target, version, operations, counters });
-  const shared = { ...options, counters, metrics, limits: createRequestLimits() };
+  const history = new History(target, counters);
+  const shared = { ...options, counters, history, metrics, limits: createRequestLimits() };
   const admin: AdminServer = {
     listeners: () => open.map(({ tcp }) => tcp.view),
     listen: async (listener) => void open.push(await openListener(shared, listener)),
@@ -47,6 +50,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
       if (index >= 0) await open.splice(index, 1)[0]?.close();
     },
     close: async () => {
+      history.close();
       await Promise.all(open.splice(0).map((listener) => listener.close()));
       await metrics.close();
     },
@@ -96,6 +100,7 @@ async function openListener(
     const addresses = await lookup(host, { all: true }).catch(() => []);
     await Promise.allSettled(addresses.map(({ address }) => tcp.bind(address)));
   }
+  options.history.start();
   return {
     tcp,
     change: (config) => {

@@ -18,11 +18,9 @@ export const quotaSchema = z.strictObject({
   user: name
     .optional()
     .meta({ description: 'User that the quota applies to. "*": the default for each user.' }),
-  client_id: name
-    .optional()
-    .meta({
-      description: 'Kafka or MQTT client ID that the quota applies to. "*": the default for each client ID.',
-    }),
+  client_id: name.optional().meta({
+    description: 'Kafka or MQTT client ID that the quota applies to. "*": the default for each client ID.',
+  }),
   producer_byte_rate: byteRate
     .optional()
     .meta({ description: 'Bytes written per second over Kafka, MQTT and HTTP together.' }),

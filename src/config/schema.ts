@@ -300,13 +300,10 @@ export const configSchema = z.strictObject({
 
   metrics: z
     .strictObject({
-      public: z
-        .boolean()
-        .prefault(false)
-        .meta({
-          description:
-            'Serves `/metrics` and `/metrics/detailed` without credentials. They show topic and group names.',
-        }),
+      public: z.boolean().prefault(false).meta({
+        description:
+          'Serves `/metrics` and `/metrics/detailed` without credentials. They show topic and group names.',
+      }),
       detailed_topics: z.array(z.string().min(1).max(249)).max(1000).prefault([]).meta({
         description: 'Topics that `/metrics/detailed` reports when the request specifies none.',
         form: 'list of topics',

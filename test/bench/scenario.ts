@@ -24,6 +24,9 @@ export const METRICS = {
   openFiles: 'files',
   megabytes: 'MB',
   cpuPercent: '% CPU',
+  moreCpuPercent: '% CPU extra',
+  kilobytes: 'kB',
+  heapGrowthMiB: 'MiB heap growth',
 } as const;
 
 export type Metric = keyof typeof METRICS;

@@ -1,5 +1,7 @@
 // The suites of `npm run bench`, in the order in which they are run.
+
 import { bridgeScenarios } from './bridge-scenarios.ts';
+import { dashboardScenarios } from './dashboard-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
 import { mqttScenarios } from './mqtt-scenarios.ts';
@@ -22,6 +24,7 @@ export const SUITES = {
   security: { scenarios: securityScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },
+  dashboard: { scenarios: dashboardScenarios, hasBrokers: false },
 } as const satisfies Readonly<Record<string, Suite>>;
 
 export type SuiteName = keyof typeof SUITES;

@@ -6,7 +6,7 @@ import type { Version } from '../packets/publish.ts';
 import { REASON } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
-import { pageOfNames } from './name-page.ts';
+import { nameMatcher, pageOfNames } from './name-page.ts';
 import { liveSubscriptions } from './subscriptions.ts';
 
 const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
@@ -20,6 +20,18 @@ export function createClientAdmin({ clients, sessions }: Context): MqttClientAdm
     get(clientId): ClientView | undefined {
       const client = clients.get(clientId);
       return client?.session === undefined ? undefined : viewOf(client, client.session);
+    },
+    top(by, query): readonly ClientView[] {
+      const matches = nameMatcher(query);
+      const ranked: { client: Client; session: Session; value: number }[] = [];
+      for (const client of clients.values()) {
+        const { session } = client;
+        if (session === undefined) continue;
+        const value = by === 'backlog' ? backlogOf(session) : session.dropped;
+        if (value > 0 && matches(session.clientId)) ranked.push({ client, session, value });
+      }
+      ranked.sort((left, right) => right.value - left.value);
+      return ranked.slice(0, query.limit).map(({ client, session }) => viewOf(client, session));
     },
     subscriptions(clientId): readonly SubscriptionView[] {
       const session = clients.get(clientId)?.session;
@@ -57,7 +69,13 @@ function viewOf({ listener, remoteAddress, output }: Client, session: Session): 
     inflight: session.inflightCount,
     partitionsBehind: lag?.behind().length ?? 0,
     pendingBytes: output.pendingBytes + (durable?.heldBytes ?? 0),
+    backlog: backlogOf(session),
+    dropped: session.dropped,
   };
+}
+
+function backlogOf({ lag }: Session): number {
+  return lag?.behind().reduce((sum, [source, offset]) => sum + Math.max(0, source.position - offset), 0) ?? 0;
 }
 
 /** Converts the protocol's "never expires" value to Infinity (section 3.1.2.11.2). */

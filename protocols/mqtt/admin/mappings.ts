@@ -8,7 +8,7 @@ import type {
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
-import { filterPattern, rulesReaching } from '../mapping/reach.ts';
+import { filterPattern, reachPrefilter, rulesReaching } from '../mapping/reach.ts';
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
 import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
 import { messageTopicOf } from '../subscriptions/record-topic.ts';
@@ -40,7 +40,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     }
   }
 
-  function ofFilter(filter: string): FilterMapping | string {
+  function ofFilter(filter: string, onlyTopic?: string): FilterMapping | string {
     const isValid = isShared(filter) ? isSharedFilter(filter) : isTopicFilter(filter);
     if (!isValid) return '+ and # must each occupy a whole level, and # must be last';
     if (Buffer.byteLength(filter) > options.topicBytesMax)
@@ -48,9 +48,10 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     const plain = isShared(filter) ? sharedFilterOf(filter) : filter;
     const pattern = filterPattern(plain);
     const exact = isTopicName(plain) ? mappings.map(plain) : undefined;
-    const topics = hub.topics
-      .list()
-      .filter(({ internal }) => !internal)
+    const candidates = onlyTopic === undefined ? hub.topics.list() : [hub.topics.get(onlyTopic) ?? []].flat();
+    const mayReach = reachPrefilter(pattern, mappings.rules);
+    const topics = candidates
+      .filter(({ internal, name }) => !internal && mayReach(name))
       .flatMap(({ name, partitions }) => {
         const rules = rulesReaching(pattern, name, mappings.rules);
         if (rules.length === 0) return [];

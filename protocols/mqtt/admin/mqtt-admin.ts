@@ -1,24 +1,30 @@
 // Assembles the MQTT interface that the admin API uses.
+
 import type { MessagingDirectory } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { createClientAdmin } from './clients.ts';
 import { createMappingAdmin } from './mappings.ts';
 import { messagePublisher } from './publisher.ts';
+import { createRecordReader } from './records.ts';
 import { createRetainedAdmin } from './retained.ts';
 import { createSessionAdmin } from './sessions.ts';
+import { createSubscriberAdmin } from './subscribers.ts';
 import { createSubscriptionAdmin } from './subscriptions.ts';
 
 export function createMqttAdmin(
   context: Context,
   subscribe: MessagingDirectory['subscribe'],
 ): MessagingDirectory {
+  const mappings = createMappingAdmin(context);
   return {
     clients: createClientAdmin(context),
     sessions: createSessionAdmin(context),
     subscriptions: createSubscriptionAdmin(context),
     retained: createRetainedAdmin(context),
     publisher: messagePublisher(context),
-    mappings: createMappingAdmin(context),
+    mappings,
+    subscribers: createSubscriberAdmin(context, mappings),
+    records: createRecordReader(context, mappings),
     subscribe,
   };
 }

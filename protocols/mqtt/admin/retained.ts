@@ -100,6 +100,9 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     },
     find,
     clear,
+    async *topics(filter, principal, operation) {
+      for await (const name of topicsOf(filter)) if (allows(principal, operation, name)) yield name;
+    },
     illegalFilter: (filter) => illegalFilter(filter, options.topicBytesMax),
   };
 }

@@ -247,6 +247,7 @@ export class CatchUp implements Lag {
   #skip(source: LogSource, fromOffset: number, toOffset: number): void {
     this.#options.counters.droppedRetention += toOffset - fromOffset;
     this.#session.perClient.skipped += toOffset - fromOffset;
+    this.#session.dropped += toOffset - fromOffset;
     const { clientId } = this.#session;
     const { topic, partition } = source.partition;
     this.#options.hub.log.warn('mqtt-client-overtaken', { clientId, topic, partition, fromOffset, toOffset });

@@ -26,6 +26,18 @@ export function rulesReaching(
   return found;
 }
 
+/** Returns a cheap test that is false only for Kafka topics for which `rulesReaching` would find nothing. */
+export function reachPrefilter(
+  filter: Pattern,
+  rules: readonly CompiledRule[],
+): (kafkaTopic: string) => boolean {
+  const [first] = filter.levels;
+  if (first?.kind !== 'literal' || first.text === '') return () => true;
+  const byDefault = kafkaTopicOf(first.text);
+  const overlapping = rules.filter(({ pattern }) => intersects(pattern, filter));
+  return (name) => name === byDefault || overlapping.some((rule) => rule.readKafkaTopic(name) !== undefined);
+}
+
 /** Returns the pattern of MQTT topics that a rule maps to `kafkaTopic`, if any. */
 export function patternIn(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
   const captures = rule.readKafkaTopic(kafkaTopic);

@@ -126,6 +126,7 @@ export class QueueLimits {
       toOffset,
     });
     session.perClient.skipped += skipped;
+    session.dropped += skipped;
   }
 }
 

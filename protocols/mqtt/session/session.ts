@@ -119,6 +119,8 @@ export class Session {
   /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. */
   readonly received = new Map<number, 'storing' | 'stored'>();
   lag: Lag | undefined;
+  /** Messages lost on this connection, for the admin API. */
+  dropped = 0;
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
   /** Undefined for a session that ends with its connection. */
@@ -261,6 +263,7 @@ export class Session {
       return false;
     }
     this.#counters.droppedTooLarge++;
+    this.dropped++;
     this.#logDropped(`exceeds the client's Maximum Packet Size of ${this.packetBytesMax} bytes`);
     return true;
   }
@@ -315,6 +318,7 @@ export class Session {
 
   #dropSlow(): void {
     this.#counters.droppedSlow++;
+    this.dropped++;
     if (this.#isDropping) return;
     this.#isDropping = true;
     this.#logDropped('the client does not read fast enough');

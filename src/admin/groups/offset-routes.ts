@@ -234,7 +234,7 @@ async function resetItem(
 }
 
 /** Lists the partitions that have a committed offset or an owner, sorted by topic and partition. */
-function partitionItems(
+export function partitionItems(
   offsets: readonly GroupOffset[],
   members: readonly GroupMemberView[],
   topics: Topics,

@@ -24,3 +24,11 @@ export function textToBytes(text: string, encoding: TextEncoding, field: string)
   if (isExact) return bytes;
   throw new AdminError('invalid_request', `${field}: is not valid ${encoding}`, { field });
 }
+
+/** Returns the end of a slice cut to at most `bytesMax`, without splitting a UTF-8 sequence. */
+export function truncatedEnd(bytes: Buffer, start: number, end: number, bytesMax: number): number {
+  if (end - start <= bytesMax) return end;
+  let cut = start + bytesMax;
+  for (let steps = 0; steps < 3 && cut > start && (bytes[cut]! & 0xc0) === 0x80; steps++) cut--;
+  return cut;
+}

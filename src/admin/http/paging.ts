@@ -23,6 +23,14 @@ export const pageQuery = z.strictObject({
   cursor: z.string().max(65_536).optional().meta({ description: 'The `next` value of the previous page.' }),
 });
 
+/** The `sort` parameter of a list that can also be ranked by the given fields. */
+export function sortQuery<const Field extends string>(...fields: Field[]) {
+  return z
+    .enum(['name', ...fields])
+    .optional()
+    .meta({ description: 'Default: name. Other orders return a single page, highest first.' });
+}
+
 export type PageQuery = z.output<typeof pageQuery>;
 
 /** Builds a page schema. `id` is its unique name in the OpenAPI document. */

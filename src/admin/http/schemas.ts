@@ -55,6 +55,27 @@ export const offsetParam = z
   .transform(Number)
   .pipe(count);
 
+/** An optional integer query parameter. */
+export function integerQuery(min: number, max: number, description: string) {
+  const message = `must be a number from ${min} to ${max}`;
+  return z
+    .string()
+    .regex(/^\d{1,15}$/, message)
+    .transform(Number)
+    .pipe(z.int().min(min, message).max(max, message))
+    .optional()
+    .meta({ description });
+}
+
+/** An optional boolean query parameter. */
+export function booleanQuery(description: string) {
+  return z
+    .enum(['true', 'false'])
+    .transform((text) => text === 'true')
+    .optional()
+    .meta({ description });
+}
+
 export const partitionsQuery = z
   .string()
   .max(65_536)

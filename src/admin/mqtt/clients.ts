@@ -3,7 +3,7 @@ import * as z from 'zod';
 import type { ClientView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageQuery, pageSchema } from '../http/paging.ts';
+import { nameQuery, pageQuery, pageSchema, sortQuery } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
@@ -31,6 +31,8 @@ const itemSchema = z
       description: 'Partitions in which the client is catching up.',
     }),
     pendingBytes: count.meta({ description: 'Bytes waiting to be written to the socket.' }),
+    backlog: count.meta({ description: 'Offsets left to catch up on, including non-matching records.' }),
+    dropped: count.meta({ description: 'Messages lost on this connection.' }),
   })
   .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });
 
@@ -47,12 +49,20 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       operationId: 'listMqttClients',
       summary: 'List connected MQTT clients.',
       tags: ['mqtt'],
-      querystring: pageQuery,
+      querystring: pageQuery.extend({ sort: sortQuery('backlog', 'dropped') }),
       response: { 200: clientPage, ...errorResponses },
     },
     handler: (request) => {
       const { clients } = requireMqttAdmin(target, request.principal, 'describe');
-      return pageOfViews(clients, request.query, itemOf);
+      const { sort = 'name' } = request.query;
+      const byName = pageOfViews(clients, request.query, itemOf);
+      if (sort === 'name') return byName;
+      const query = nameQuery(request.query);
+      const ranked = [
+        ...clients.top(sort, query).map(itemOf),
+        ...byName.items.filter((item) => item[sort] === 0),
+      ];
+      return { items: ranked.slice(0, query.limit), next: null };
     },
   });
 
@@ -113,5 +123,7 @@ function itemOf(view: ClientView): z.output<typeof itemSchema> {
     inflight,
     partitionsBehind,
     pendingBytes,
+    backlog: view.backlog,
+    dropped: view.dropped,
   };
 }

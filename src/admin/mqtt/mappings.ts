@@ -15,7 +15,7 @@ const BODY_BYTES_MAX = 2 * 1024 * 1024;
 
 const ruleIndex = count.nullable().meta({ description: 'Rule index; null for the default mapping.' });
 
-const mappingSchema = z
+export const mappingSchema = z
   .strictObject({
     index: count,
     match: z.string(),
@@ -125,7 +125,7 @@ export function mappingRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: (request) => {
       const { mappings } = requireMqttAdmin(target, request.principal, 'describe');
-      return { items: mappings.list().map(itemOf), next: null };
+      return { items: mappings.list().map(mappingItem), next: null };
     },
   });
 
@@ -208,7 +208,7 @@ function indexOrNull(index: number): number | null {
   return index < 0 ? null : index;
 }
 
-function itemOf(view: MappingView, index: number): z.output<typeof mappingSchema> {
+export function mappingItem(view: MappingView, index: number): z.output<typeof mappingSchema> {
   const { match, preset, topic, key, qos, retain, direction, isolation, replay, declaredAt } = view;
   return {
     index,

@@ -5,7 +5,7 @@ import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
-import { count, errorResponses, milliseconds } from '../http/schemas.ts';
+import { booleanQuery, count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { finiteOrNull, requireMessaging } from './mqtt-admin.ts';
 
@@ -71,18 +71,29 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       operationId: 'clearRetainedMessages',
       summary: 'Clear retained messages. Their records stay in the log and subscribers are not notified.',
       tags: ['mqtt'],
-      querystring: z.strictObject({ filter: filterSchema }),
+      querystring: z.strictObject({
+        filter: filterSchema,
+        dryRun: booleanQuery('Counts the messages without clearing them.'),
+      }),
       response: { 200: clearedSchema, ...errorResponses },
     },
     handler: async (request) => {
       const { retained } = requireMessaging(target);
       const { filter } = request.query;
       checkFilter(retained, filter);
+      if (request.query.dryRun)
+        return { cleared: await countOf(retained.topics(filter, request.principal, 'write')) };
       const cleared = await retained.clear(filter, request.principal);
       if (typeof cleared === 'number') return { cleared };
       throw new AdminError('storage', `failed to clear some retained messages: ${cleared.message}`);
     },
   });
+}
+
+async function countOf(topics: AsyncIterable<string>): Promise<number> {
+  let total = 0;
+  for await (const _topic of topics) total++;
+  return total;
 }
 
 function checkFilter(retained: MqttRetainedAdmin, filter: string): void {

@@ -71,7 +71,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
   });
 }
 
-async function rangeAt(partition: Partition, offset: number): Promise<RecordRange> {
+export async function rangeAt(partition: Partition, offset: number): Promise<RecordRange> {
   const range = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });
   if (range.refused !== undefined)
     throw rejectionError(range, { field: 'offset', hint: offsetRangeHint(partition) });
@@ -79,7 +79,12 @@ async function rangeAt(partition: Partition, offset: number): Promise<RecordRang
 }
 
 /** Moves the cursor to `offset`. @throws AdminError not_found */
-function findRecord(cursor: RecordCursor, range: RecordRange, partition: Partition, offset: number): void {
+export function findRecord(
+  cursor: RecordCursor,
+  range: RecordRange,
+  partition: Partition,
+  offset: number,
+): void {
   cursor.reset(range);
   while (cursor.nextBatch()) {
     if (cursor.batchLastOffset < offset) continue;
@@ -103,9 +108,13 @@ function findRecord(cursor: RecordCursor, range: RecordRange, partition: Partiti
 function recordWithBatchJson(
   cursor: RecordCursor,
   { topic, partition }: Partition,
-  { keyEncoding = 'base64', valueEncoding = 'base64' }: Parameters<typeof recordJson>[3],
+  { keyEncoding = 'base64', valueEncoding = 'base64', valueBytesMax }: Parameters<typeof recordJson>[3],
 ): string {
-  const record = recordJson(cursor, JSON.stringify(topic), partition, { keyEncoding, valueEncoding });
+  const record = recordJson(cursor, JSON.stringify(topic), partition, {
+    keyEncoding,
+    valueEncoding,
+    valueBytesMax,
+  });
   const batch = {
     baseOffset: cursor.batchBaseOffset,
     lastOffset: cursor.batchLastOffset,

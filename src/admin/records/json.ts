@@ -1,10 +1,12 @@
 // Serializes a record as one line of JSON. Keys and values use the requested encoding where possible: `utf8`, `base64`,
 // or `json`, which embeds the stored text.
+
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
+import { truncatedEnd } from '../http/byte-text.ts';
 import { jsonLine } from '../http/json-text.ts';
-import { count, milliseconds } from '../http/schemas.ts';
+import { count, integerQuery, milliseconds } from '../http/schemas.ts';
 
 export const byteEncoding = z.enum(['utf8', 'base64', 'json']);
 export type ByteEncoding = z.output<typeof byteEncoding>;
@@ -14,6 +16,7 @@ export const encodingQueries = {
     description: 'Preferred key encoding. Default: utf8, with base64 for invalid UTF-8.',
   }),
   valueEncoding: byteEncoding.optional().meta({ description: 'Preferred value encoding; see keyEncoding.' }),
+  valueBytesMax: integerQuery(0, 2 ** 31, 'Truncates longer values, and reports their size in `valueBytes`.'),
 };
 
 const outputEncoding = byteEncoding.nullable().meta({ description: 'Null if the field is null.' });
@@ -30,6 +33,9 @@ export const recordSchema = z
     keyEncoding: outputEncoding,
     value: z.unknown().meta({ description: 'Text, or any JSON when valueEncoding is json.' }),
     valueEncoding: outputEncoding,
+    valueBytes: count
+      .optional()
+      .meta({ description: 'The full size; present only if the value is truncated.' }),
     headers: z.array(
       z.strictObject({ name: z.string(), value: z.string().nullable(), valueEncoding: headerEncoding }),
     ),
@@ -95,6 +101,7 @@ const BACKSLASH = 0x5c;
 export interface RecordEncodings {
   readonly keyEncoding?: ByteEncoding | undefined;
   readonly valueEncoding?: ByteEncoding | undefined;
+  readonly valueBytesMax?: number | undefined;
 }
 
 /** Serializes the cursor's current record. `topicJson` is the topic name as a JSON string. */
@@ -102,15 +109,17 @@ export function recordJson(
   cursor: RecordCursor,
   topicJson: string,
   partition: number,
-  { keyEncoding, valueEncoding }: RecordEncodings,
+  { keyEncoding, valueEncoding, valueBytesMax = Number.POSITIVE_INFINITY }: RecordEncodings,
 ): string {
-  const { bytes } = cursor;
+  const { bytes, valueStart, valueEnd } = cursor;
+  const shownEnd = truncatedEnd(bytes, valueStart, valueEnd, valueBytesMax);
+  const valueBytes = shownEnd === valueEnd ? '' : `"valueBytes":${valueEnd - valueStart},`;
   const timestampType = cursor.batchIsLogAppendTime ? 'LogAppendTime' : 'CreateTime';
   return (
     `{"topic":${topicJson},"partition":${partition},"offset":${cursor.offset},` +
     `"timestampMs":${cursor.timestampMs},"timestampType":"${timestampType}",` +
     `${bytesJson('key', bytes, cursor.keyStart, cursor.keyEnd, keyEncoding)},` +
-    `${bytesJson('value', bytes, cursor.valueStart, cursor.valueEnd, valueEncoding)},` +
+    `${bytesJson('value', bytes, valueStart, shownEnd, valueEncoding)},${valueBytes}` +
     `"headers":[${headersJson(cursor)}]${producerJson(cursor)}${attributesJson(cursor)}}`
   );
 }

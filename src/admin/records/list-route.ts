@@ -9,11 +9,11 @@ import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
-import { errorResponses, partitionsQuery, topicParam } from '../http/schemas.ts';
+import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic, selectPartitions } from '../topics/errors.ts';
 import { type PartitionSpan, readRecordCursor } from './cursor.ts';
-import { RecordFilter } from './filter.ts';
+import { headerCondition, type RecordCondition, RecordFilter } from './filter.ts';
 import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
@@ -26,6 +26,8 @@ const HELD_BYTES_MAX = 8 * 1024 * 1024;
 /** Bounds on the size of one partition read. It shrinks with the partition count to avoid evicting buffers. */
 const READ_BYTES_MAX = 256 * 1024;
 const READ_BYTES_MIN = 16 * 1024;
+/** The least scan budget per partition. The merge returns nothing until it has read from every partition. */
+const PARTITION_SCAN_BYTES_MIN = 2 * 1024 * 1024;
 const LOOKUP_CONCURRENCY = 32;
 const LIMIT_MAX = 1_000_000_000;
 const TEXT_MAX = 4096;
@@ -37,6 +39,17 @@ export const filterQueries = {
   contains: z.string().max(TEXT_MAX).optional().meta({
     description: 'Filters by a case-sensitive substring of the key or value.',
   }),
+  header: z
+    .string()
+    .max(TEXT_MAX)
+    .optional()
+    .meta({ description: 'Filters by header: `name` or `name=value`.' }),
+  mqttFilter: z
+    .string()
+    .min(1)
+    .max(TEXT_MAX)
+    .optional()
+    .meta({ description: "Filters by the record's MQTT topic." }),
   isolation: z
     .enum(['read_committed', 'read_uncommitted'])
     .optional()
@@ -64,6 +77,11 @@ const recordsQuery = z.strictObject({
     .meta({ description: 'Maximum records to return.' }),
   ...filterQueries,
   ...encodingQueries,
+  scanBytes: integerQuery(
+    1,
+    SCANNED_BYTES_MAX,
+    'Ends the response after scanning about this many bytes, and adds the progress to its last line.',
+  ),
   cursor: z.string().max(100_000).optional().meta({
     description: 'The `next` value of the previous response. Overrides from, to and partition.',
   }),
@@ -71,7 +89,8 @@ const recordsQuery = z.strictObject({
 
 type RecordsQuery = z.output<typeof recordsQuery>;
 
-export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
+export function recordRoutes(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
+  const { hub } = target;
   server.get('/api/v1/topics/:topic/records', {
     config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
     // HEAD would scan the log and discard the result.
@@ -94,7 +113,7 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: R
       const { query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
       const topic = requireTopic(hub.topics, request.params.topic);
-      const filter = createRecordFilter(query);
+      const filter = createRecordFilter(query, topic.name, target);
       const bounds = parseBounds(query, hub.clock.now());
       const release = limits.reads.acquire();
       const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
@@ -103,6 +122,8 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: R
         release();
       });
       const spans = await resolveSpans(topic, query, bounds);
+      const bytesMax = scanBudget(query, topic, spans.length);
+      budget.bytesLeft = bytesMax;
       const sources = createSources(hub, topic, spans, {
         upTo: visibilityOf(query),
         filter,
@@ -115,7 +136,8 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: R
         topicId: topic.topicId,
         merge,
         budget,
-        bytesMax: SCANNED_BYTES_MAX,
+        bytesMax,
+        progressOf: query.scanBytes === undefined ? undefined : spans,
         limit: query.limit ?? Number.POSITIVE_INFINITY,
         counters: server.counters,
         encodings: query,
@@ -129,12 +151,33 @@ export function recordRoutes(server: HttpServer, { hub }: AdminTarget, limits: R
 
 /** @throws AdminError */
 export function createRecordFilter(
-  query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding'>,
+  query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding' | 'header' | 'mqttFilter'>,
+  topic: string,
+  target: AdminTarget,
 ): RecordFilter {
-  const { key, contains, keyEncoding } = query;
+  const { key, contains, keyEncoding, header, mqttFilter } = query;
   const keyBytes =
     key === undefined ? undefined : textToBytes(key, keyEncoding === 'base64' ? 'base64' : 'utf8', 'key');
-  return new RecordFilter(keyBytes, contains === undefined ? undefined : Buffer.from(contains));
+  const conditions = header === undefined ? [] : [headerCondition(header)];
+  if (mqttFilter !== undefined) conditions.push(mqttCondition(mqttFilter, topic, target));
+  return new RecordFilter(keyBytes, contains === undefined ? undefined : Buffer.from(contains), conditions);
+}
+
+function mqttCondition(filter: string, topic: string, { messaging }: AdminTarget): RecordCondition {
+  const problem = messaging ? messaging.retained.illegalFilter(filter) : 'this hub has no MQTT listener';
+  if (!messaging || problem !== undefined)
+    throw new AdminError('invalid_request', `mqttFilter: ${problem}`, { field: 'mqttFilter' });
+  const { records } = messaging;
+  return (cursor) => records.matches(filter, records.topicOf(cursor, topic));
+}
+
+function scanBudget(
+  { scanBytes = SCANNED_BYTES_MAX }: RecordsQuery,
+  topic: TopicView,
+  partitions: number,
+): number {
+  const least = partitions * Math.max(PARTITION_SCAN_BYTES_MIN, topic.config.maxMessageBytes);
+  return Math.min(SCANNED_BYTES_MAX, Math.max(scanBytes, least));
 }
 
 export function visibilityOf({ isolation }: Pick<RecordsQuery, 'isolation'>): 'lastStable' | 'highWatermark' {

@@ -5,7 +5,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import { AdminError } from '../http/errors.ts';
 import { count } from '../http/schemas.ts';
-import { writeRecordCursor } from './cursor.ts';
+import { type PartitionSpan, writeRecordCursor } from './cursor.ts';
 import { type RecordEncodings, recordJson, recordSchema } from './json.ts';
 import type { RecordMerge } from './merge.ts';
 import type { ReadBudget } from './source.ts';
@@ -17,6 +17,12 @@ const endSchema = z
     end: z.strictObject({
       records: count.meta({ description: 'Records returned.' }),
       scannedBytes: count.meta({ description: 'Log bytes scanned, including non-matching records.' }),
+      scannedOffsets: count
+        .optional()
+        .meta({ description: 'With `scanBytes`: the offsets that this response covers.' }),
+      remainingOffsets: count
+        .optional()
+        .meta({ description: 'With `scanBytes`: the offsets left in the range.' }),
       next: z.string().nullable().meta({ description: 'The next `cursor`; null at the end of the range.' }),
       error: z
         .strictObject({ code: z.string(), message: z.string() })
@@ -42,6 +48,8 @@ export interface RecordLinesOptions {
   readonly budget: ReadBudget;
   /** The initial scan budget. */
   readonly bytesMax: number;
+  /** The requested spans, if progress is to be reported. */
+  readonly progressOf?: readonly PartitionSpan[] | undefined;
   /** Maximum records to return. */
   readonly limit: number;
   readonly encodings: RecordEncodings;
@@ -85,8 +93,15 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
   const end = {
     records,
     scannedBytes: options.bytesMax - budget.bytesLeft,
+    ...(options.progressOf && progress(options.progressOf, remaining)),
     next: remaining.length === 0 ? null : writeRecordCursor(options.topicId, remaining),
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
   yield `${chunk}${JSON.stringify({ end })}\n`;
+}
+
+function progress(requested: readonly PartitionSpan[], remaining: readonly PartitionSpan[]) {
+  const offsets = (spans: readonly PartitionSpan[]) =>
+    spans.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0);
+  return { scannedOffsets: offsets(requested) - offsets(remaining), remainingOffsets: offsets(remaining) };
 }

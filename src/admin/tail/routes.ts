@@ -61,10 +61,11 @@ const lastEventId = z.looseObject({
 
 export function tailRoute(
   server: HttpServer,
-  { hub }: AdminTarget,
+  target: AdminTarget,
   limits: RequestLimits,
   auth: HttpAuthenticator,
 ): void {
+  const { hub } = target;
   const tails = new Set<Tail>();
   server.addHook('preClose', async () => {
     for (const tail of tails) tail.end('the hub is shutting down');
@@ -94,7 +95,7 @@ export function tailRoute(
       const { query, principal, headers } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
       const topic = requireTopic(hub.topics, request.params.topic);
-      const filter = createRecordFilter(query);
+      const filter = createRecordFilter(query, topic.name, target);
       reply.raw.once('close', limits.tails.acquire());
       const position = await startPosition(topic, query, headers['last-event-id']);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);

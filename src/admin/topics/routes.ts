@@ -1,11 +1,13 @@
 // Routes that list, create, describe, alter and delete topics.
+
 import * as z from 'zod';
 import type { Principal, TopicConfigChange, TopicView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { errorResponses, topicParam } from '../http/schemas.ts';
+import { nameQuery, pageQuery, pageSchema, paginate, sortQuery } from '../http/paging.ts';
+import { largest } from '../http/ranking.ts';
+import { booleanQuery, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireTopic, topicError } from './errors.ts';
 import {
@@ -61,13 +63,23 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       operationId: 'listTopics',
       summary: 'List topics by name.',
       tags: ['topics'],
-      querystring: pageQuery,
+      querystring: pageQuery.extend({
+        sort: sortQuery('records', 'bytes'),
+        internal: booleanQuery('Includes internal topics. Default: true.'),
+      }),
       response: { 200: topicPage, ...errorResponses },
     },
     handler: (request) => {
+      const { sort = 'name', internal = true } = request.query;
       const visible = topics
         .list()
+        .filter((topic) => internal || !topic.internal)
         .filter(({ name }) => access.allows(request.principal, 'describe', 'topic', name));
+      if (sort !== 'name') {
+        const matching = paginate(visible, ({ name }) => name, { ...request.query, limit: visible.length });
+        const items = matching.items.map((topic) => topicItem(topic, topics));
+        return { items: largest(items, (item) => item[sort], nameQuery(request.query).limit), next: null };
+      }
       const page = paginate(visible, ({ name }) => name, request.query);
       return { items: page.items.map((topic) => topicItem(topic, topics)), next: page.next };
     },

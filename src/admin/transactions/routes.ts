@@ -67,12 +67,13 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
       operationId: 'listTransactions',
       summary: 'List transactional IDs and their states.',
       tags: ['transactions'],
-      querystring: pageQuery,
+      querystring: pageQuery.extend({ state: stateSchema.optional() }),
       response: { 200: transactionPage, ...errorResponses },
     },
     handler: (request) => {
       const visible = target.transactions
         .list()
+        .filter(({ state }) => state === (request.query.state ?? state))
         .filter(({ transactionalId }) =>
           hub.access.allows(request.principal, 'describe', 'transactional-id', transactionalId),
         )

@@ -27,6 +27,7 @@ export function banner(info: BannerInfo): string {
     '',
     ...info.listeners.map(listenerLine),
     '',
+    ...info.listeners.filter(({ protocol }) => protocol === 'http').map(dashboardLine),
     `Data directory: ${info.dataDirectory}; ${formatRecovery(info.recovery)}.`,
     `Configuration: ${info.configFile}`,
     ...exampleLines(info.listeners),
@@ -41,6 +42,11 @@ function listenerLine({ name, protocol, host, port, tls, auth, anonymous }: Bann
   if (tls) notes.push(tls.clientAuth === 'require' ? 'TLS with client certificates' : 'TLS');
   if (auth) notes.push(`login: ${auth.join(', ')}${anonymous ? ' or anonymous' : ''}`);
   return `  ${name.padEnd(8)} ${formatAddress({ host, port }).padEnd(21)} ${notes.join('; ')}`;
+}
+
+function dashboardLine({ host, port, tls }: BannerListener): string {
+  const address = formatAddress({ host: isWildcard(host) ? '127.0.0.1' : host, port });
+  return `Dashboard: ${tls ? 'https' : 'http'}://${address}/`;
 }
 
 function formatRecovery({

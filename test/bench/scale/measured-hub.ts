@@ -99,7 +99,7 @@ export class MeasuredHub {
 }
 
 /** Total CPU time of all threads. Uses schedstat (nanosecond resolution) if available, otherwise clock ticks. */
-function cpuMicroseconds(pid: number): number {
+export function cpuMicroseconds(pid: number): number {
   let nanoseconds = 0;
   for (const thread of readdirSync(`/proc/${pid}/task`)) {
     try {

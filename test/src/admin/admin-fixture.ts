@@ -82,6 +82,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
   };
   const broker = await startBroker(config.broker, SILENT, {
     startAdmin: async (target, listeners) => {
+      kafka = await openKafkaContext(target.hub, { groupInitialRebalanceDelayMs: 0 });
       const stubbed = withOverrides<AdminTarget>(target, {
         hub: () => denyAccess(target.hub, options.hidden ?? []),
         groups: groupAdmin,
@@ -93,8 +94,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
       return startAdmin({ target: wrapped, listeners, version: '1.2.3', log: SILENT, operations });
     },
   });
-  kafka = await openKafkaContext(broker.hub, { groupInitialRebalanceDelayMs: 0 });
-  const opened = kafka;
+  const opened = kafka!;
   const url = `http://127.0.0.1:${broker.listeners().find(({ name }) => name === 'admin')!.port}`;
   return {
     url,

@@ -10,6 +10,7 @@ import { configArea } from './contract/config-area.ts';
 import { groupsArea } from './contract/groups-area.ts';
 import { hubArea } from './contract/hub-area.ts';
 import { metricsArea } from './contract/metrics-area.ts';
+import { monitoringArea } from './contract/monitoring-area.ts';
 import { MQTT_TOML, mqttArea } from './contract/mqtt-area.ts';
 import { quotasArea } from './contract/quotas-area.ts';
 import { recordsArea } from './contract/records-area.ts';
@@ -27,6 +28,7 @@ const AREAS: readonly Area[] = [
   transactionsArea,
   mqttArea,
   metricsArea,
+  monitoringArea,
   quotasArea,
   securityArea,
 ];
@@ -230,7 +232,7 @@ for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
 
 it('returns a 404 error body for unknown paths', async () => {
   const unknownPaths = [
-    '/',
+    '/assets/other.js',
     '/api',
     '/api/v1/topics/',
     '/api/v1/topics/a/b',

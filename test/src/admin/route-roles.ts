@@ -2,10 +2,11 @@
 export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   anyone: 'getLiveness getReadiness getSession logIn logOut',
   user: `getOpenApi listTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
-    getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages`,
+    getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
   viewer: `getInfo listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
-    listMqttSessions getMqttSession listMqttSubscriptions listMappings resolveMapping`,
+    listMqttSessions getMqttSession listMqttSubscriptions listMappings resolveMapping getOverview getHistory
+    listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
   admin: `checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken

@@ -252,9 +252,7 @@ describe('listeners', () => {
     [
       'anonymous = false',
       listener('anonymous = false'),
-      [
-        'polylog.toml:5: listener.a.anonymous: false would reject every client (set auth)',
-      ],
+      ['polylog.toml:5: listener.a.anonymous: false would reject every client (set auth)'],
     ],
     [
       'a wildcard advertised',

@@ -115,6 +115,7 @@ describe('the banner', () => {
   mqtt     0.0.0.0:1883          MQTT 3.1, 3.1.1 and 5 clients
   admin    [::1]:9640            admin HTTP
 
+Dashboard: http://[::1]:9640/
 Data directory: /srv/data; recovery took 12 ms (17 partitions, nothing to replay).
 Configuration: my.toml
 

@@ -1,0 +1,83 @@
+// Admin API view of a record as an MQTT message. It decodes with the delivery code, so the two cannot disagree.
+import type {
+  MessageProperties,
+  MqttMappingAdmin,
+  MqttRecordReader,
+  RecordCursor,
+} from '../../port/index.ts';
+import type { Context } from '../client.ts';
+import { PROPERTY } from '../packets/properties.ts';
+import type { QoS } from '../packets/publish.ts';
+import { MessageView, nameIs } from '../records/message-view.ts';
+import { ATTRIBUTE } from '../records/record-mapping.ts';
+import { matchesFilter } from '../subscriptions/session-subscription.ts';
+
+const TOPIC_NAME = Buffer.from(ATTRIBUTE.TOPIC);
+
+export function createRecordReader({ hub }: Context, mappings: MqttMappingAdmin): MqttRecordReader {
+  function mappingOf(cursor: RecordCursor, kafkaTopic: string) {
+    const key = cursor.keyStart < 0 ? null : cursor.bytes.subarray(cursor.keyStart, cursor.keyEnd);
+    return mappings.ofRecord(kafkaTopic, key, topicAttribute(cursor) ?? topicHeader(cursor));
+  }
+
+  return {
+    matches: matchesFilter,
+    topicOf: (cursor, kafkaTopic) =>
+      topicAttribute(cursor)?.toString() ?? mappingOf(cursor, kafkaTopic).messageTopic,
+    messageOf(cursor, kafkaTopic) {
+      const { messageTopic: topic, ...mapping } = mappingOf(cursor, kafkaTopic);
+      const message = new MessageView();
+      // Reading at the record's own time yields the original expiry interval.
+      message.read(cursor, Buffer.from(topic), cursor.timestampMs, mapping.qos as QoS);
+      message.buildProperties(cursor);
+      return {
+        ...mapping,
+        ...decodeProperties(message.properties.subarray(0, message.propertiesLength)),
+        topic,
+        qos: message.qos,
+        retain: message.retain && mappings.list()[mapping.rule]?.retain !== 'ignore',
+        expired: cursor.timestampMs + message.remainingMs <= hub.clock.now(),
+      };
+    },
+  };
+}
+
+function topicAttribute(cursor: RecordCursor): Buffer | undefined {
+  cursor.rewindAttributes();
+  return cursor.attributeCount > 0 && cursor.nextAttribute() ? currentTopic(cursor) : undefined;
+}
+
+function topicHeader(cursor: RecordCursor): Buffer | undefined {
+  cursor.rewindHeaders();
+  let topic: Buffer | undefined;
+  while (topic === undefined && cursor.nextHeader()) topic = currentTopic(cursor);
+  return topic;
+}
+
+function currentTopic({ bytes, nameStart, nameEnd, itemStart, itemEnd }: RecordCursor): Buffer | undefined {
+  return itemEnd >= 0 && nameIs(TOPIC_NAME, bytes, nameStart, nameEnd)
+    ? bytes.subarray(itemStart, itemEnd)
+    : undefined;
+}
+
+/** Decodes the output of `MessageView.buildProperties`. */
+function decodeProperties(block: Buffer): MessageProperties {
+  const properties: MessageProperties = { userProperties: [] };
+  let position = 0;
+  const take = (length: number): Buffer => {
+    position += length;
+    return block.subarray(position - length, position);
+  };
+  const binary = () => take(take(2).readUInt16BE());
+  const text = () => binary().toString();
+  while (position < block.length) {
+    const id = take(1)[0];
+    if (id === PROPERTY.PAYLOAD_FORMAT_INDICATOR) properties.payloadFormat = take(1)[0] ? 'utf8' : 'bytes';
+    else if (id === PROPERTY.MESSAGE_EXPIRY_INTERVAL) properties.expirySeconds = take(4).readUInt32BE();
+    else if (id === PROPERTY.CONTENT_TYPE) properties.contentType = text();
+    else if (id === PROPERTY.RESPONSE_TOPIC) properties.responseTopic = text();
+    else if (id === PROPERTY.CORRELATION_DATA) properties.correlationData = binary();
+    else properties.userProperties.push({ name: text(), value: text() });
+  }
+  return properties;
+}

@@ -1,0 +1,92 @@
+// Admin API view of subscribers, persistent or not, with their positions in the log.
+import type { MqttMappingAdmin, MqttSubscriberAdmin, Partition } from '../../port/index.ts';
+import type { Context } from '../client.ts';
+import type { Session } from '../session/session.ts';
+import { keyOf, type LogPosition } from '../state-records/log-positions.ts';
+import { isShared } from '../topic-filter.ts';
+import { pageOfNames } from './name-page.ts';
+
+/** With more filters than this, every partition counts as subscribed instead of resolving each filter. */
+const FILTERS_MAX = 64;
+
+export function createSubscriberAdmin(
+  { hub, clients, sessions, dispatchers }: Context,
+  mappings: MqttMappingAdmin,
+): MqttSubscriberAdmin {
+  function* clientIds(): Generator<string> {
+    yield* sessions.clientIds();
+    for (const [clientId, { session }] of clients) if (session?.subscriptions.size) yield clientId;
+  }
+
+  function partitionsOf(filters: readonly string[], onlyTopic: string | undefined): Set<Partition> {
+    const found = new Set<Partition>();
+    for (const filter of filters.length > FILTERS_MAX ? ['#'] : filters) {
+      const mapping = mappings.ofFilter(filter, onlyTopic);
+      for (const { topic, partitions } of typeof mapping === 'string' ? [] : mapping.topics)
+        for (const partition of partitions) found.add(hub.topics.partition(topic, partition)!);
+    }
+    return found;
+  }
+
+  function positionsOf(
+    filters: readonly string[],
+    onlyTopic: string | undefined,
+    offsetOf: (partition: Partition) => number | undefined,
+  ) {
+    const own = partitionsOf(
+      filters.filter((filter) => !isShared(filter)),
+      onlyTopic,
+    );
+    const shared = [...partitionsOf(filters.filter(isShared), onlyTopic)].filter(
+      (partition) => !own.has(partition),
+    );
+    return [
+      ...[...own].map((partition) => ({
+        partition,
+        offset: Math.max(offsetOf(partition) ?? 0, partition.logStartOffset),
+      })),
+      // The backlog of a shared subscription belongs to its group.
+      ...shared.map((partition) => ({ partition, offset: partition.highWatermark })),
+    ];
+  }
+
+  function liveOffset(session: Session, { topicId, partition, highWatermark }: Partition): number {
+    const source = dispatchers.sourceOf({ topicId, partition });
+    return source === undefined ? highWatermark : (session.lag?.offsetOf(source) ?? source.position);
+  }
+
+  return {
+    ids: (query) => pageOfNames(clientIds(), query),
+    async read(clientId, onlyTopic) {
+      const session = clients.get(clientId)?.session;
+      if (session !== undefined) {
+        const filters = [...session.subscriptions.keys()];
+        const positions = positionsOf(filters, onlyTopic, (partition) => liveOffset(session, partition));
+        return { connected: true, persistent: session.durable !== undefined, filters, positions };
+      }
+      const stored = await sessions.peek(clientId);
+      if (stored === undefined) return undefined;
+      const filters = stored.subscriptions.map(({ filter }) => filter);
+      return {
+        connected: false,
+        persistent: true,
+        filters,
+        positions: positionsOf(filters, onlyTopic, offsetLookup(stored.cursors)),
+      };
+    },
+  };
+}
+
+/** A session has a cursor for every partition of the hub, so an index pays off only after this many lookups. */
+const LINEAR_LOOKUPS_MAX = 16;
+
+function offsetLookup(cursors: readonly LogPosition[]): (partition: Partition) => number | undefined {
+  let lookups = 0;
+  let index: Map<string, number> | undefined;
+  return ({ topicId, partition }) => {
+    if (++lookups <= LINEAR_LOOKUPS_MAX)
+      return cursors.find((cursor) => cursor.partition === partition && cursor.topicId === topicId)?.offset;
+    index ??= new Map(cursors.map((cursor) => [keyOf(cursor), cursor.offset]));
+    return index.get(keyOf({ topicId, partition }));
+  };
+}

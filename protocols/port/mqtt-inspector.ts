@@ -1,0 +1,43 @@
+// Read-only MQTT views of the log and its readers, for monitoring.
+import type { Partition } from './partition.ts';
+import type { RecordCursor } from './records.ts';
+
+/** Reads the cursor's current record as an MQTT message. */
+export interface MqttRecordReader {
+  topicOf(cursor: RecordCursor, kafkaTopic: string): string;
+  messageOf(cursor: RecordCursor, kafkaTopic: string): RecordMessage;
+  /** Whether an MQTT topic matches a valid filter. */
+  matches(filter: string, topic: string): boolean;
+}
+
+export interface MessageProperties {
+  userProperties: { name: string; value: string }[];
+  contentType?: string;
+  responseTopic?: string;
+  correlationData?: Buffer;
+  /** Counted from the record's timestamp. */
+  expirySeconds?: number;
+  payloadFormat?: 'bytes' | 'utf8';
+}
+
+/** A record as an MQTT 5 subscriber receives it, without the payload. */
+export interface RecordMessage extends Readonly<MessageProperties> {
+  readonly topic: string;
+  /** The source of `topic`. */
+  readonly by: 'header' | 'rule' | 'key' | 'name';
+  /** Index of the mapping rule, or -1. */
+  readonly rule: number;
+  readonly delivers: boolean;
+  readonly expired: boolean;
+  readonly qos: number;
+  readonly retain: boolean;
+}
+
+/** A persistent session or a connected client. */
+export interface SubscriberView {
+  readonly connected: boolean;
+  readonly persistent: boolean;
+  readonly filters: readonly string[];
+  /** The next offset to deliver in each partition that the filters map to. */
+  readonly positions: readonly { readonly partition: Partition; readonly offset: number }[];
+}

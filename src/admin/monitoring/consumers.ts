@@ -1,0 +1,78 @@
+// One view of Kafka consumer groups and MQTT subscribers.
+import type { Principal } from '../../../protocols/port/index.ts';
+import { partitionItems } from '../groups/offset-routes.ts';
+import { AdminError } from '../http/errors.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { type ConsumerKey, type ConsumerLag, lagIn } from './lag.ts';
+
+export const READS_MAX = 20;
+
+export interface Consumer extends ConsumerLag {
+  readonly state: string;
+  readonly persistent: boolean;
+  readonly reads: string[];
+  readonly partitions: {
+    topic: string;
+    partition: number;
+    offset: number | null;
+    lag: number;
+    owner: string | null;
+  }[];
+}
+
+/** Counts only the topics that the principal may describe. @throws AdminError `storage` */
+export async function readConsumer(
+  target: AdminTarget,
+  principal: Principal,
+  key: ConsumerKey,
+  onlyTopic?: string,
+): Promise<Consumer | undefined> {
+  const found =
+    key.protocol === 'kafka' ? readGroup(target, key.id) : await readSubscriber(target, key.id, onlyTopic);
+  if (found === undefined) return undefined;
+  const { state, persistent, filters } = found;
+  const partitions = found.partitions.filter(
+    ({ topic }) =>
+      topic === (onlyTopic ?? topic) && target.hub.access.allows(principal, 'describe', 'topic', topic),
+  );
+  const reads = [...(filters ?? new Set(partitions.map(({ topic }) => topic)))].slice(0, READS_MAX);
+  return {
+    ...key,
+    state,
+    persistent,
+    reads,
+    partitions,
+    lag: partitions.reduce((sum, { lag }) => sum + lag, 0),
+  };
+}
+
+function readGroup({ hub, groups }: AdminTarget, groupId: string) {
+  const group = groups.get(groupId);
+  if (group === undefined) return undefined;
+  const partitions = partitionItems(groups.offsets(groupId) ?? [], group.members, hub.topics).map(
+    ({ topic, partition, committed, lag, clientId }) => ({
+      topic,
+      partition,
+      offset: committed,
+      lag: lag ?? 0,
+      owner: clientId,
+    }),
+  );
+  return { state: group.state, persistent: true, filters: undefined, partitions };
+}
+
+async function readSubscriber({ messaging }: AdminTarget, clientId: string, onlyTopic: string | undefined) {
+  const subscriber = await messaging?.subscribers.read(clientId, onlyTopic).catch((cause: unknown) => {
+    throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause });
+  });
+  if (subscriber === undefined) return undefined;
+  const { connected, persistent, filters, positions } = subscriber;
+  const partitions = positions.map(({ partition, offset }) => ({
+    topic: partition.topic,
+    partition: partition.partition,
+    offset,
+    lag: lagIn(partition, offset),
+    owner: connected ? clientId : null,
+  }));
+  return { state: connected ? 'connected' : 'offline', persistent, filters, partitions };
+}

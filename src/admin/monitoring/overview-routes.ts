@@ -1,0 +1,153 @@
+// Routes that summarize the hub's current state and its last hour.
+import * as z from 'zod';
+import type { DiskSpace, Principal } from '../../../protocols/port/index.ts';
+import { requireAccess } from '../http/access.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageSchema } from '../http/paging.ts';
+import { largest } from '../http/ranking.ts';
+import { count, errorResponses, integerQuery, milliseconds } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { topicItem } from '../topics/views.ts';
+import {
+  type ByProtocol,
+  byProtocol,
+  connectionCounts,
+  type History,
+  RANKED_MAX,
+  SAMPLE_INTERVAL_MS,
+  type Sample,
+} from './history.ts';
+import { laggingConsumers, mayDescribe } from './lag.ts';
+
+const LISTED_MAX = 5;
+const LOW_DISK_RATIO = 0.1;
+const LONG_TRANSACTION_MS = 60_000;
+
+const perProtocol = z.strictObject({ kafka: z.number(), mqtt: z.number(), http: z.number() });
+
+const overviewSchema = z
+  .strictObject({
+    topics: count.meta({ description: 'Excludes internal topics, as does `records`.' }),
+    records: count,
+    logBytes: count,
+    disk: z.strictObject({ totalBytes: z.number(), usableBytes: z.number() }).nullable(),
+    connections: perProtocol,
+    problems: z.array(z.string()),
+    busiestTopics: z
+      .array(z.strictObject({ topic: z.string(), recordsPerSecond: z.number() }))
+      .meta({ description: 'Over the last minute.' }),
+    laggingConsumers: z
+      .array(z.strictObject({ protocol: z.enum(['kafka', 'mqtt']), id: z.string(), lag: count }))
+      .meta({ description: 'Consumer groups and connected MQTT clients.' }),
+  })
+  .meta({ id: 'Overview', description: "The hub's current state." });
+
+const sampleSchema = z.strictObject({
+  atMs: milliseconds,
+  appended: perProtocol.meta({ description: 'Records per second.' }),
+  delivered: perProtocol.meta({ description: 'Records per second.' }),
+  connections: perProtocol,
+  logBytes: count,
+  worstLag: count,
+});
+
+const historySchema = pageSchema(
+  sampleSchema,
+  'History',
+  `A sample every ${SAMPLE_INTERVAL_MS / 1000} seconds, oldest first.`,
+);
+
+export function overviewRoutes(server: HttpServer, target: AdminTarget, history: History): void {
+  const { hub } = target;
+  const authorize = (principal: Principal) =>
+    requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
+
+  server.get('/api/v1/overview', {
+    config: { role: 'viewer' },
+    schema: {
+      operationId: 'getOverview',
+      summary: 'Get totals, current problems, the busiest topics and the highest lags.',
+      tags: ['hub'],
+      response: { 200: overviewSchema, ...errorResponses },
+    },
+    handler: async ({ principal }) => {
+      authorize(principal);
+      const disk = await hub.diskSpace();
+      const isVisible = ({ topic }: { topic: string }) =>
+        hub.access.allows(principal, 'describe', 'topic', topic);
+      const all = hub.topics.list().map((topic) => topicItem(topic, hub.topics));
+      const topics = all.filter((topic) => !topic.internal && isVisible(topic));
+      const lastMinute = history.last(1);
+      return {
+        topics: topics.length,
+        records: topics.reduce((sum, { records }) => sum + records, 0),
+        logBytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
+        disk: disk ?? null,
+        connections: connectionCounts(target),
+        problems: problems(target, disk, lastMinute),
+        busiestTopics: largest(
+          topicRates(lastMinute).filter(isVisible),
+          (topic) => topic.recordsPerSecond,
+          LISTED_MAX,
+        ),
+        laggingConsumers: laggingConsumers(target, RANKED_MAX)
+          .filter((consumer) => mayDescribe(hub, principal, consumer))
+          .slice(0, LISTED_MAX),
+      };
+    },
+  });
+
+  server.get('/api/v1/history', {
+    config: { role: 'viewer' },
+    schema: {
+      operationId: 'getHistory',
+      summary: 'Get up to an hour of throughput, connections, log size and lag. A restart clears it.',
+      tags: ['hub'],
+      querystring: z.strictObject({ minutes: integerQuery(1, 60, 'Length of the period. Default: 60.') }),
+      response: { 200: historySchema, ...errorResponses },
+    },
+    handler: ({ principal, query }) => {
+      authorize(principal);
+      const items = history.last(query.minutes ?? 60).map((sample) => {
+        const { atMs, seconds, connections, logBytes, lagging } = sample;
+        const rates = (counts: ByProtocol) => byProtocol((name) => rate(counts[name], seconds));
+        const worstLag = lagging.find((consumer) => mayDescribe(hub, principal, consumer))?.lag ?? 0;
+        return {
+          atMs,
+          appended: rates(sample.appended),
+          delivered: rates(sample.delivered),
+          connections,
+          logBytes,
+          worstLag,
+        };
+      });
+      return { items, next: null };
+    },
+  });
+}
+
+function rate(records: number, seconds: number): number {
+  return Number((records / seconds).toFixed(2));
+}
+
+function topicRates(samples: readonly Sample[]) {
+  const seconds = samples.reduce((sum, sample) => sum + sample.seconds, 0);
+  const totals = new Map<string, number>();
+  for (const { topic, records } of samples.flatMap(({ busiest }) => busiest))
+    totals.set(topic, (totals.get(topic) ?? 0) + records);
+  return [...totals].map(([topic, records]) => ({ topic, recordsPerSecond: rate(records, seconds) }));
+}
+
+function problems(target: AdminTarget, disk: DiskSpace | undefined, lastMinute: readonly Sample[]): string[] {
+  const found = [...target.ready()];
+  if (disk !== undefined && disk.usableBytes < disk.totalBytes * LOW_DISK_RATIO)
+    found.push(`less than ${LOW_DISK_RATIO * 100}% of the disk is free`);
+  const dropped = lastMinute.reduce((sum, sample) => sum + sample.dropped, 0);
+  if (dropped > 0) found.push(`MQTT messages dropped in the last minute: ${dropped}`);
+  const cutoffMs = target.hub.clock.now() - LONG_TRANSACTION_MS;
+  const stalled = target.transactions
+    .list()
+    .filter(({ state, startedAtMs }) => state === 'ongoing' && startedAtMs < cutoffMs);
+  if (stalled.length > 0) found.push(`transactions open for more than a minute: ${stalled.length}`);
+  return found;
+}

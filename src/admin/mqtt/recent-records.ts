@@ -1,0 +1,50 @@
+// Visits the newest committed records of many partitions within a fixed budget.
+import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { RecordFilter } from '../records/filter.ts';
+import { RecordSource } from '../records/source.ts';
+
+/** Both budgets are divided equally among the partitions. */
+const RECORDS_MAX = 20_000;
+const BYTES_MAX = 16 * 1024 * 1024;
+const READ_BYTES = 64 * 1024;
+/** The start offset assumes records of average size. Reading may exceed the byte budget by this factor. */
+const OVERRUN_FACTOR = 4;
+
+/** Returns false if a partition could not be read to its end. */
+export async function visitRecentRecords(
+  hub: Hub,
+  partitions: readonly Partition[],
+  visit: (cursor: RecordCursor, partition: Partition) => void,
+): Promise<boolean> {
+  const options = {
+    cursor: hub.cursor(),
+    upTo: 'lastStable',
+    filter: new RecordFilter(undefined, undefined),
+    readBytes: READ_BYTES,
+  } as const;
+  const bytesMax = BYTES_MAX / partitions.length;
+  let isComplete = true;
+  for (const partition of partitions) {
+    const { logStartOffset: start, lastStableOffset: to, byteSize } = partition;
+    const count = Math.ceil(
+      Math.min(RECORDS_MAX / partitions.length, (bytesMax * (to - start)) / Math.max(1, byteSize)),
+    );
+    const budget = { bytesLeft: bytesMax * OVERRUN_FACTOR, heldBytes: 0, isCancelled: false };
+    const source = new RecordSource(
+      partition,
+      { from: Math.max(start, to - count), to },
+      { ...options, budget },
+    );
+    while (!source.hasEnded) {
+      await nextTurn();
+      // One unreadable partition makes the result incomplete instead of failing it.
+      await source.load().catch(() => undefined);
+      if (source.state !== 'record') break;
+      do visit(source.cursor, partition);
+      while (source.next());
+    }
+    isComplete &&= source.hasEnded;
+  }
+  return isComplete;
+}

@@ -1,0 +1,108 @@
+// The route that shows a record as each protocol delivers it.
+import * as z from 'zod';
+import type { MessagingDirectory, RecordCursor } from '../../../protocols/port/index.ts';
+import { requireAccess } from '../http/access.ts';
+import { bytesToText } from '../http/byte-text.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
+import { count, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { findRecord, rangeAt } from '../records/get-route.ts';
+import { recordSchema } from '../records/json.ts';
+import { requirePartition, requireTopic } from '../topics/errors.ts';
+import { mappingItem, mappingSchema } from './mappings.ts';
+
+const formsSchema = z
+  .strictObject({
+    kafka: z.strictObject({
+      headers: recordSchema.shape.headers.meta({ description: 'Includes the `mqtt.*` headers.' }),
+    }),
+    mqtt: z
+      .strictObject({
+        topic: z.string(),
+        by: z.enum(['header', 'rule', 'key', 'name']).meta({ description: 'The source of the MQTT topic.' }),
+        rule: mappingSchema.nullable().meta({ description: 'Null for the default mapping.' }),
+        delivers: z.boolean(),
+        expired: z.boolean(),
+        qos: count.meta({ description: 'Maximum delivery QoS.' }),
+        retain: z.boolean(),
+        userProperties: z.array(z.strictObject({ name: z.string(), value: z.string() })),
+        contentType: z.string().optional(),
+        responseTopic: z.string().optional(),
+        correlationData: z.string().optional().meta({ description: 'In base64.' }),
+        expirySeconds: count.optional(),
+        payloadFormat: z.enum(['bytes', 'utf8']).optional(),
+      })
+      .nullable()
+      .meta({ description: 'Null for an internal topic, or without an MQTT listener.' }),
+  })
+  .meta({ id: 'RecordForms', description: 'The fields of a record that depend on the protocol.' });
+
+export function recordFormsRoute(
+  server: HttpServer,
+  target: AdminTarget,
+  { singleReads }: RequestLimits,
+): void {
+  const { hub } = target;
+  server.get('/api/v1/topics/:topic/records/:partition/:offset/forms', {
+    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    schema: {
+      operationId: 'getRecordForms',
+      summary: "Get a record's Kafka headers, its MQTT form and the current mapping rule between them.",
+      tags: ['records'],
+      params: z.strictObject({ topic: topicParam, partition: partitionParam, offset: offsetParam }),
+      response: { 200: formsSchema, ...errorResponses },
+    },
+    handler: async ({ params, principal }, reply) => {
+      requireAccess(hub.access, principal, 'read', 'topic', params.topic);
+      const topic = requireTopic(hub.topics, params.topic);
+      const partition = requirePartition(topic, params.partition);
+      reply.raw.once('close', singleReads.acquire());
+      const range = await rangeAt(partition, params.offset);
+      try {
+        const cursor = hub.cursor();
+        findRecord(cursor, range, partition, params.offset);
+        const mqtt =
+          topic.internal || !target.messaging ? null : mqttForm(target.messaging, cursor, topic.name);
+        // The rule's location is a path on the server, which `read` on a topic does not reveal.
+        if (mqtt?.rule && !hub.access.allows(principal, 'describe', 'cluster', hub.cluster.clusterId))
+          mqtt.rule.from = null;
+        return { kafka: { headers: kafkaHeaders(cursor) }, mqtt };
+      } finally {
+        range.release?.();
+      }
+    },
+  });
+}
+
+function mqttForm({ records, mappings }: MessagingDirectory, cursor: RecordCursor, topic: string) {
+  const message = records.messageOf(cursor, topic);
+  const rule = mappings.list()[message.rule];
+  return {
+    ...message,
+    rule: rule === undefined ? null : mappingItem(rule, message.rule),
+    correlationData: message.correlationData?.toString('base64'),
+  };
+}
+
+/** Kafka consumers receive the headers, then the source attributes that are not private. */
+function kafkaHeaders(cursor: RecordCursor) {
+  const headers = [];
+  cursor.rewindHeaders();
+  while (cursor.nextHeader()) headers.push(currentHeader(cursor));
+  cursor.rewindAttributes();
+  while (cursor.nextAttribute()) {
+    const attribute = currentHeader(cursor);
+    if (!attribute.name.startsWith('_')) headers.push(attribute);
+  }
+  return headers;
+}
+
+function currentHeader({ bytes, nameStart, nameEnd, itemStart, itemEnd }: RecordCursor) {
+  const value = itemStart < 0 ? undefined : bytesToText(bytes.subarray(itemStart, itemEnd));
+  return {
+    name: bytes.toString('utf8', nameStart, nameEnd),
+    value: value?.text ?? null,
+    valueEncoding: value?.encoding ?? null,
+  };
+}

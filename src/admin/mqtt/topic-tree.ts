@@ -1,0 +1,87 @@
+// The route that lists one level of the MQTT topic tree.
+import * as z from 'zod';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { textEncoding } from '../http/byte-text.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageQuery, paginate } from '../http/paging.ts';
+import { ConcurrencyLimit } from '../http/request-limits.ts';
+import { count, errorResponses, milliseconds } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { requireMqttAdmin } from './mqtt-admin.ts';
+import { previewOf, readTopicLevel } from './topic-level.ts';
+
+const SCANS_MAX = 16;
+const READ_CONCURRENCY = 8;
+
+const preview = {
+  value: z.string().meta({ description: 'The start of the payload.' }),
+  valueEncoding: textEncoding,
+  bytes: count.meta({ description: 'The full payload size.' }),
+};
+
+const levelSchema = z
+  .strictObject({
+    items: z.array(
+      z.strictObject({
+        topic: z.string(),
+        hasChildren: z.boolean(),
+        latest: z
+          .strictObject({
+            topic: z.string(),
+            partition: count,
+            offset: count,
+            timestampMs: milliseconds,
+            ...preview,
+          })
+          .nullable()
+          .meta({ description: 'The newest recent record, with its Kafka topic.' }),
+        retained: z.strictObject(preview).nullable(),
+      }),
+    ),
+    next: z.string().nullable(),
+    partial: z
+      .boolean()
+      .meta({ description: 'Whether some partitions or retained messages were not searched.' }),
+  })
+  .meta({ id: 'MqttTopicLevel', description: 'A page of child topics, by name.' });
+
+export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
+  const scans = new ConcurrencyLimit('topic tree requests', SCANS_MAX);
+  server.get('/api/v1/mqtt/topics', {
+    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests'] },
+    schema: {
+      operationId: 'listMqttTopics',
+      summary: 'List one level of the tree of retained and recently published MQTT topics.',
+      tags: ['mqtt'],
+      querystring: z.strictObject({
+        ...pageQuery.shape,
+        parent: z
+          .string()
+          .max(65_535)
+          .regex(/^[^+#]*$/, 'must not contain + or #')
+          .optional()
+          .meta({ description: 'Default: the root. An empty string is the parent of `/a`.' }),
+      }),
+      response: { 200: levelSchema, ...errorResponses },
+    },
+    handler: async ({ principal, query }) => {
+      const messaging = requireMqttAdmin(target, principal, 'describe');
+      const problem = query.parent && messaging.retained.illegalFilter(query.parent);
+      if (problem) throw new AdminError('invalid_request', `parent: ${problem}`, { field: 'parent' });
+      const release = scans.acquire();
+      const { nodes, partial } = await readTopicLevel(target.hub, messaging, principal, query.parent).finally(
+        release,
+      );
+      const page = paginate(nodes, ({ topic }) => topic, query);
+      const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
+        const found = isRetained
+          ? await messaging.retained.find({ filter: node.topic, limit: 1, bytesMax: 1, principal })
+          : undefined;
+        const message = found?.items[0];
+        return { ...node, retained: message === undefined ? null : previewOf(message.payload) };
+      });
+      return { items, next: page.next, partial };
+    },
+  });
+}

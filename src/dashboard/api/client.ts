@@ -1,0 +1,80 @@
+// Calls the public admin API. URLs are relative, so the page works under a reverse proxy's sub-path.
+import { Store } from '../state/store.ts';
+import type { Session } from './types.ts';
+
+export const API_ROOT = 'api/v1/';
+
+export const session = new Store<Session | undefined>(undefined);
+export const isReachable = new Store(true);
+/** Increases after a change or a reconnection, which reloads everything on screen. */
+export const revision = new Store(0);
+
+export class ApiError extends Error {
+  /** 0 if the hub could not be reached. */
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** A template tag that percent-encodes each value as a path segment. */
+export function path(texts: TemplateStringsArray, ...values: readonly (string | number)[]): string {
+  return String.raw(texts, ...values.map(encodeURIComponent));
+}
+
+export function reloadAll(): void {
+  revision.set(revision.value + 1);
+}
+
+/** @throws ApiError unless the response is successful */
+export async function request(url: string, init: RequestInit = {}): Promise<Response> {
+  const response = await fetch(API_ROOT + url, init).catch((error: unknown) => {
+    throw init.signal?.aborted ? error : unreachable();
+  });
+  if (response.ok) {
+    if (!isReachable.value) reloadAll();
+    isReachable.set(true);
+    return response;
+  }
+  const { status } = response;
+  const { error } = await response.json().catch(() => ({}));
+  // A response without the API's error body comes from a proxy.
+  if (error?.message === undefined)
+    throw status >= 502 ? unreachable() : new ApiError(status, `HTTP ${status}`);
+  if (status === 401 && !url.startsWith('auth/')) void loadSession().catch(() => undefined);
+  throw new ApiError(status, error.hint === undefined ? error.message : `${error.message} (${error.hint})`);
+}
+
+function unreachable(): ApiError {
+  isReachable.set(false);
+  return new ApiError(0, 'The hub cannot be reached.');
+}
+
+export async function get<T>(url: string, signal: AbortSignal | null = null): Promise<T> {
+  return (await request(url, { signal })).json();
+}
+
+export async function send<T>(method: string, url: string, body?: object): Promise<T> {
+  const headers = new Headers(body === undefined ? {} : { 'content-type': 'application/json' });
+  if (session.value?.csrfToken) headers.set('x-csrf-token', session.value.csrfToken);
+  const response = await request(url, { method, headers, body: body ? JSON.stringify(body) : null });
+  return response.status === 204 ? (undefined as T) : response.json();
+}
+
+export async function loadSession(): Promise<void> {
+  const loaded = await get<Session>('auth/session');
+  if (JSON.stringify(loaded) !== JSON.stringify(session.value)) session.set(loaded);
+}
+
+/** Yields the complete parts of a streamed body, one array per network chunk. */
+export async function* splitBody(response: Response, separator: string): AsyncGenerator<string[]> {
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const parts = (rest + chunk.value).split(separator);
+    rest = parts.pop()!;
+    yield parts;
+  }
+}

@@ -1,0 +1,111 @@
+import { useRef } from 'preact/hooks';
+import { path, send } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import type { Consumer } from '../api/types.ts';
+import { formatCount } from '../format/numbers.ts';
+import { link, navigate } from '../state/route.ts';
+import { Chart } from '../ui/chart.tsx';
+import { Action, Confirm } from '../ui/dialog.tsx';
+import { Card, PageHeader, Stat } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+import { ResetOffsets } from './reset-offsets.tsx';
+
+interface Detail extends Consumer {
+  persistent: boolean;
+  partitions: {
+    topic: string;
+    partition: number;
+    offset: number | null;
+    lag: number;
+    owner: string | null;
+  }[];
+  history: { atMs: number; lag: number }[];
+}
+
+const HISTORY_MS = 3_600_000;
+
+const COLUMNS: Column<Detail['partitions'][number]>[] = [
+  { title: 'Topic', class: 'fill', cell: ({ topic }) => <a href={link('topics', { topic })}>{topic}</a> },
+  { title: 'Assigned to', class: 'optional', cell: ({ owner }) => owner ?? '–' },
+  { title: 'Partition', class: 'number', cell: ({ partition }) => partition },
+  {
+    title: 'Offset',
+    class: 'number',
+    cell: ({ topic, partition, offset }) =>
+      offset === null ? (
+        '–'
+      ) : (
+        <a href={link('records', { topic, partition, seek: 'offset', at: offset })}>{formatCount(offset)}</a>
+      ),
+  },
+  { title: 'Lag', class: 'number', cell: ({ lag }) => formatCount(lag) },
+];
+
+export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id'>) {
+  const resource = useApi<Detail>(path`consumers/${protocol}/${id}`);
+  const isGroup = protocol === 'kafka';
+  const remove = () =>
+    send('DELETE', isGroup ? path`groups/${id}` : path`mqtt/sessions/${id}`).then(() =>
+      navigate(link('consumers')),
+    );
+  return (
+    <>
+      <PageHeader title={id} note={<a href={link('consumers')}>← All consumers</a>}>
+        {resource.data?.persistent && (
+          <Confirm label={isGroup ? 'Delete group' : 'Delete session'} onConfirm={remove}>
+            Delete <b>{id}</b> and its{' '}
+            {isGroup ? 'committed offsets' : 'subscriptions and undelivered messages'}? This cannot be undone.
+          </Confirm>
+        )}
+        {isGroup && (
+          <Action label="Reset offsets" kind="primary">
+            {(close) => <ResetOffsets group={id} close={close} />}
+          </Action>
+        )}
+      </PageHeader>
+      <Loaded resource={resource}>
+        {(detail) => (
+          <>
+            <div class="stats">
+              <Stat
+                label="Type"
+                value={isGroup ? 'Kafka group' : 'MQTT session'}
+                note={detail.reads.join(', ')}
+              />
+              <Stat label="State" value={detail.state} />
+              <Stat
+                label="Lag"
+                value={formatCount(detail.lag)}
+                note={isGroup ? '' : 'Includes non-matching records'}
+              />
+            </div>
+            <Card title="Lag over time">
+              <LagChart {...detail} />
+            </Card>
+            <Card title="Positions">
+              <Table rows={detail.partitions} columns={COLUMNS} empty={<Empty title="No positions yet" />} />
+            </Card>
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+/** Extends the hub's history with each poll's value, since the hub does not sample every consumer. */
+function LagChart({ history, protocol }: Detail) {
+  const points = useRef(history);
+  const latest = history.at(-1)!;
+  points.current = [
+    ...points.current.filter(({ atMs }) => atMs < latest.atMs && atMs > latest.atMs - HISTORY_MS),
+    latest,
+  ];
+  return (
+    <Chart
+      label="Lag over time"
+      timesMs={points.current.map(({ atMs }) => atMs)}
+      series={[{ label: 'Lag', color: protocol, values: points.current.map(({ lag }) => lag) }]}
+    />
+  );
+}

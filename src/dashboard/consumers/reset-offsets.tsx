@@ -1,0 +1,66 @@
+import { useState } from 'preact/hooks';
+import { path, send } from '../api/client.ts';
+import { formatCount } from '../format/numbers.ts';
+import { Input, Select, useFields } from '../ui/controls.tsx';
+import { Form } from '../ui/form.tsx';
+import { Empty } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+
+interface Change {
+  topic: string;
+  partition: number;
+  before: number | null;
+  after: number | null;
+}
+
+const TARGETS = { earliest: 'Earliest', latest: 'Latest', offset: 'Offset', time: 'Time', shift: 'Shift by' };
+const EXAMPLES: Readonly<Record<string, string>> = { offset: '0', time: '-1h', shift: '-100' };
+
+const COLUMNS: Column<Change>[] = [
+  { title: 'Topic', class: 'fill', cell: ({ topic }) => topic },
+  { title: 'Partition', class: 'number', cell: ({ partition }) => partition },
+  { title: 'Before', class: 'number', cell: ({ before }) => formatCount(before) },
+  { title: 'After', class: 'number', cell: ({ after }) => formatCount(after) },
+];
+
+/** A reset can be applied only after a preview of the same values. */
+export function ResetOffsets({ group, close }: { group: string; close(): void }) {
+  const [values, bind] = useFields({ target: 'earliest', value: '', topic: '' });
+  const [preview, setPreview] = useState<{ values: object; partitions: Change[] }>();
+  const { target, value, topic } = values;
+  const isPreviewed = preview?.values === values;
+  async function submit() {
+    const body = {
+      to: target in EXAMPLES ? `${target}:${value}` : target,
+      topics: topic ? [topic] : undefined,
+      dryRun: !isPreviewed,
+    };
+    const { partitions } = await send<{ partitions: Change[] }>(
+      'POST',
+      path`groups/${group}/offsets:reset`,
+      body,
+    );
+    if (isPreviewed) close();
+    else setPreview({ values, partitions });
+  }
+  return (
+    <Form
+      submit={isPreviewed ? 'Apply reset' : 'Preview'}
+      kind={isPreviewed ? 'danger' : 'primary'}
+      onSubmit={submit}
+      onCancel={close}
+    >
+      <p class="muted">Stop the group's consumers first.</p>
+      <div class="fields">
+        <Input label="Topic" placeholder="All" {...bind('topic')} />
+        <Select label="Reset to" options={TARGETS} {...bind('target')} />
+        {target in EXAMPLES && (
+          <Input label="Value" required placeholder={EXAMPLES[target]} {...bind('value')} />
+        )}
+      </div>
+      {isPreviewed && (
+        <Table rows={preview.partitions} columns={COLUMNS} empty={<Empty title="No offsets to reset" />} />
+      )}
+    </Form>
+  );
+}

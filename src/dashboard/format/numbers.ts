@@ -1,0 +1,31 @@
+const EXACT = new Intl.NumberFormat('en-US');
+const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 });
+const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+
+export function formatCount(count: number | null | undefined): string {
+  return count === null || count === undefined ? '–' : EXACT.format(count);
+}
+
+export function formatCompact(value: number): string {
+  return COMPACT.format(value);
+}
+
+export function plural(count: number, noun: string): string {
+  return `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+export function formatBytes(bytes: number): string {
+  const unit = Math.floor(Math.log2(Math.max(1, bytes)) / 10);
+  return `${Number((bytes / 1024 ** unit).toFixed(1))} ${BYTE_UNITS[unit]}`;
+}
+
+/** Formats local time as `2026-09-01 14:30:00.123`. Producers can set timestamps beyond the range of Date. */
+export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's'): string {
+  if (timeMs === null || timeMs < 0) return '–';
+  const local = new Date(timeMs - new Date(timeMs).getTimezoneOffset() * 60_000);
+  if (Number.isNaN(local.getTime())) return String(timeMs);
+  return local
+    .toISOString()
+    .replace('T', ' ')
+    .slice(0, precision === 's' ? -5 : -1);
+}

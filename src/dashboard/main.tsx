@@ -1,0 +1,5 @@
+// The browser entry point, for both / and /docs.
+import { render } from 'preact';
+import { App } from './shell/app.tsx';
+
+render(<App />, document.getElementById('app')!);

@@ -1,0 +1,23 @@
+import { Action } from '../ui/dialog.tsx';
+import { PageHeader, Tabs } from '../ui/layout.tsx';
+import { ClearRetained } from './clear-retained.tsx';
+import { Clients } from './clients.tsx';
+import { TopicTree } from './topic-tree.tsx';
+
+export function Mqtt() {
+  return (
+    <>
+      <PageHeader title="MQTT" note="Topics, retained messages and connected clients.">
+        <Action label="Clear retained" title="Clear retained messages">
+          {(close) => <ClearRetained close={close} />}
+        </Action>
+      </PageHeader>
+      <Tabs
+        tabs={[
+          { id: 'tree', title: 'Topic tree', content: <TopicTree /> },
+          { id: 'clients', title: 'Clients', content: <Clients /> },
+        ]}
+      />
+    </>
+  );
+}

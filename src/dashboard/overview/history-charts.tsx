@@ -1,0 +1,42 @@
+import type { Protocol } from '../api/types.ts';
+import { formatBytes } from '../format/numbers.ts';
+import { Chart } from '../ui/chart.tsx';
+import { Card, PROTOCOL_NAMES } from '../ui/layout.tsx';
+
+type ProtocolMetric = 'appended' | 'delivered' | 'connections';
+
+export interface Sample extends Record<ProtocolMetric, Record<Protocol, number>> {
+  atMs: number;
+  logBytes: number;
+  worstLag: number;
+}
+
+export function HistoryCharts({ samples }: { samples: readonly Sample[] }) {
+  const timesMs = samples.map(({ atMs }) => atMs);
+  const byProtocol = (metric: ProtocolMetric) =>
+    (['kafka', 'mqtt', 'http'] as const).map((protocol) => ({
+      label: PROTOCOL_NAMES[protocol],
+      color: protocol,
+      values: samples.map((sample) => sample[metric][protocol]),
+    }));
+  const single = (label: string, metric: 'logBytes' | 'worstLag') => [
+    { label, color: 'accent', values: samples.map((sample) => sample[metric]) },
+  ];
+  const charts = [
+    { label: 'Records in per second', series: byProtocol('appended') },
+    { label: 'Records out per second', series: byProtocol('delivered') },
+    { label: 'Connections', series: byProtocol('connections') },
+    { label: 'Log size', series: single('Size', 'logBytes'), format: formatBytes },
+    { label: 'Highest lag', series: single('Records', 'worstLag') },
+  ].map((chart) => (
+    <Card key={chart.label} title={chart.label}>
+      <Chart timesMs={timesMs} {...chart} />
+    </Card>
+  ));
+  return (
+    <>
+      <div class="columns">{charts.slice(0, 2)}</div>
+      <div class="columns">{charts.slice(2)}</div>
+    </>
+  );
+}

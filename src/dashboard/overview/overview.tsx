@@ -1,0 +1,138 @@
+import { useApi } from '../api/hooks.ts';
+import type { Consumer, Page, Protocol } from '../api/types.ts';
+import { formatBytes, formatCompact, formatCount, formatTime, plural } from '../format/numbers.ts';
+import { link, setParams, useParams, withQuery } from '../state/route.ts';
+import { Segmented } from '../ui/controls.tsx';
+import { Badge, Card, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { Table } from '../ui/table.tsx';
+import { FirstMessage } from './first-message.tsx';
+import { HistoryCharts, type Sample } from './history-charts.tsx';
+
+interface Summary {
+  topics: number;
+  records: number;
+  logBytes: number;
+  disk: { totalBytes: number; usableBytes: number } | null;
+  connections: Record<Protocol, number>;
+  problems: string[];
+  busiestTopics: { topic: string; recordsPerSecond: number }[];
+  laggingConsumers: Pick<Consumer, 'protocol' | 'id' | 'lag'>[];
+}
+
+const RANGES: Record<string, string> = { 5: '5 min', 15: '15 min', 60: '1 hour' };
+
+export function Overview() {
+  const { minutes = '60' } = useParams<'minutes'>();
+  const info = useApi<{ version: string; nodeId: number; startedAtMs: number }>('info').data;
+  const summary = useApi<Summary>('overview');
+  const history = useApi<Page<Sample>>(withQuery('history', { minutes }));
+  return (
+    <>
+      <PageHeader
+        title="Overview"
+        note={
+          info && `Polylog ${info.version} · node ${info.nodeId} · up since ${formatTime(info.startedAtMs)}`
+        }
+      >
+        {summary.data?.problems.length === 0 && <Badge tone="good">No problems</Badge>}
+        <Segmented
+          label="Time range"
+          options={RANGES}
+          value={minutes}
+          onChange={(value) => setParams({ minutes: value })}
+        />
+      </PageHeader>
+      <Loaded resource={summary}>
+        {(data) => (
+          <>
+            {data.problems.map((problem) => (
+              <div key={problem} class="notice warning">
+                <p class="sentence">{problem}</p>
+              </div>
+            ))}
+            {data.records === 0 && <FirstMessage />}
+            <Stats summary={data} latest={history.data?.items.at(-1)} />
+            <Loaded resource={history}>{({ items }) => <HistoryCharts samples={items} />}</Loaded>
+            <Rankings {...data} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefined }) {
+  const {
+    connections,
+    disk,
+    laggingConsumers: [worst],
+  } = summary;
+  const rate = (rates?: Record<Protocol, number>) =>
+    rates ? `${formatCompact(rates.kafka + rates.mqtt + rates.http)}/s` : '–';
+  return (
+    <div class="stats">
+      <Stat label="Throughput" value={rate(latest?.appended)} note={`${rate(latest?.delivered)} delivered`} />
+      <Stat
+        label="Clients"
+        value={formatCount(connections.kafka + connections.mqtt)}
+        note={`${formatCount(connections.kafka)} Kafka · ${formatCount(connections.mqtt)} MQTT`}
+      />
+      <Stat
+        label="Stored records"
+        value={formatCompact(summary.records)}
+        note={`in ${plural(summary.topics, 'topic')}`}
+      />
+      <Stat
+        label="Disk"
+        value={formatBytes(summary.logBytes)}
+        note={disk ? `${formatBytes(disk.usableBytes)} free` : ''}
+      />
+      <Stat
+        label="Worst lag"
+        value={formatCompact(worst?.lag ?? 0)}
+        note={worst?.id ?? 'No consumer is behind'}
+      />
+    </div>
+  );
+}
+
+function Rankings({ busiestTopics, laggingConsumers }: Summary) {
+  return (
+    <div class="columns">
+      <Card title="Busiest topics">
+        <Table
+          rows={busiestTopics}
+          empty={<Empty title="No traffic in the last minute" />}
+          columns={[
+            {
+              title: 'Topic',
+              class: 'fill',
+              cell: ({ topic }) => <a href={link('records', { topic })}>{topic}</a>,
+            },
+            {
+              title: 'Records/s, last minute',
+              class: 'number',
+              cell: (row) => formatCompact(row.recordsPerSecond),
+            },
+          ]}
+        />
+      </Card>
+      <Card title="Lagging consumers">
+        <Table
+          rows={laggingConsumers}
+          empty={<Empty title="All groups and connected clients are up to date" />}
+          columns={[
+            {
+              title: 'Consumer',
+              class: 'fill',
+              cell: ({ protocol, id }) => <a href={link('consumers', { protocol, id })}>{id}</a>,
+            },
+            { title: 'Protocol', cell: ({ protocol }) => <ProtocolBadge protocol={protocol} /> },
+            { title: 'Lag', class: 'number', cell: ({ lag }) => formatCount(lag) },
+          ]}
+        />
+      </Card>
+    </div>
+  );
+}

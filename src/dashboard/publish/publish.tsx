@@ -1,0 +1,81 @@
+import { useState } from 'preact/hooks';
+import { useApi, useMayPublish, useRole } from '../api/hooks.ts';
+import type { LogRecord, MqttForm, Position, RecordForms } from '../api/types.ts';
+import { recordLink, recordUrl } from '../records/query.ts';
+import { useParams } from '../state/route.ts';
+import { Segmented } from '../ui/controls.tsx';
+import { Card, PageHeader } from '../ui/layout.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { KafkaEditor } from './kafka-editor.tsx';
+import { MappingRules, MappingTester } from './mapping-tester.tsx';
+import { MqttEditor } from './mqtt-editor.tsx';
+
+const FORMS: Record<string, string> = { mqtt: 'MQTT message', kafka: 'Kafka record' };
+
+export function Publish() {
+  const { topic, record } = useParams<'topic' | 'record'>();
+  const mayPublish = useMayPublish();
+  const isViewer = useRole('viewer');
+  return (
+    <>
+      <PageHeader
+        title="Publish"
+        note={
+          mayPublish
+            ? 'Send a message in either form. Readers of both protocols receive it.'
+            : 'Your role can test mappings, but cannot publish.'
+        }
+      />
+      <div class="columns top">
+        {mayPublish && (topic && record ? <Resend url={recordUrl(topic, record)} /> : <Composer />)}
+        {isViewer && (
+          <div class="stack">
+            <MappingTester />
+            <MappingRules />
+          </div>
+        )}
+      </div>
+    </>
+  );
+}
+
+function Resend({ url }: { url: string }) {
+  const record = useApi<LogRecord>(`${url}?keyEncoding=utf8&valueEncoding=utf8`, 0);
+  const forms = useApi<RecordForms>(`${url}/forms`, 0);
+  return (
+    <Loaded resource={record}>
+      {(data) => (
+        <Loaded resource={forms}>
+          {({ mqtt }) => <Composer record={data} message={mqtt ?? undefined} />}
+        </Loaded>
+      )}
+    </Loaded>
+  );
+}
+
+function Composer({ record, message }: { record?: LogRecord; message?: MqttForm | undefined }) {
+  const [form, setForm] = useState(record && !record.mqtt ? 'kafka' : 'mqtt');
+  const [stored, setStored] = useState<Position>();
+  async function track(sending: Promise<Position>) {
+    setStored(undefined);
+    setStored(await sending);
+  }
+  return (
+    <Card
+      title={record ? 'Resend record' : 'New message'}
+      actions={<Segmented label="Form" options={FORMS} value={form} onChange={setForm} />}
+    >
+      {form === 'kafka' ? (
+        <KafkaEditor record={record} onSend={track} />
+      ) : (
+        <MqttEditor record={record} message={message} onSend={track} />
+      )}
+      {stored && (
+        <div class="notice good" role="status">
+          Stored in {stored.topic}, partition {stored.partition}, at offset {stored.offset}.
+          <a href={recordLink(stored)}>View record</a>
+        </div>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,48 @@
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import { formatCount } from '../format/numbers.ts';
+import { Button } from '../ui/controls.tsx';
+import { Badge } from '../ui/layout.tsx';
+import { Empty, Failure } from '../ui/states.tsx';
+import { queryUrl, type RecordQuery } from './query.ts';
+import { RecordList } from './record-list.tsx';
+import { Tail } from './tail.ts';
+
+/** Rendering on a timer keeps its cost independent of the record rate. */
+const RENDER_MS = 250;
+
+export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valueBytesMax: number }) {
+  const url = queryUrl(query, 'tail', { valueBytesMax });
+  const tail = useMemo(() => new Tail(url), [url]);
+  const [isPaused, setPaused] = useState(false);
+  const [, setRendered] = useState('');
+  useEffect(() => {
+    if (isPaused) return undefined;
+    const abort = new AbortController();
+    void tail.follow(abort.signal);
+    const timer = setInterval(
+      () => setRendered([tail.received, tail.dropped, tail.isConnected, tail.error].join()),
+      RENDER_MS,
+    );
+    return () => {
+      abort.abort();
+      clearInterval(timer);
+    };
+  }, [tail, isPaused]);
+  const state = tail.isConnected ? <Badge tone="good">Live</Badge> : <Badge>Connecting</Badge>;
+  return (
+    <>
+      {tail.error && <Failure error={tail.error} />}
+      <RecordList
+        records={tail.records()}
+        empty={<Empty title="Waiting for records">New records appear here as they arrive.</Empty>}
+      >
+        <Button onClick={() => setPaused(!isPaused)}>{isPaused ? 'Resume' : 'Pause'}</Button>
+        {isPaused ? <Badge>Paused</Badge> : state}
+        <span class="muted">
+          {formatCount(tail.received)} received
+          {tail.dropped > 0 && `, ${formatCount(tail.dropped)} skipped by the rate limit`}
+        </span>
+      </RecordList>
+    </>
+  );
+}

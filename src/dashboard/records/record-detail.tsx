@@ -1,0 +1,64 @@
+import { useState } from 'preact/hooks';
+import { API_ROOT } from '../api/client.ts';
+import { useApi, useMayPublish } from '../api/hooks.ts';
+import type { LogRecord, RecordForms } from '../api/types.ts';
+import { formatBytes } from '../format/numbers.ts';
+import { link, setParams, withQuery } from '../state/route.ts';
+import { Button } from '../ui/controls.tsx';
+import { Dialog } from '../ui/dialog.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { BothForms } from './both-forms.tsx';
+import { recordUrl } from './query.ts';
+import { ValueViewer } from './value-viewer.tsx';
+
+const INITIAL_BYTES = 64 * 1024;
+/** Larger values can only be downloaded. */
+const DISPLAYED_BYTES_MAX = 4 * 1024 * 1024;
+
+export function RecordDetail({ topic, id }: { topic: string; id: string }) {
+  const url = recordUrl(topic, id);
+  const [valueBytesMax, setValueBytesMax] = useState(INITIAL_BYTES);
+  const resource = useApi<LogRecord>(
+    withQuery(url, { keyEncoding: 'utf8', valueEncoding: 'utf8', valueBytesMax }),
+    0,
+  );
+  const forms = useApi<RecordForms>(`${url}/forms`, 0);
+  const mayPublish = useMayPublish();
+  return (
+    <Dialog wide title={`Record ${id} of ${topic}`} onClose={() => setParams({ record: '' })}>
+      <Loaded resource={resource}>
+        {(record) => (
+          <>
+            <Loaded resource={forms}>{(data) => <BothForms record={record} forms={data} />}</Loaded>
+            <ValueViewer title="Value" value={record}>
+              {record.valueBytes !== undefined && record.valueBytes <= DISPLAYED_BYTES_MAX && (
+                <Button onClick={() => setValueBytesMax(DISPLAYED_BYTES_MAX)}>
+                  Load all {formatBytes(record.valueBytes)}
+                </Button>
+              )}
+            </ValueViewer>
+            <div class="row form-actions">
+              {(['key', 'value'] as const)
+                .filter((part) => record[part] !== null)
+                .map((part) => (
+                  <a
+                    key={part}
+                    class="button"
+                    href={`${API_ROOT}${url}?as=${part}`}
+                    download={`${topic}-${record.partition}-${record.offset}-${part}.bin`}
+                  >
+                    Download {part}
+                  </a>
+                ))}
+              {mayPublish && (
+                <a class="button primary" href={link('publish', { topic, record: id })}>
+                  Resend…
+                </a>
+              )}
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Dialog>
+  );
+}

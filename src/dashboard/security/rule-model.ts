@@ -1,0 +1,44 @@
+export interface Rule {
+  id: string;
+  source: 'file' | 'runtime';
+  user: string;
+  from?: string;
+  effect: 'allow' | 'deny';
+  operations: string[];
+  kind: string;
+  name: string;
+  prefixed: boolean;
+}
+
+export const KINDS = {
+  topic: 'Kafka topic',
+  mqtt: 'MQTT topic',
+  group: 'Consumer group',
+  'transactional-id': 'Transactional ID',
+  cluster: 'Cluster',
+};
+
+/** The operations that apply to each kind of resource. */
+export const OPERATIONS: Readonly<Record<string, readonly string[]>> = {
+  topic: ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe-configs', 'alter-configs'],
+  mqtt: ['read', 'write'],
+  group: ['read', 'describe', 'delete'],
+  'transactional-id': ['write', 'describe'],
+  cluster: [
+    'describe',
+    'create',
+    'alter',
+    'describe-configs',
+    'alter-configs',
+    'cluster-action',
+    'idempotent-write',
+  ],
+};
+
+export function describeResource({ kind, name, prefixed }: Rule): string {
+  return kind === 'cluster' ? kind : `${kind} ${name}${prefixed ? ' (prefix)' : ''}`;
+}
+
+export function describeRule(rule: Rule): string {
+  return `${rule.effect} ${rule.user} to ${rule.operations.join(', ')} ${describeResource(rule)}${rule.from ? ` from ${rule.from}` : ''}`;
+}

@@ -1,0 +1,114 @@
+import { path, send } from '../api/client.ts';
+import type { Role } from '../api/types.ts';
+import { Input, Select, useFields } from '../ui/controls.tsx';
+import { Action, Confirm } from '../ui/dialog.tsx';
+import { Form } from '../ui/form.tsx';
+import { Badge, Card } from '../ui/layout.tsx';
+import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
+import { Empty } from '../ui/states.tsx';
+import type { Column } from '../ui/table.tsx';
+import { Tokens } from './tokens.tsx';
+
+interface User {
+  name: string;
+  role: Role | null;
+  source: 'file' | 'runtime';
+  hasPassword: boolean;
+  tokens: unknown[];
+}
+
+const ROLES = {
+  '': 'None: access rules only',
+  viewer: 'Viewer: reads everything',
+  operator: 'Operator: also writes and manages',
+  admin: 'Admin: also manages security',
+};
+
+const COLUMNS: Column<User>[] = [
+  { title: 'User', class: 'fill', cell: ({ name }) => name },
+  { title: 'Role', cell: ({ role }) => <Badge tone={role ? 'kafka' : undefined}>{role ?? 'none'}</Badge> },
+  { title: 'Password', class: 'optional muted', cell: ({ hasPassword }) => (hasPassword ? 'set' : 'none') },
+  {
+    title: 'Source',
+    class: 'optional muted',
+    cell: ({ source }) => (source === 'file' ? 'config file' : 'API'),
+  },
+  { title: 'Tokens', class: 'optional number', cell: ({ tokens }) => tokens.length },
+  { title: '', class: 'number actions', cell: (user) => <UserActions user={user} /> },
+];
+
+export function Users() {
+  const add = (
+    <Action label="Add user" kind="primary">
+      {(close) => <UserForm close={close} />}
+    </Action>
+  );
+  return (
+    <Card
+      title="Users"
+      actions={
+        <>
+          <SearchBox />
+          {add}
+        </>
+      }
+    >
+      <PagedTable
+        url="users"
+        columns={COLUMNS}
+        keyOf={({ name }) => name}
+        empty={<Empty title="No users" />}
+      />
+    </Card>
+  );
+}
+
+function UserActions({ user }: { user: User }) {
+  const { name, source } = user;
+  return (
+    <>
+      {source === 'runtime' && (
+        <>
+          <Action label="Edit" title={`Edit ${name}`} kind="quiet">
+            {(close) => <UserForm user={user} close={close} />}
+          </Action>
+          <Confirm
+            label="Delete"
+            title="Delete user"
+            kind="quiet"
+            onConfirm={() => send('DELETE', path`users/${name}`)}
+          >
+            Delete <b>{name}</b> and its tokens? Access rules that name the user remain.
+          </Confirm>
+        </>
+      )}
+      <Action label="Tokens" title={`API tokens of ${name}`} kind="quiet">
+        {(close) => <Tokens user={name} close={close} />}
+      </Action>
+    </>
+  );
+}
+
+function UserForm({ user, close }: { user?: User; close(): void }) {
+  const [{ name, password, role }, bind] = useFields({
+    name: user?.name ?? '',
+    password: '',
+    role: String(user?.role ?? ''),
+  });
+  const change = { role: role || null, password: password || undefined };
+  const save = () =>
+    user ? send('PATCH', path`users/${name}`, change) : send('POST', 'users', { name, ...change });
+  return (
+    <Form submit="Save" onSubmit={() => save().then(close)} onCancel={close}>
+      {!user && <Input label="Name" required {...bind('name')} />}
+      <Input
+        label="Password"
+        type="password"
+        autocomplete="new-password"
+        placeholder={user ? 'Unchanged' : 'None'}
+        {...bind('password')}
+      />
+      <Select label="Role" options={ROLES} {...bind('role')} />
+    </Form>
+  );
+}

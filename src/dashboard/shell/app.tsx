@@ -1,0 +1,66 @@
+// Chooses between the login form, the API reference and the screens.
+import type { ComponentChildren } from 'preact';
+import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
+import { isReachable, loadSession, session } from '../api/client.ts';
+import { ApiReference } from '../reference/api-reference.tsx';
+import { Login } from '../security/login.tsx';
+import { useScreen } from '../state/route.ts';
+import { useStore } from '../state/store.ts';
+import { Failure, Loading } from '../ui/states.tsx';
+import { useScreens } from './screens.ts';
+import { Sidebar } from './sidebar.tsx';
+
+/** Polling the session detects restarts, expiry and role changes. */
+const SESSION_POLL_MS = 2000;
+const REFERENCE = { id: 'docs', title: 'API reference', Screen: ApiReference };
+
+export function App() {
+  const current = useStore(session);
+  const [error, setError] = useState<Error>();
+  const wantsLogin = useScreen() === 'login';
+  useEffect(() => {
+    const load = () => loadSession().catch(setError);
+    void load();
+    const timer = setInterval(() => document.hidden || load(), SESSION_POLL_MS);
+    return () => clearInterval(timer);
+  }, []);
+  if (current === undefined) return <main>{error ? <Failure error={error} /> : <Loading />}</main>;
+  if (current.security && current.user === null && (!current.anonymous || wantsLogin)) return <Login />;
+  return <Shell key={current.user} />;
+}
+
+function Shell() {
+  const screens = useScreens();
+  const requested = useScreen();
+  const reachable = useStore(isReachable);
+  const { id, title, Screen } = location.pathname.endsWith('/docs')
+    ? REFERENCE
+    : (screens.find((screen) => screen.id === requested) ?? screens[0]!);
+  useEffect(() => {
+    document.title = `${title} · Polylog`;
+    scrollTo(0, 0);
+  }, [title]);
+  return (
+    <div class="shell">
+      <button type="button" class="button skip" onClick={() => document.querySelector('main')?.focus()}>
+        Skip to content
+      </button>
+      <Sidebar current={id} />
+      <main tabIndex={-1}>
+        {!reachable && (
+          <div class="notice warning" role="alert">
+            Connection to the hub lost. Reconnecting…
+          </div>
+        )}
+        <Boundary key={id}>
+          <Screen />
+        </Boundary>
+      </main>
+    </div>
+  );
+}
+
+function Boundary({ children }: { children: ComponentChildren }) {
+  const [error, reset] = useErrorBoundary();
+  return error ? <Failure error={error as Error} onRetry={reset} /> : children;
+}

@@ -1,0 +1,55 @@
+import { useRole } from '../api/hooks.ts';
+import { Consumers } from '../consumers/consumers.tsx';
+import { Mqtt } from '../mqtt/mqtt.tsx';
+import { Overview } from '../overview/overview.tsx';
+import { Publish } from '../publish/publish.tsx';
+import { Records } from '../records/records.tsx';
+import { Security } from '../security/security.tsx';
+import { Topics } from '../topics/topics.tsx';
+
+/** `icon` is an SVG path on a 24 × 24 grid. */
+const SCREENS = [
+  { id: 'overview', title: 'Overview', Screen: Overview, role: 'viewer', icon: 'M3 12h4l3-8 4 16 3-8h4' },
+  {
+    id: 'records',
+    title: 'Records',
+    Screen: Records,
+    role: 'none',
+    icon: 'M4 6h1m4 0h11M4 12h1m4 0h11M4 18h1m4 0h11',
+  },
+  {
+    id: 'topics',
+    title: 'Topics',
+    Screen: Topics,
+    role: 'viewer',
+    icon: 'm3 8 9-5 9 5-9 5zm0 5 9 5 9-5M3 17l9 5 9-5',
+  },
+  {
+    id: 'consumers',
+    title: 'Consumers',
+    Screen: Consumers,
+    role: 'viewer',
+    icon: 'M12 3v11m-4-4 4 4 4-4M4 14v6h16v-6',
+  },
+  {
+    id: 'mqtt',
+    title: 'MQTT',
+    Screen: Mqtt,
+    role: 'viewer',
+    icon: 'M5 4a15 15 0 0 1 15 15M5 11a8 8 0 0 1 8 8m-8-1v1h1',
+  },
+  { id: 'publish', title: 'Publish', Screen: Publish, role: 'none', icon: 'M21 3 3 10l7 4 4 7zM10 14l5-5' },
+  {
+    id: 'security',
+    title: 'Security',
+    Screen: Security,
+    role: 'admin',
+    icon: 'M5 11h14v10H5zm3 0V7a4 4 0 0 1 8 0v4',
+  },
+] as const;
+
+/** The screens that the user's role allows. */
+export function useScreens() {
+  const allowed = { none: true, viewer: useRole('viewer'), admin: useRole('admin') };
+  return SCREENS.filter(({ role }) => allowed[role]);
+}

@@ -1,0 +1,38 @@
+import { Account } from '../security/login.tsx';
+import { link } from '../state/route.ts';
+import { useStore } from '../state/store.ts';
+import { theme, toggleTheme } from '../state/theme.ts';
+import { Button } from '../ui/controls.tsx';
+import { useScreens } from './screens.ts';
+
+export function Sidebar({ current }: { current: string }) {
+  const items = useScreens().map(({ id, title, icon }): Item => ({ id, title, icon, href: link(id) }));
+  items.push({ id: 'docs', title: 'API', icon: 'm8 7-5 5 5 5m8-10 5 5-5 5', href: 'docs' });
+  const isDark = useStore(theme) === 'dark';
+  return (
+    <aside class="sidebar">
+      <a class="brand" href={link('overview')}>
+        <img src="assets/icon.svg" alt="" />
+        Polylog
+      </a>
+      <nav aria-label="Main">
+        {items.map(({ id, title, icon, href }) => (
+          <a key={id} href={href} aria-current={id === current}>
+            <svg viewBox="0 0 24 24" aria-hidden="true">
+              <path d={icon} />
+            </svg>
+            {title}
+          </a>
+        ))}
+      </nav>
+      <footer>
+        <Account />
+        <Button kind="quiet" onClick={toggleTheme}>
+          {isDark ? 'Light theme' : 'Dark theme'}
+        </Button>
+      </footer>
+    </aside>
+  );
+}
+
+type Item = Record<'id' | 'title' | 'icon' | 'href', string>;

@@ -1,0 +1,56 @@
+import { path, send } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import type { Topic } from '../api/types.ts';
+import { ConsumerTable } from '../consumers/consumer-table.tsx';
+import { formatBytes, formatCount } from '../format/numbers.ts';
+import { link, navigate } from '../state/route.ts';
+import { Confirm } from '../ui/dialog.tsx';
+import { Card, PageHeader, Stat } from '../ui/layout.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { Partitions } from './partitions.tsx';
+import { type ConfigEntry, TopicConfig } from './topic-config.tsx';
+
+export function TopicDetail({ topic }: { topic: string }) {
+  const url = path`topics/${topic}`;
+  const resource = useApi<Topic & { config: ConfigEntry[] }>(url);
+  const isEditable = resource.data !== undefined && !resource.data.internal && !resource.data.declared;
+  return (
+    <>
+      <PageHeader title={topic} note={<a href={link('topics')}>← All topics</a>}>
+        {isEditable && (
+          <Confirm
+            label="Delete topic"
+            onConfirm={() => send('DELETE', url).then(() => navigate(link('topics')))}
+          >
+            Delete <b>{topic}</b> and all its records? This cannot be undone.
+          </Confirm>
+        )}
+        <a class="button primary" href={link('records', { topic })}>
+          Browse records
+        </a>
+      </PageHeader>
+      <Loaded resource={resource}>
+        {(data) => (
+          <>
+            {data.declared && (
+              <div class="notice">
+                The configuration file manages this topic. Edit the file and reload to change it.
+              </div>
+            )}
+            <div class="stats">
+              <Stat label="Records" value={formatCount(data.records)} />
+              <Stat label="Size" value={formatBytes(data.bytes)} />
+              <Stat label="Partition count" value={formatCount(data.partitions)} />
+              <Stat label="Cleanup policy" value={data.cleanupPolicy} />
+            </div>
+            <Partitions topic={data} isEditable={isEditable} />
+            <Card title="Readers">
+              <ConsumerTable query={{ topic }} />
+            </Card>
+            <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}

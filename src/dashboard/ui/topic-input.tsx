@@ -1,0 +1,22 @@
+import { useId } from 'preact/hooks';
+import { useApi, useDebounced } from '../api/hooks.ts';
+import type { Page, Topic } from '../api/types.ts';
+import { withQuery } from '../state/route.ts';
+import { Input } from './controls.tsx';
+
+/** A Kafka topic name with suggestions from the hub. */
+export function TopicInput(props: { value: string; onChange(value: string): void }) {
+  const id = useId();
+  const url = withQuery('topics', { search: useDebounced(props.value), limit: 20, internal: false });
+  const { data } = useApi<Page<Topic>>(url, 0);
+  return (
+    <>
+      <Input label="Topic" list={id} required {...props} />
+      <datalist id={id}>
+        {data?.items.map(({ topic }) => (
+          <option key={topic} value={topic} />
+        ))}
+      </datalist>
+    </>
+  );
+}

@@ -1,0 +1,147 @@
+// The dashboard suite: bundle size, lists of a large hub, a fast tail, and the cost while no browser is open.
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
+import { launchChromium } from '../browser/chromium.ts';
+import { type HubProcess, type Protocol, startHubProcess } from '../helpers/hub-process.ts';
+import { openTail, postRecords } from './dashboard-tail.ts';
+import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
+import { cpuMicroseconds } from './scale/measured-hub.ts';
+import { inParallel, MqttConnection } from './scale/mqtt-work.ts';
+
+const BUNDLE = join(import.meta.dirname, '..', '..', 'dist', 'dashboard');
+const TOPICS = 10_000;
+const SESSIONS = 100_000;
+/** Covers the manifest writes and garbage collection that follow a start. */
+const SETTLE_MS = 15_000;
+const IDLE_WINDOW_MS = 5000;
+const IDLE_WINDOWS = 3;
+const NO_ADMIN = 'no admin port';
+const MQTT_LISTENER =
+  '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\nlimits = { connect_rate = 0 }\n';
+
+/** Each list's route, and a selector that matches once it has loaded. */
+const LISTS = {
+  overview: ['overview', '.stat'],
+  topics: ['topics', 'tbody tr'],
+  'largest topics': ['topics?sort=bytes', 'tbody tr'],
+  consumers: ['consumers', 'tbody tr:nth-child(50)'],
+  'consumer search': ['consumers?search=99', 'tbody tr'],
+  'topic readers': ['topics?topic=site-1', '[aria-label=Readers] tbody tr'],
+  'topic tree': ['mqtt', '.node'],
+} as const;
+
+export const dashboardScenarios: readonly Probe[] = [
+  {
+    name: 'dashboard bundle, gzipped',
+    metric: 'kilobytes',
+    targets: [{ metric: 'kilobytes', atMost: 150 }],
+    isOnce: true,
+    async open() {
+      const bytes = readdirSync(BUNDLE).reduce(
+        (sum, file) => sum + gzipSync(readFileSync(join(BUNDLE, file))).length,
+        0,
+      );
+      return { runners: { hub: async () => ({ kilobytes: bytes / 1000 }) }, close: async () => undefined };
+    },
+  },
+  {
+    name: 'slowest list with 10,000 topics and 100,000 sessions',
+    metric: 'ms',
+    targets: [{ metric: 'ms', atMost: 1000 }],
+    open: openLists,
+  },
+  {
+    name: "the tab's timer delay while tailing 10,000 records/s",
+    metric: 'p99Ms',
+    targets: [
+      { metric: 'p99Ms', atMost: 100 },
+      { metric: 'heapGrowthMiB', atMost: 1 },
+      { metric: 'recordsPerSecond', atLeast: 9500 },
+    ],
+    isOnce: true,
+    open: openTail,
+  },
+  {
+    name: 'idle CPU without a browser, with 10,000 topics and 100,000 sessions',
+    metric: 'cpuPercent',
+    targets: [{ metric: 'moreCpuPercent', atMost: 0.2 }],
+    isOnce: true,
+    open: openIdle,
+  },
+];
+
+/** Fills the suite's hub on first use. Each session is offline and one record behind. */
+async function startLargeHub(
+  { suiteDirectory, scale }: Bench,
+  protocols: Protocol[] = ['http'],
+): Promise<HubProcess> {
+  const directory = join(suiteDirectory, 'large');
+  const isFilled = existsSync(directory);
+  const hub = await startHubProcess(directory, MQTT_LISTENER, protocols);
+  if (isFilled) return hub;
+  const topics = Math.ceil(TOPICS * scale);
+  await inParallel(Math.ceil(SESSIONS * scale), 200, async (number) => {
+    const client = await MqttConnection.open(hub.mqttPort, {
+      clientId: `device-${number}`,
+      number,
+      expirySeconds: 86_400,
+    });
+    await client.subscribe([`site-${number % topics}/${number}/#`]);
+    await client.disconnect();
+  });
+  await inParallel(topics, 32, (number) => postRecords(hub, `site-${number}`, '{"value":"21.5"}'));
+  return hub;
+}
+
+/** Times a full page load of each list. The row's result is the slowest. */
+async function openLists(bench: Bench): Promise<ProbeRun> {
+  const browser = await launchChromium();
+  const hub = await startLargeHub(bench);
+  const page = await browser.newPage();
+  const runners: Record<string, Runner> = {};
+  for (const [name, [route, selector]] of Object.entries(LISTS)) {
+    runners[name] = async () => {
+      await page.goto('about:blank');
+      await page.goto(`${hub.adminUrl}/#/${route}`);
+      // Playwright's own waits poll too coarsely to time.
+      const ms = await page.evaluate<number>(`new Promise(function poll(resolve, reject) {
+        if (document.querySelector('${selector}')) resolve(performance.now());
+        else if (performance.now() > 30000) reject(new Error('${name} did not load'));
+        else setTimeout(poll, 10, resolve, reject);
+      })`);
+      return { ms };
+    };
+  }
+  runners['hub'] = async (round) => ({
+    ms: Math.max(...Object.values(round).map((result) => result?.ms ?? 0)),
+  });
+  return { runners, close: async () => void (await Promise.all([browser.close(), hub.stop()])) };
+}
+
+/** A hub without an admin listener keeps no history, so the difference is the cost of sampling. */
+async function openIdle(bench: Bench): Promise<ProbeRun> {
+  if (!existsSync(join(bench.suiteDirectory, 'large'))) await (await startLargeHub(bench)).stop();
+  /** Every window contains one sample. Taking the quietest leaves out unrelated maintenance. */
+  async function idlePercent(protocols: Protocol[]): Promise<number> {
+    const hub = await startLargeHub(bench, protocols);
+    await delay(SETTLE_MS * bench.scale);
+    const percents: number[] = [];
+    while (percents.length < IDLE_WINDOWS) {
+      const before = cpuMicroseconds(hub.pid);
+      await delay(IDLE_WINDOW_MS);
+      percents.push((100 * (cpuMicroseconds(hub.pid) - before)) / (IDLE_WINDOW_MS * 1000));
+    }
+    await hub.stop();
+    return Math.min(...percents);
+  }
+  const runners: Record<string, Runner> = {
+    [NO_ADMIN]: async () => ({ cpuPercent: await idlePercent([]) }),
+    async hub(round) {
+      const cpuPercent = await idlePercent(['http']);
+      return { cpuPercent, moreCpuPercent: cpuPercent - (round[NO_ADMIN]?.cpuPercent ?? 0) };
+    },
+  };
+  return { runners, close: async () => undefined };
+}

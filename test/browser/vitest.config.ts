@@ -1,0 +1,15 @@
+// `npm run test:browser`: drives the dashboard in Chromium against the built hub.
+import { defineConfig } from 'vitest/config';
+import { CountReporter } from '../count-reporter.ts';
+
+export default defineConfig({
+  test: {
+    include: ['test/browser/*.browser.ts'],
+    globalSetup: ['test/build-once.ts'],
+    reporters: ['default', new CountReporter()],
+    testTimeout: 60_000,
+    hookTimeout: 60_000,
+    expect: { poll: { timeout: 15_000 } },
+    maxWorkers: 2,
+  },
+});
