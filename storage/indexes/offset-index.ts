@@ -97,7 +97,7 @@ export class OffsetIndex {
     const newest = aborted.at(-1);
     if (newest !== undefined) {
       const count = Buffer.alloc(4);
-      viewOf(count).setUint32(0, newest.number * ABORTED_RUN_LENGTH + newest.length);
+      viewOf(count).setUint32(0, newest.runIndex * ABORTED_RUN_LENGTH + newest.length);
       rows.push({ key: this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_NUMBER), value: count });
     }
     // Mark before awaiting, as for the offset runs below.
