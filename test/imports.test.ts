@@ -16,8 +16,9 @@ const LAYERS = {
     'network handlers requests quotas configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
     'admin handlers transports system security share retained persistence delivery publish session state-records subscriptions output mapping records packets',
-  'src/admin/': 'dashboard monitoring openapi node mqtt transactions groups tail records topics http',
-  'src/cli/': 'bench log messages admin init server terminal',
+  'src/admin/':
+    'dashboard monitoring openapi node mqtt transactions groups tail records topics security auth http',
+  'src/cli/': 'bench log messages admin init server credentials terminal',
 };
 
 /** The only imports from `src/` into a protocol's folder, as [importer, imported] patterns. */
