@@ -13,7 +13,7 @@ const LAYERS = {
     'inspect state compaction partition recovery read write producers indexes cache segments leveldb files format base',
   'protocols/': 'kafka mqtt net port',
   'protocols/kafka/':
-    'network handlers requests quotas configs fetch groups transactions records messages wire',
+    'network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
     'admin handlers transports system security share retained persistence delivery publish session state-records subscriptions output mapping records packets',
   'src/admin/':
