@@ -35,8 +35,6 @@ export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 
 /** Version 1 embeds the subscriptions and has no will principal. */
 const SESSION_VERSION = 2;
-/** Appends the owner. Only owned sessions use it, and a release that would ignore the owner refuses them. */
-const OWNED_SESSION_VERSION = 3;
 const RECEIVED_VERSION = 1;
 /** Session Expiry Interval of a session that never expires (section 3.1.2.11.2). */
 export const NEVER_EXPIRES = 0xffff_ffff;
@@ -85,13 +83,16 @@ export function idOfKey(key: Buffer): string {
   return key.toString('utf8', 1);
 }
 
-const FLAG = { WILL: 1, CONNECTED: 2 } as const;
+/** The owner needs no new version: release 0.1.0 ignores unknown flags and trailing bytes. */
+const FLAG = { WILL: 1, CONNECTED: 2, OWNER: 4 } as const;
 
 export function encodeSession(session: StoredSession): Buffer {
   const { will, owner, disconnectedAtMs } = session;
   const writer = new RecordWriter();
-  writer.byte(owner ? OWNED_SESSION_VERSION : SESSION_VERSION);
-  writer.byte((will ? FLAG.WILL : 0) | (disconnectedAtMs < 0 ? FLAG.CONNECTED : 0));
+  writer.byte(SESSION_VERSION);
+  writer.byte(
+    (will ? FLAG.WILL : 0) | (disconnectedAtMs < 0 ? FLAG.CONNECTED : 0) | (owner ? FLAG.OWNER : 0),
+  );
   writer.integer(session.sessionNumber);
   writer.integer(session.expirySeconds);
   writer.integer(Math.max(0, disconnectedAtMs));
@@ -102,6 +103,7 @@ export function encodeSession(session: StoredSession): Buffer {
 
 type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disconnectedAtMs'> & {
   readonly hasWill: boolean;
+  readonly hasOwner: boolean;
 };
 
 /** `subscriptions` is defined only for version 1 records, which embed them. */
@@ -109,10 +111,10 @@ export function decodeSession(value: Buffer): {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[] | undefined;
 } {
-  const { version, parser } = openRecord(value, OWNED_SESSION_VERSION);
-  const { hasWill, ...head } = readHead(parser);
+  const { version, parser } = openRecord(value, SESSION_VERSION);
+  const { hasWill, hasOwner, ...head } = readHead(parser);
   const will = hasWill ? readWill(parser, version) : undefined;
-  const session = { ...head, will, ...(version === OWNED_SESSION_VERSION && { owner: readOwner(parser) }) };
+  const session = { ...head, will, ...(hasOwner && { owner: readOwner(parser) }) };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
 }
@@ -135,7 +137,13 @@ function readHead(parser: RecordParser): SessionHead {
   const expirySeconds = parser.integer();
   const endedAtMs = parser.integer();
   const disconnectedAtMs = (flags & FLAG.CONNECTED) === 0 ? endedAtMs : -1;
-  return { sessionNumber, expirySeconds, disconnectedAtMs, hasWill: (flags & FLAG.WILL) !== 0 };
+  return {
+    sessionNumber,
+    expirySeconds,
+    disconnectedAtMs,
+    hasWill: (flags & FLAG.WILL) !== 0,
+    hasOwner: (flags & FLAG.OWNER) !== 0,
+  };
 }
 
 function writeWill(writer: RecordWriter, will: StoredWill): void {

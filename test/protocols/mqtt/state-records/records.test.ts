@@ -265,9 +265,17 @@ describe('state record codecs', () => {
   it('reject a newer version with a clear error', () => {
     const value = encodeSession({ sessionNumber: 1, expirySeconds: 2, disconnectedAtMs: 3, will: undefined });
     expect(value[0]).toBe(2);
-    value[0] = 4;
+    value[0] = 3;
     expect(() => decodeSession(value)).toThrow(RecordUnreadable);
-    expect(() => decodeSession(value)).toThrow('State record has version 4; supported versions are 1 to 3');
+    expect(() => decodeSession(value)).toThrow('State record has version 3; supported versions are 1 to 2');
+  });
+
+  it('add the owner as a flag and a suffix, which release 0.1.0 ignores', () => {
+    const session = { sessionNumber: 1, expirySeconds: 2, disconnectedAtMs: 3, will: undefined };
+    const owned = { ...session, owner: { name: 'a', listener: 'b', remoteAddress: 'c' } };
+    expect(encodeSession(session).toString('hex')).toBe('0200010203');
+    expect(encodeSession(owned).toString('hex')).toBe('02040102030793a161a162a163');
+    expect(decodeSession(encodeSession(owned)).session).toEqual(owned);
   });
 
   it('read group records of version 2 and both version 1 layouts', () => {
