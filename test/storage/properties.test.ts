@@ -190,13 +190,13 @@ describe('the index', () => {
             // Repeat to exercise the cache.
             expectEntry(await database.floor(segment, target), expected, entries);
             const inMemory = index.floor(target);
-            if (inMemory !== 'elsewhere') expectEntry(inMemory, expected ?? 'start', entries);
+            if (inMemory !== 'not-in-memory') expectEntry(inMemory, expected ?? 'start', entries);
           }
           for (let timestampMs = -6; timestampMs <= 62; timestampMs += 4) {
             const expected = entries.findLast((item) => item.maxTimestampBeforeMs < timestampMs);
             expectEntry(await database.floorByTime(segment, timestampMs), expected, entries);
             const inMemory = index.floorByTime(timestampMs);
-            if (inMemory !== 'elsewhere') expectEntry(inMemory, expected ?? 'start', entries);
+            if (inMemory !== 'not-in-memory') expectEntry(inMemory, expected ?? 'start', entries);
           }
           expect(await database.floor(new Segment('/d', 1, 999), offset)).toBeUndefined();
           expect(await database.floor(new Segment('/d', 1, 1001), offset)).toBeUndefined();
