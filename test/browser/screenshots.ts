@@ -35,6 +35,9 @@ const VARIANTS = [
   ['narrow', 'light', 360],
 ] as const;
 
+/** Lets the charts fill. */
+const HISTORY_WAIT_MS = 60_000;
+
 const directory = process.argv[2] ?? 'results/screenshots';
 const site = new Site(true);
 const browser = await launchChromium();
@@ -96,6 +99,7 @@ try {
   for (const [name, path] of Object.entries(SCREENS)) {
     await page.goto(`${site.hub.adminUrl}/${path}`);
     for (const text of CLICKS[name] ?? []) await page.getByText(text, { exact: true }).click();
+    if (name === 'overview') await page.waitForTimeout(HISTORY_WAIT_MS);
     await capture(name);
   }
 } finally {

@@ -30,6 +30,9 @@ export function reloadAll(): void {
 
 /** @throws ApiError unless the response is successful */
 export async function request(url: string, init: RequestInit = {}): Promise<Response> {
+  // The browser would resolve a dot segment, even if percent-encoded, and address a different resource.
+  if (/^[^?]*\/\.\.?([/?]|$)/.test(url))
+    throw new ApiError(400, 'A browser cannot address the names "." and "..".');
   const response = await fetch(API_ROOT + url, init).catch((error: unknown) => {
     throw init.signal?.aborted ? error : unreachable();
   });

@@ -11,6 +11,11 @@ export interface Resource<T> {
   readonly error?: Error | undefined;
 }
 
+/** A refresh behind a dialog could move or remove the row that owns the dialog. */
+function isPollingPaused(): boolean {
+  return document.hidden || document.querySelector('dialog[open]') !== null;
+}
+
 /** Loads a URL and polls it while the tab is visible. With `pollMs` 0, it reloads only on a new `revision`. */
 export function useApi<T>(url: string, pollMs = POLL_MS): Resource<T> {
   const [state, setState] = useState<Resource<T> & { url?: string }>({});
@@ -19,7 +24,7 @@ export function useApi<T>(url: string, pollMs = POLL_MS): Resource<T> {
     const abort = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
     const schedule = () => {
-      if (pollMs > 0) timer = setTimeout(() => (document.hidden ? schedule() : load()), pollMs);
+      if (pollMs > 0) timer = setTimeout(() => (isPollingPaused() ? schedule() : load()), pollMs);
     };
     const load = async () => {
       const result: Resource<T> = await get<T>(url, abort.signal).then(

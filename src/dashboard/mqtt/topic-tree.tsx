@@ -29,12 +29,7 @@ export function TopicTree() {
   return (
     <Card title="Retained and recently published topics">
       <Form inline submit="Go" onSubmit={() => setParams({ root: draft })}>
-        <Input
-          label="Start at"
-          placeholder="The root, or a topic such as plant/7"
-          value={draft}
-          onChange={setDraft}
-        />
+        <Input label="Start at" placeholder="The root, or plant/7" value={draft} onChange={setDraft} />
       </Form>
       <div class="tree">
         <Level parent={root} />
@@ -94,8 +89,8 @@ function Branch({ topic, hasChildren, latest, retained }: TreeNode) {
           </a>
         )}
         {retained && (
-          <a class="mono muted" href={linkWith({ retained: topic })}>
-            <Badge tone="mqtt">retained</Badge> {previewValue(retained)}
+          <a class="mono muted retained" href={linkWith({ retained: topic })}>
+            <Badge tone="mqtt">retained</Badge> {retained.value !== latest?.value && previewValue(retained)}
           </a>
         )}
         {latest && <small class="optional">{formatTime(latest.timestampMs)}</small>}

@@ -91,7 +91,7 @@ function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefin
       <Stat
         label="Worst lag"
         value={formatCompact(worst?.lag ?? 0)}
-        note={worst?.id ?? 'No consumer is behind'}
+        note={worst?.id ?? 'Excludes offline sessions'}
       />
     </div>
   );

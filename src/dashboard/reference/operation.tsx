@@ -10,6 +10,7 @@ interface Body {
 export interface Operation {
   summary: string;
   tags: string[];
+  'x-role'?: string;
   parameters?: { name: string; in: string; required?: boolean; description?: string; schema: Schema }[];
   requestBody?: Body;
   responses: Record<string, Body>;
@@ -37,6 +38,9 @@ export function OperationView({
       </summary>
       {isOpen && (
         <div class="stack">
+          <p>
+            Least role: <code>{operation['x-role'] ?? 'anyone'}</code>
+          </p>
           {parameters.length > 0 && <h3>Parameters</h3>}
           {parameters.map(({ name, required, schema, ...parameter }) => (
             <Property

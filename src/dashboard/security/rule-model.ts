@@ -35,10 +35,11 @@ export const OPERATIONS: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-export function describeResource({ kind, name, prefixed }: Rule): string {
-  return kind === 'cluster' ? kind : `${kind} ${name}${prefixed ? ' (prefix)' : ''}`;
+export function describeAccess({ operations, kind, name, prefixed, from }: Rule): string {
+  const resource = kind === 'cluster' ? kind : `${kind} ${name}${prefixed ? ' (prefix)' : ''}`;
+  return `${operations.join(', ')} ${resource}${from ? ` from ${from}` : ''}`;
 }
 
 export function describeRule(rule: Rule): string {
-  return `${rule.effect} ${rule.user} to ${rule.operations.join(', ')} ${describeResource(rule)}${rule.from ? ` from ${rule.from}` : ''}`;
+  return `${rule.effect} ${rule.user} to ${describeAccess(rule)}`;
 }

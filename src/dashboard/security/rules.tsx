@@ -6,7 +6,7 @@ import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
-import { describeResource, describeRule, KINDS, OPERATIONS, type Rule } from './rule-model.ts';
+import { describeAccess, describeRule, KINDS, OPERATIONS, type Rule } from './rule-model.ts';
 
 const COLUMNS: Column<Rule>[] = [
   {
@@ -14,9 +14,7 @@ const COLUMNS: Column<Rule>[] = [
     cell: ({ effect }) => <Badge tone={effect === 'allow' ? 'good' : 'bad'}>{effect}</Badge>,
   },
   { title: 'User', cell: ({ user }) => user },
-  { title: 'Operations', cell: ({ operations }) => operations.join(', ') },
-  { title: 'Resource', class: 'fill mono wrap', cell: describeResource },
-  { title: 'From', class: 'muted', cell: ({ from }) => from ?? 'anywhere' },
+  { title: 'Access', class: 'fill mono wrap', cell: describeAccess },
   {
     title: '',
     class: 'number',

@@ -1,12 +1,13 @@
 // A time series chart that follows the container's width and the theme.
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
-import { formatCompact, formatTime } from '../format/numbers.ts';
+import { formatBytes, formatCompact, formatTime } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
 import { Empty } from './states.tsx';
 
-const HEIGHT = 170;
+const HEIGHT = 150;
+const POWERS_OF_TWO = Array.from({ length: 54 }, (_, exponent) => 2 ** exponent);
 
 interface ChartProps {
   label: string;
@@ -68,6 +69,7 @@ function plotOptions(
   return {
     width: element.clientWidth,
     height: HEIGHT,
+    padding: [8, 24, 0, 0],
     cursor: { y: false, drag: { x: false, y: false } },
     scales: fitted ? {} : { y: { range: (_plot, _min, max) => [0, Math.max(4, max * 1.1)] } },
     axes: [
@@ -80,7 +82,8 @@ function plotOptions(
       },
       {
         ...axis,
-        size: 62,
+        size: (_plot, labels) => 12 + 6.5 * Math.max(2, ...(labels ?? []).map(({ length }) => length)),
+        ...(format === formatBytes && { incrs: POWERS_OF_TWO }),
         grid: { stroke: color('border'), width: 1 },
         values: (_plot, ticks) => ticks.map(format),
       },

@@ -33,10 +33,15 @@ export function Form({ submit, kind = 'primary', inline, onSubmit, onCancel, chi
       {error && <Failure error={error} />}
       <div class="row form-actions">
         {onCancel && <Button onClick={onCancel}>Cancel</Button>}
-        <button type="submit" class={`button ${kind}`} aria-disabled={isBusy}>
+        <button type="submit" class={`button ${kind}`} aria-disabled={isBusy} onClick={ignoreDoubleClick}>
           {submit}
         </button>
       </div>
     </form>
   );
+}
+
+/** The second click could confirm a preview that has only just appeared. */
+function ignoreDoubleClick(event: MouseEvent): void {
+  if (event.detail > 1) event.preventDefault();
 }
