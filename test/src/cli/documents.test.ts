@@ -28,7 +28,7 @@ interface Command {
 function commandsOf(file: string): Command[] {
   const commands: Command[] = [];
   for (const [, block] of read(file).matchAll(/^ *```sh\n([\s\S]*?)^ *```$/gm)) {
-    for (const rawLine of block!.split('\n')) {
+    for (const rawLine of block!.replace(/\\\n\s*/g, '').split('\n')) {
       const line = rawLine.trim();
       const printed = /^# → (.*)$/.exec(line)?.[1];
       if (printed !== undefined) commands.at(-1)!.prints.push(printed);
@@ -69,7 +69,16 @@ afterAll(async () => {
   await admin.close();
 });
 
-describe.each(documents.filter((file) => commandsOf(file).length > 0))('%s', (file) => {
+/** These pages need a hub from `init --secure` and third-party tools, so their commands are checked against the help only. */
+const SECURITY_PAGES = ['docs/security.md', 'docs/access-control.md'];
+const runnable = documents.filter((file) => !SECURITY_PAGES.includes(file) && commandsOf(file).length > 0);
+
+it.each(SECURITY_PAGES.flatMap(commandsOf).flatMap(({ line }) => /(?<=^|\| )polylog .*/.exec(line) ?? []))(
+  '%s exists',
+  (line) => expectCommandExists(line),
+);
+
+describe.each(runnable)('%s', (file) => {
   const commands = commandsOf(file).filter(({ line }) => !runsInInterop(file, line));
 
   it.each(commands.map((command) => [command.line, command] as const))('%s', async (_line, command) => {
@@ -109,6 +118,7 @@ async function run(line: string): Promise<string> {
     case 'tsx':
       expect([words[2], existsSync(path.join(root, words[2]!))]).toEqual([words[2], true]);
       return '';
+    case 'docker':
     case 'install':
     case 'systemctl':
     case 'useradd':
@@ -184,20 +194,22 @@ describe('inline commands exist', () => {
       mentioned.set(span!, file);
   }
 
-  it.each([...mentioned])('%s (%s)', async (span) => {
-    const argv = splitArguments(span).slice(1);
-    const command = argv[0]!.split(/[·.,|]/)[0]!;
-    if (command.startsWith('--')) return;
-    const help = await polylog([command, '--help'], '');
-    const subcommand = argv[1]?.split(/[·,]/)[0] ?? '';
-    const hasSubcommand = new RegExp(`^  ${subcommand.replace(/[^\w-]/g, '') || '-'}\\b`, 'm').test(help);
-    const commandHelp = hasSubcommand ? await polylog([command, subcommand, '--help'], '') : help;
-    if (/^Commands:$/m.test(help) && /^[a-z-]+$/.test(subcommand))
-      expect([subcommand, hasSubcommand]).toEqual([subcommand, true]);
-    for (const option of argv.filter((word) => /^--[a-z]/.test(word)))
-      expect(commandHelp).toContain(option.replace(/[=\]].*$/, ''));
-  });
+  it.each([...mentioned])('%s (%s)', (span) => expectCommandExists(span));
 });
+
+async function expectCommandExists(span: string): Promise<void> {
+  const argv = splitArguments(span).slice(1);
+  const command = argv[0]!.split(/[·.,|]/)[0]!;
+  if (command.startsWith('--')) return;
+  const help = await polylog([command, '--help'], '');
+  const subcommand = argv[1]?.split(/[·,]/)[0] ?? '';
+  const hasSubcommand = new RegExp(`^  ${subcommand.replace(/[^\w-]/g, '') || '-'}\\b`, 'm').test(help);
+  const commandHelp = hasSubcommand ? await polylog([command, subcommand, '--help'], '') : help;
+  if (/^Commands:$/m.test(help) && /^[a-z-]+$/.test(subcommand))
+    expect([subcommand, hasSubcommand]).toEqual([subcommand, true]);
+  for (const option of argv.filter((word) => /^--[a-z]/.test(word)))
+    expect(commandHelp).toContain(option.replace(/[=\]].*$/, ''));
+}
 
 it('the example of docs/embedding.md runs', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-readme-'));
