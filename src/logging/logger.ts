@@ -121,6 +121,8 @@ class RateLimitedLogger implements HubLogger {
   }
 
   #isEnabled(level: Level, event: string): boolean {
+    // Operators can change levels, and must not be able to hide the audit trail.
+    if (event.startsWith('audit-')) return true;
     return this.levels.isEnabledAnywhere(level) && this.levels.isEnabled(loggerOf(event), level);
   }
 

@@ -108,3 +108,15 @@ describe('rate limiting', () => {
     expect(events().at(-1)).toMatchObject({ repeated: 'other events' });
   });
 });
+
+it('no level hides audit events', async () => {
+  const events: string[] = [];
+  const output = { write: (line: string) => events.push(JSON.parse(line).event) };
+  const log = await createLogger({ level: 'warn', format: 'json', output });
+  log.info('audit-login');
+  log.levels.set('audit', 'error');
+  log.info('audit-changed');
+  log.warn('audit-denied');
+  log.warn('jwks-refresh-failed');
+  expect(events).toEqual(['audit-login', 'audit-changed', 'audit-denied']);
+});
