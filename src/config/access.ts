@@ -41,7 +41,7 @@ export function resolveAccess(entry: ValidatedAccess): AccessRule {
   const { user, from, allow, deny } = entry;
   const key = resourceKeysOf(entry)[0]!;
   const name = key === 'cluster' ? CLUSTER_NAME : (entry[key] ?? '');
-  const prefixed = key !== 'mqtt' && name !== '*' && name.endsWith('*');
+  const prefixed = key !== 'mqtt' && /[^*]\*+$/.test(name);
   return {
     user,
     ...(from === undefined ? {} : { from }),
@@ -85,14 +85,6 @@ function violationOf(entry: ValidatedAccess): RuleViolation | undefined {
   if (problem !== undefined) {
     const keys: Partial<Record<keyof AccessRule, string>> = { name: key, operations: rule.effect };
     return { path: [keys[problem.field] ?? problem.field], message: problem.message };
-  }
-  // The mistakes below are valid rules that never match, which is dangerous in a deny rule.
-  if (rule.user.startsWith('User:')) {
-    return { path: ['user'], message: 'must not start with "User:"', hint: 'write only the user name' };
-  }
-  if (key === 'topic' && entry.topic !== '*' && !/^([\w.-]|\{user\})+$/.test(rule.name)) {
-    const hint = 'write a name, "prefix*" or "*"; use the key mqtt for an MQTT filter';
-    return { path: [key], message: 'can match no topic name', hint };
   }
   return undefined;
 }

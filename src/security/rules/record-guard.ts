@@ -1,7 +1,7 @@
 // Checks the MQTT topic on which a record written over Kafka or HTTP would be delivered.
 import { intersects } from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
-import { messageTopicOf } from '../../../protocols/mqtt/subscriptions/record-topic.ts';
+import { isPublishableTopic, messageTopicOf } from '../../../protocols/mqtt/subscriptions/record-topic.ts';
 import type { Principal, RecordGuard } from '../../../protocols/port/index.ts';
 import type { Policy } from './policy.ts';
 
@@ -38,7 +38,11 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
         if (mqttTopic !== '' && isForbidden(mqttTopic)) return mqttTopic;
       }
       if (!checksKeys) return undefined;
-      const { messageTopic } = messageTopicOf(mappings, name, key, topicHeaders[0], topicLevelsMax);
+      const { messageTopic, by } = messageTopicOf(mappings, name, key, undefined, topicLevelsMax);
+      // A header does not excuse a forbidden key, because compaction and Kafka consumers go by the key.
+      const [first] = topicHeaders;
+      const isRedirected = first !== undefined && isPublishableTopic(first, 0, first.length, topicLevelsMax);
+      if (isRedirected && (key === null || by === 'name')) return undefined;
       return isForbidden(messageTopic) ? messageTopic : undefined;
     },
   };

@@ -25,6 +25,7 @@ export const CLUSTER_NAME = 'kafka-cluster';
 export const PLACEHOLDER = /\{(user|client_id)\}/;
 
 const PLACEHOLDERS = new RegExp(PLACEHOLDER, 'g');
+const TOPIC_PATTERN = /^(\*|([\w.-]|\{user\})+)$/;
 const TEXT_LENGTH_MAX = 1024;
 const KINDS: readonly AccessRule['kind'][] = ['mqtt', 'topic', 'group', 'transactional-id', 'cluster'];
 const MQTT_OPERATIONS: AccessRule['operations'] = ['all', 'read', 'write'];
@@ -40,12 +41,12 @@ export interface RuleProblem {
   readonly message: string;
 }
 
-/** Returns the first reason why a rule is invalid. */
+/** Returns the first reason why a rule is invalid. That includes mistakes that would silently disable a deny rule. */
 export function ruleProblem(rule: AccessRule): RuleProblem | undefined {
   const messages: [keyof AccessRule, string | undefined][] = [
     ['kind', choiceProblem([rule.kind], KINDS)],
     ['effect', choiceProblem([rule.effect], ['allow', 'deny'])],
-    ['user', textProblem(rule.user)],
+    ['user', textProblem(rule.user) ?? userProblem(rule.user)],
     ['from', networkProblem(rule.from)],
     ['operations', choiceProblem(rule.operations, rule.kind === 'mqtt' ? MQTT_OPERATIONS : RULE_OPERATIONS)],
     ['name', rule.kind === 'cluster' ? undefined : (textProblem(rule.name) ?? nameProblem(rule))],
@@ -66,6 +67,10 @@ function textProblem(text: string): string | undefined {
   return /\p{Cc}/u.test(text) ? 'must not contain control characters' : undefined;
 }
 
+function userProblem(user: string): string | undefined {
+  return user.startsWith('User:') ? 'must be only the user name, without "User:"' : undefined;
+}
+
 function networkProblem(from: string | undefined): string | undefined {
   if (from === undefined || isNetwork(from)) return undefined;
   return `must be an IP address or a CIDR range such as "10.0.0.0/8", not ${JSON.stringify(from)}`;
@@ -73,12 +78,13 @@ function networkProblem(from: string | undefined): string | undefined {
 
 function nameProblem({ kind, name, prefixed }: AccessRule): string | undefined {
   if (kind !== 'mqtt') {
-    return name.includes('{client_id}') ? 'may contain {client_id} only in an mqtt rule' : undefined;
+    if (name.includes('{client_id}')) return 'may contain {client_id} only in an mqtt rule';
+    if (kind !== 'topic' || TOPIC_PATTERN.test(name)) return undefined;
+    return 'can match no topic name; use a name, a prefix or "*", or an mqtt rule for an MQTT filter';
   }
   if (prefixed) return 'cannot be a prefix in an mqtt rule; end the filter with /#';
   if (!isTopicFilter(name)) return 'must be a topic filter: + and # occupy a whole level, and # is last';
   if (/^\$(share|replay)\//.test(name)) return 'must be a plain filter, without $share or $replay';
-  // A misspelled placeholder would silently disable a deny rule.
   const unknown = /\{[A-Za-z_]+\}/.exec(name.replace(PLACEHOLDERS, '-'))?.[0];
   return unknown && `contains the unknown placeholder ${unknown}; use {user} or {client_id}`;
 }

@@ -97,8 +97,8 @@ describe('the record guard', () => {
   });
 
   it.each([
-    [['plant/1'], undefined],
-    [['reply/1'], undefined],
+    [['plant/1'], 'plant/2'],
+    [['reply/1'], 'plant/2'],
     [['orders/1'], 'orders/1'],
     [['reply/1', 'orders/1'], 'orders/1'],
     [['$SYS/broker/uptime'], '$SYS/broker/uptime'],
@@ -115,6 +115,11 @@ describe('the record guard', () => {
         headers.map((text) => Buffer.from(text)),
       ),
     ).toBe(expected);
+  });
+
+  it('accepts an allowed header with a key that names no MQTT topic', () => {
+    const guard = accessOf([...rules, deny('write', 'mqtt', 'plant/#')]).recordGuard(ann, 'plant')!;
+    expect(guard.forbiddenTopic(Buffer.from('7'), [Buffer.from('reply/1')])).toBeUndefined();
   });
 });
 

@@ -95,6 +95,14 @@ describe('run-time rules', () => {
     expect([...seen]).toEqual([false]);
   });
 
+  it.each([
+    deny('read', 'topic', 'plant/#'),
+    deny('read', 'topic', 'plant*'),
+    deny('read', 'topic', 'plant', { user: 'User:ann' }),
+  ])('reject a rule for $user on $name, which would never match', async (rule) => {
+    expect(await (await open()).rules.add(ann, [rule])).toMatchObject({ error: 'invalid' });
+  });
+
   it('reject invalid changes entirely', async () => {
     const { rules } = await open();
     expect(await rules.add(ann, [allow('read', 'mqtt', '#'), deny('read', 'mqtt', '#/a')])).toMatchObject({
