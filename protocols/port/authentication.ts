@@ -36,7 +36,7 @@ export interface Authenticator {
     password: Buffer,
     signal?: AbortSignal,
   ): Promise<Login | LoginFailure>;
-  scram(origin: Origin, mechanism: ScramMechanism): ScramExchange;
+  scram(origin: Origin, mechanism: ScramMechanism, signal?: AbortSignal): ScramExchange;
   jwt(origin: Origin, token: string): Promise<Login | LoginFailure>;
   apiToken(origin: Origin, token: string): Promise<Login | LoginFailure>;
   /** @param name from a client certificate that the network layer has verified */

@@ -118,7 +118,7 @@ export const securitySchema = z
       }),
     login_backoff_max: duration(0, 30_000).prefault('2s').meta({
       description:
-        'Longest delay after repeated wrong passwords for one user name from one address. "0s": no delay.',
+        'Longest delay after repeated wrong passwords for one user name from one address. "0s": failed logins are not slowed at all.',
     }),
     jwt: jwtSchema.optional(),
   })
@@ -166,6 +166,14 @@ function* jwtRules(values: RawTable): Generator<RuleViolation> {
   const jwt = valueAt(values, ['security', 'jwt']);
   if (isTable(jwt) && (jwt['jwks_url'] === undefined) === (jwt['jwks_file'] === undefined)) {
     yield { path: ['security', 'jwt'], message: 'must have exactly one of jwks_url and jwks_file' };
+  }
+  for (const [index, { auth }] of tablesOf(values['listener']).entries()) {
+    if (jwt !== undefined || !Array.isArray(auth) || !auth.includes('jwt')) continue;
+    yield {
+      path: ['listener', index, 'auth'],
+      message: '"jwt" requires [security.jwt]',
+      hint: 'set issuer, audience and jwks_url there, or remove "jwt"',
+    };
   }
 }
 

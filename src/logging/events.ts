@@ -176,7 +176,6 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'audit-login': 'A client logged in. Identical logins are logged once a minute.',
     'audit-login-failed': 'A login was rejected.',
     'jwks-refresh-failed': 'The JSON Web Key Set could not be read. The previous keys stay in use.',
-    'jwt-not-configured': 'A listener offers `jwt`, but `security.jwt` is unset, so every JWT is rejected.',
     'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
     'tokens-not-removed':
       'The API tokens of a removed `[[user]]` could not be deleted. The next reload retries.',

@@ -38,7 +38,7 @@ export function startExchange(
       // A bad token fails immediately. Some clients mistake the error challenge of RFC 7628 §3.2.2 for success.
       return singleStep(parseOAuthBearer, ({ token }) => authenticator.jwt(origin, token));
     default:
-      return authenticator.scram(origin, mechanism);
+      return authenticator.scram(origin, mechanism, signal);
   }
 }
 

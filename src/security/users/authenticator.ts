@@ -75,7 +75,7 @@ export class HubAuthenticator implements Authenticator {
     return this.#accept(origin, 'plain', user, () => this.#credentialsOf(user).includes(matched));
   }
 
-  scram(origin: Origin, mechanism: ScramMechanism): ScramExchange {
+  scram(origin: Origin, mechanism: ScramMechanism, signal?: AbortSignal): ScramExchange {
     let steps = 0;
     let state: ScramState | undefined;
     return {
@@ -83,7 +83,7 @@ export class HubAuthenticator implements Authenticator {
         if (++steps === 1) state = this.#startScram(mechanism, message);
         if (state === undefined || steps > 2) return this.#reject(origin, mechanism, 'malformed');
         if (steps === 1) return { reply: Buffer.from(state.challenge.serverFirst) };
-        return this.#finishScram(origin, state, Buffer.from(message));
+        return this.#finishScram(origin, state, Buffer.from(message), signal);
       },
     };
   }
@@ -161,12 +161,14 @@ export class HubAuthenticator implements Authenticator {
     origin: Origin,
     { challenge, credential }: ScramState,
     message: Buffer,
+    signal: AbortSignal | undefined,
   ): ReturnType<ScramExchange['step']> {
     const { user } = challenge;
     const mechanism = credential.parameters.kind;
     const reply = await this.#parts.queue.attempt({
       address: origin.remoteAddress,
       user,
+      signal,
       verify: async () => verifyClientFinal(message, challenge, await credential.hash()),
     });
     if (reply === 'busy') return this.#busy(mechanism);
@@ -182,7 +184,8 @@ export class HubAuthenticator implements Authenticator {
   /** A JWT or certificate needs no user entry, but deleting an entry ends the logins that were made under it. */
   #untilDeleted(name: string): () => boolean {
     const { users } = this.#parts.directory;
-    return users.has(name) ? () => users.has(name) : () => true;
+    const identity = users.get(name)?.identity;
+    return () => identity === undefined || identity === users.get(name)?.identity;
   }
 
   #accept(

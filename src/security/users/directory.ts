@@ -9,6 +9,8 @@ import type { StoredToken, StoredUser } from './stored-user.ts';
 
 export interface User {
   readonly name: string;
+  /** Survives changes, and differs for a later user of the same name. */
+  readonly identity: symbol;
   readonly source: 'file' | 'runtime';
   readonly role: Role | undefined;
   /** An unchanged credential keeps its identity, and a login is valid while its credential is in this list. */
@@ -63,7 +65,7 @@ export class UserDirectory implements Roles {
     let mayRevoke = false;
     for (const name of names) {
       const before = this.#users.get(name);
-      const after = this.#build(name, before?.credentials ?? []);
+      const after = this.#build(name, before);
       for (const { hash } of before?.tokens ?? []) this.#tokensByHash.delete(hash);
       for (const token of after?.tokens ?? []) this.#tokensByHash.set(token.hash, { ...token, user: name });
       if (after === undefined) this.#users.delete(name);
@@ -75,7 +77,7 @@ export class UserDirectory implements Roles {
     if (hasRoleChanged) for (const listener of this.#roleListeners) listener();
   }
 
-  #build(name: string, previous: readonly Credential[]): User | undefined {
+  #build(name: string, previous: User | undefined): User | undefined {
     const declared = this.#declared.get(name);
     const source = declared === undefined ? 'runtime' : 'file';
     const entry = this.#stored.entries.get(name);
@@ -86,8 +88,11 @@ export class UserDirectory implements Roles {
       declared?.password === undefined
         ? this.#factory.fromHashes(definition.passwordHash ?? '')
         : this.#factory.fromPassword(name, declared.password);
-    const credentials = current.map((next) => previous.find((old) => isSameCredential(old, next)) ?? next);
-    return { name, source, role: definition.role, credentials, tokens: stored?.tokens ?? [] };
+    const credentials = current.map(
+      (next) => previous?.credentials.find((old) => isSameCredential(old, next)) ?? next,
+    );
+    const identity = previous?.identity ?? Symbol(name);
+    return { name, identity, source, role: definition.role, credentials, tokens: stored?.tokens ?? [] };
   }
 }
 

@@ -2,12 +2,14 @@
 //
 // A check acquires three semaphores in order:
 // 1. Its address and user name, one at a time. A failure holds this one for the backoff, so parallel connections do not
-//    speed up guessing. Nothing is locked, and other users at the same address are unaffected.
-// 2. Its address, so that a flood from one address does not queue ahead of the others.
+//    speed up guessing. No account is ever locked.
+// 2. Its address, so that a flood from one address does not queue ahead of the others. Here it also waits while the
+//    address is over its budget of wrong passwords, which limits guessing across many names.
 // 3. A hashing thread.
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { type Budget, Budgets } from '../quotas/budgets.ts';
 import { KeyedSemaphore } from './keyed-semaphore.ts';
 
 const PENDING_MAX = 50_000;
@@ -16,6 +18,7 @@ const WAIT_MAX_MS = 30_000;
 /** Also hides the differences in hashing time between users. */
 const BACKOFF_MIN_MS = 100;
 const FAILURES_BEFORE_DOUBLING = 3;
+const GUESSES_PER_ADDRESS_PER_SECOND = 20;
 const FAILURE_MEMORY_MS = 600_000;
 /** The oldest record is dropped when this many exist. */
 const FAILURE_RECORDS_MAX = 50_000;
@@ -36,6 +39,14 @@ interface Failures {
   readonly fingerprint: string | undefined;
 }
 
+/** `backoff` is set after a wrong password. */
+interface Outcome<Result> {
+  readonly result: Result | undefined | 'busy';
+  readonly backoff?: Promise<void>;
+  /** Repeating an outdated password is not a new guess, so it does not delay other devices. */
+  readonly isRepeat?: boolean;
+}
+
 /** Leaves at least half of libuv's thread pool for disk flushes. */
 export function hashingThreads(): number {
   const poolSize = Number(process.env['UV_THREADPOOL_SIZE']) || 4;
@@ -49,6 +60,7 @@ export class LoginQueue {
   readonly #addresses: KeyedSemaphore;
   readonly #threads: Semaphore;
   readonly #failures = new Map<string, Failures>();
+  readonly #guesses = new Budgets();
   readonly #pendingByAddress = new Map<string, number>();
   #pending = 0;
   #isClosed = false;
@@ -87,37 +99,50 @@ export class LoginQueue {
     this.#isClosed = true;
   }
 
-  async #verifyInTurn<Result>({
-    address,
-    user,
-    signal,
-    verify,
-    fingerprint,
-  }: Attempt<Result>): Promise<Result | undefined | 'busy'> {
+  async #verifyInTurn<Result>(attempt: Attempt<Result>): Promise<Result | undefined | 'busy'> {
+    const { address, user, signal } = attempt;
     const account = `${address} ${user}`;
     const deadlineMs = this.#clock.monotonic() + WAIT_MAX_MS;
     if (!(await this.#accounts.acquire(account, signal))) return 'busy';
-    let startedAtMs = 0;
-    let backoff: Promise<void>;
+    let outcome: Outcome<Result>;
     try {
-      const result = await this.hash(address, async () => {
-        startedAtMs = this.#clock.monotonic();
-        return this.#isClosed || signal?.aborted || startedAtMs > deadlineMs ? 'busy' : verify();
-      });
-      if (result === 'busy') return 'busy';
-      if (result !== undefined) {
-        this.#resetBackoff(account);
-        return result;
-      }
-      const { delayMs, isRepeat } = this.#recordFailure(account, fingerprint?.());
-      backoff = this.#waitUntil(startedAtMs + delayMs);
-      // Repeating an outdated password is not a new guess, so it does not delay devices that share the name.
-      if (!isRepeat) await backoff;
+      outcome = await this.#paced(address, () => this.#verify(attempt, account, deadlineMs));
+      if (!outcome.isRepeat) await outcome.backoff;
     } finally {
       this.#accounts.release(account);
     }
-    await backoff;
-    return undefined;
+    await outcome.backoff;
+    return outcome.result;
+  }
+
+  /** Uses a different key from {@link hash}, so that wrong passwords do not delay the address's JWT logins. */
+  async #paced<Result>(address: string, work: () => Promise<Result>): Promise<Result> {
+    const key = `password ${address}`;
+    await this.#addresses.acquire(key);
+    const nowMs = this.#clock.monotonic();
+    await this.#waitUntil(nowMs + this.#guessBudget(address).delayMs(nowMs));
+    return this.#threads.run(work).finally(() => this.#addresses.release(key));
+  }
+
+  async #verify<Result>(
+    { address, signal, verify, fingerprint }: Attempt<Result>,
+    account: string,
+    deadlineMs: number,
+  ): Promise<Outcome<Result>> {
+    const startedAtMs = this.#clock.monotonic();
+    if (this.#isClosed || signal?.aborted || startedAtMs > deadlineMs) return { result: 'busy' };
+    const result = await verify();
+    if (result !== undefined) {
+      this.#resetBackoff(account);
+      return { result };
+    }
+    const { delayMs, isRepeat } = this.#recordFailure(account, fingerprint?.());
+    if (!isRepeat && delayMs > 0) this.#guessBudget(address).charge(1, this.#clock.monotonic());
+    return { result, isRepeat, backoff: this.#waitUntil(startedAtMs + delayMs) };
+  }
+
+  #guessBudget(address: string): Budget {
+    return this.#guesses.get(address, 'guesses', GUESSES_PER_ADDRESS_PER_SECOND, this.#clock.monotonic());
   }
 
   /** Keeps the fingerprint, because outdated and current devices may alternate. */

@@ -59,7 +59,6 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
         queue.backoffMaxMs = next.authentication.backoffMaxMs;
         directory.declare(users);
         applyJwt();
-        warnAboutMissingJwt(next, log);
         void removeOrphanedTokens(users, stored, log);
       };
     },
@@ -91,12 +90,6 @@ function requireDistinctNames(users: readonly DeclaredUser[], stored: StoredMap<
   throw new SecurityConfigError(
     `[[user]] "${clash.name}": a user with this name was created at run time. Choose another name, or delete that user before declaring it.`,
   );
-}
-
-function warnAboutMissingJwt({ listeners, authentication }: BrokerConfig, log: Logger): void {
-  const names = listeners.filter(({ auth }) => auth?.includes('jwt')).map(({ name }) => name);
-  if (authentication.jwt === undefined && names.length > 0)
-    log.warn('jwt-not-configured', { listeners: names });
 }
 
 /** Deletes the tokens of users removed from the file, so that a later user of the same name does not inherit them. */

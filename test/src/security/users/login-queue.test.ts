@@ -48,6 +48,25 @@ test('delays a shared user name only once for devices that repeat an outdated pa
   expect(new Set(await Promise.all(right))).toEqual(new Set(['ok']));
 });
 
+test('paces wrong passwords for many names from one address, but not their repeats', async () => {
+  const { queue, attempt, advance } = setUp();
+  let verified = 0;
+  const tryNames = () => {
+    for (let index = 0; index < 100; index++)
+      void attempt({ user: `u${index}`, fingerprint: () => 'old', verify: async () => void verified++ });
+  };
+  tryNames();
+  for (let step = 0; step < 20; step++) await advance(50);
+  expect(await attempt({ address: 'office' })).toBe('ok');
+  expect(await queue.hash('nat', async () => 'jwt')).toBe('jwt');
+  // The burst, one second's worth and one per thread.
+  expect(verified).toBeLessThanOrEqual(20 + 20 + 2);
+  while (queue.pending > 0) await advance(1000);
+  tryNames();
+  expect(await attempt()).toBe('ok');
+  expect(verified).toBe(200);
+});
+
 test('keeps to the thread limit and lets another address pass a backlog', async () => {
   const { attempt } = setUp();
   const order: string[] = [];

@@ -78,6 +78,12 @@ describe('logins', () => {
     expect(await (await scram(bits, 'pump')).exchange.step(final)).toEqual(REJECTED);
   });
 
+  test('does not verify the SCRAM proof of a client that has disconnected', async () => {
+    const exchange = running.hub.authenticator.scram(ORIGIN, 'scram-sha-256', AbortSignal.abort());
+    const { final } = await beginScram(exchange, 256, 'pump', SECRET);
+    expect(await exchange.step(final)).toEqual({ failed: 'busy' });
+  });
+
   test('answers SCRAM alike for an unknown user and a wrong password', async () => {
     for (const user of ['pump', 'old', 'nobody']) {
       const { exchange, final, salt, iterations } = await scram(256, user, 'wrong');
@@ -145,6 +151,16 @@ describe('run-time users', () => {
     expect(await put('fan', { scram: { 'scram-sha-512': null } })).toMatchObject({ hasPassword: false });
   });
 
+  test('a certificate login survives a change to its user, but does not return with a deleted name', async () => {
+    await put('meter', {});
+    const login = accepted(running.hub.authenticator.certificate(ORIGIN, 'meter'));
+    await put('meter', { role: 'viewer' });
+    expect(login.isValid()).toBe(true);
+    await running.hub.users.remove(TEST_ACTOR, 'meter');
+    await put('meter', {});
+    expect(login.isValid()).toBe(false);
+  });
+
   test('removing a token or its user revokes it', async () => {
     await put('ci', {});
     const tokens = await Promise.all([createToken('ci'), createToken('ci')]);
@@ -160,6 +176,7 @@ describe('run-time users', () => {
 describe('configuration', () => {
   test.each([
     [OPEN_LISTENER + userToml('a', SECRET), 'would not be enforced'],
+    [`${OPEN_LISTENER}auth = ["jwt"]`, 'requires [security.jwt]'],
     [CONFIG + userToml('pump', SECRET), 'already used'],
     [`${CONFIG}password = "${SECRET}"`, 'cannot be combined'],
     [`${BASE}[[user]]\nname = "a"\npassword = 271828`, 'must be a quoted string'],
