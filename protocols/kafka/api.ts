@@ -1,6 +1,6 @@
 // The interface between connections and request handlers. Each file in handlers/ defines one `Api`.
 
-import type { ListenerView, Operation, Principal, ResourceKind } from '../port/index.ts';
+import type { ListenerView, Operation, Principal, QuotaKey, ResourceKind } from '../port/index.ts';
 import type { FetchContext } from './fetch/encoding.ts';
 import type { FetchSessions } from './fetch/sessions.ts';
 import type { GroupAdministration } from './groups/administration.ts';
@@ -125,6 +125,8 @@ export interface Api {
   readonly isAdvertisedOnly: boolean;
   /** Whether a client may call it before it has authenticated. */
   readonly isPartOfLogin: boolean;
+  /** The quotas that its handler charges. */
+  readonly quotas: readonly QuotaKey[] | undefined;
   /**
    * The requests that may start on a connection while a response of this API is deferred:
    * - 'itself': only requests of the same API. Pipelined Produce requests share a flush, and later requests see their
@@ -145,6 +147,7 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
   readonly max: number;
   readonly isAdvertisedOnly?: boolean;
   readonly isPartOfLogin?: boolean;
+  readonly quotas?: readonly QuotaKey[];
   readonly overlaps?: 'itself' | 'others';
   readonly request: Message<Req>;
   readonly response: Message<Res>;
@@ -179,6 +182,7 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
     max,
     isAdvertisedOnly: definition.isAdvertisedOnly ?? false,
     isPartOfLogin: definition.isPartOfLogin ?? false,
+    quotas: definition.quotas,
     overlaps: definition.overlaps ?? 'others',
     handleUnsupportedVersion: definition.handleUnsupportedVersion,
     handle(reader, call) {

@@ -1,7 +1,7 @@
 // AddPartitionsToTxn adds all of the partitions or none. Versions 4+ are for brokers (KIP-890): they batch
 // transactions, support `verifyOnly` and require the ClusterAction permission.
 
-import { authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
+import { authorize, authorizeCluster, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { AddPartitionsToTxnRequest, AddPartitionsToTxnResponse } from '../messages/add-partitions-to-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
@@ -73,9 +73,10 @@ async function addPartitions(
   return resultsFrom(topics, () => clientFenceCode(code, call.version, FENCED_VERSION_MIN));
 }
 
-/** The broker versions need only ClusterAction, which has been checked. */
+/** The broker versions need only a rule that allows ClusterAction. */
 function mayWrite(call: Call, kind: 'topic' | 'transactional-id', name: string): boolean {
-  return call.version >= BATCHED_VERSION_MIN || authorize(call, 'write', kind, name);
+  if (call.version >= BATCHED_VERSION_MIN && hasClusterRule(call, 'cluster-action')) return true;
+  return authorize(call, 'write', kind, name);
 }
 
 function checkPartition(call: Call, { topic, partition }: TopicPartition): ErrorCode {

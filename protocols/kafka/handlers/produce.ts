@@ -9,6 +9,7 @@
 // `timeoutMs` is ignored, because the store's watchdog fails stalled writes.
 
 import assert from 'node:assert/strict';
+import { PRODUCER_QUOTAS } from '../../net/quota-wait.ts';
 import type {
   Acks,
   Appended,
@@ -19,7 +20,6 @@ import type {
   TopicView,
 } from '../../port/index.ts';
 import {
-  allows,
   authorize,
   type Call,
   CLOSE_CONNECTION,
@@ -116,6 +116,7 @@ export const produce = defineApi({
   min: 3,
   max: 13,
   overlaps: 'itself',
+  quotas: PRODUCER_QUOTAS,
   request: ProduceRequest,
   response: ProduceResponse,
   handle: handleProduce,
@@ -269,7 +270,7 @@ function checkItem(
   if (work.acks === undefined) return ERROR_CODES.INVALID_REQUIRED_ACKS;
   if (!isTransactionAuthorized(work, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
   if (item.topic === undefined) return ERROR_CODES.UNKNOWN_TOPIC_ID;
-  if (!allows(work.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  if (!authorize(work.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic?.internal === true) return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
   if (topic === undefined || partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   return ERROR_CODES.NONE;

@@ -1,9 +1,9 @@
 // WriteTxnMarkers, used by remote coordinators and by `kafka-transactions` to abort a hanging transaction (KIP-664). It
-// requires Alter or ClusterAction on the cluster, and also Write for an internal topic. Markers with a
-// stale coordinator or producer epoch are always rejected.
+// requires Alter or ClusterAction on the cluster, and also Write if the topic is internal or only a role grants these.
+// Markers with a stale coordinator or producer epoch are always rejected.
 
 import type { TransactionEnd } from '../../port/index.ts';
-import { allowsCluster, authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
+import { allowsCluster, authorize, authorizeCluster, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { WriteTxnMarkersRequest, WriteTxnMarkersResponse } from '../messages/write-txn-markers.ts';
 
@@ -52,11 +52,16 @@ async function writeToPartition(
   if (producerId < 0 || producerEpoch < 0) return ERROR_CODES.INVALID_REQUEST;
   const outcome = marker.transactionResult ? 'commit' : 'abort';
   const end: TransactionEnd = { producerId, producerEpoch, outcome, coordinatorEpoch };
+  if (!mayWrite(call, topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   const partition = hub.topics.partition(topic, index);
   if (partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-  if (hub.topics.get(topic)?.internal === true && !authorize(call, 'write', 'topic', topic))
-    return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic === transactionalOffsets.topic) return transactionalOffsets.endTransaction(index, end);
   const { refused: failure } = await partition.endTransaction(end);
   return failure === undefined ? ERROR_CODES.NONE : APPEND_ERROR_CODES[failure];
+}
+
+function mayWrite(call: Call, topic: string): boolean {
+  const isInternal = call.kafka.hub.topics.get(topic)?.internal === true;
+  if (!isInternal && (hasClusterRule(call, 'alter') || hasClusterRule(call, 'cluster-action'))) return true;
+  return authorize(call, 'write', 'topic', topic);
 }

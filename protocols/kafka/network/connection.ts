@@ -185,7 +185,8 @@ export class Connection {
     this.#isPumping = true;
     while (!this.#isBusy && this.#hasCapacity()) {
       this.#next ??= this.#decodeNext();
-      if (this.#next === undefined || !this.#mayStart(this.#next.api)) break;
+      if (this.#next === undefined || !this.#mayStart(this.#next.api) || this.#waitsForQuota(this.#next))
+        break;
       const request = this.#next;
       this.#next = undefined;
       this.#dispatch(request);
@@ -213,6 +214,16 @@ export class Connection {
       if ((pending === api) !== (pending.overlaps === 'itself')) return false;
     }
     return true;
+  }
+
+  #waitsForQuota({ api, header }: Request): boolean {
+    if (api.quotas === undefined || !this.#hub.quotas.active || !this.#authentication.isComplete)
+      return false;
+    this.#throttle.inheritDebt(
+      { principal: this.#authentication.principal, clientId: header.clientId },
+      api.quotas,
+    );
+    return this.#throttle.isMuted;
   }
 
   #applyBackpressure(): void {

@@ -18,6 +18,7 @@ export class Throttle {
   readonly #waits = new Set<Timer>();
   /** The client id can change with every request, but rarely does. */
   #latest: (Caller & { readonly meter: QuotaMeter }) | undefined;
+  readonly #inherited = new Set<readonly QuotaKey[]>();
   #isClosed = false;
 
   constructor(hub: Hub, onUnmuted: () => void) {
@@ -27,6 +28,14 @@ export class Throttle {
 
   get isMuted(): boolean {
     return this.#waits.size > 0;
+  }
+
+  /** Mutes for any existing debt before the first request under these quotas, so that reconnecting gains nothing. */
+  inheritDebt(caller: Caller, keys: readonly QuotaKey[]): void {
+    if (this.#inherited.has(keys)) return;
+    this.#inherited.add(keys);
+    const meter = this.#meterOf(caller);
+    if (meter !== undefined) this.#mute(meter, keys);
   }
 
   /** Charges a Produce request and returns its throttle time. */

@@ -219,3 +219,19 @@ describe('fetches', () => {
     expect(errorsIn(await send(alice, 'Fetch', { ...incremental, maxWaitMs: 0 }, 12))).toEqual([]);
   });
 });
+
+test('the APIs for brokers do not let a role override a deny rule', async () => {
+  await kafka.addRules({ ...rule('deny', 'write', 'topic', 'secret'), user: 'operator' });
+  const operator = await kafka.logIn('operator');
+  const producer = { transactionalId: 'other', producerId: 7, producerEpoch: 0 };
+  const topics = [{ name: 'secret', partitions: [0], partitionIndexes: [0] }];
+  const responses = [
+    await send(operator, 'WriteTxnMarkers', {
+      markers: [{ ...producer, transactionResult: false, coordinatorEpoch: 0, topics }],
+    }),
+    await send(operator, 'AddPartitionsToTxn', {
+      transactions: [{ ...producer, verifyOnly: false, topics }],
+    }),
+  ];
+  expect(responses.map(errorsIn)).toEqual([DENIED, DENIED]);
+});

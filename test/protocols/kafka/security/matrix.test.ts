@@ -1,5 +1,5 @@
 // Every API against every role, against minimal rules, and against clients that have not authenticated.
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { APIS } from '../../../../protocols/kafka/apis.ts';
 import type { KafkaSocket } from '../kafka-fixture.ts';
 import {
@@ -79,4 +79,15 @@ test('a client without permissions cannot tell whether a topic exists', async ()
   await kafka.hub.topics.delete(NAMES.topic);
   expect(await responses()).toEqual(withTopic);
   expect(kafka.hub.topics.get(NAMES.topic)).toBeUndefined();
+});
+
+test('every denial is audited', async () => {
+  const socket = await kafka.logIn('alice');
+  const denied = vi.spyOn(kafka.hub.access, 'denied');
+  onTestFinished(() => denied.mockRestore());
+  for (const probe of PROBES) {
+    denied.mockClear();
+    const errors = await denialsOf(socket, probe);
+    expect.soft(denied.mock.calls.length > 0, probe.api).toBe(errors.length > 0);
+  }
 });

@@ -91,6 +91,26 @@ describe('Kafka', () => {
     },
   );
 
+  test.each(['produce', 'fetch'])(
+    'a new connection waits for the earlier debt before it can %s',
+    async (action) => {
+      const offset = partition().logEndOffset;
+      await (await kafka()).request(api.produce, 9, produceOf('t', BATCH));
+      await set({ user: '*' }, { producer_byte_rate: 1000, consumer_byte_rate: 1000 });
+      const request = async () =>
+        action === 'produce'
+          ? (await kafka()).request(api.produce, 9, produceOf('t', BATCH))
+          : (await kafka()).request(api.fetch, 12, fetchOf('t', offset));
+      await request();
+      const arrived = whenCalled(running.hub.quotas, 'meter');
+      const second = request();
+      await arrived;
+      await (await kafka()).request(api.describeClientQuotas, 1, { components: [], strict: false });
+      clock.advance(DELAY_MS);
+      expect((await second).throttleTimeMs).toBe(BATCH.length);
+    },
+  );
+
   test('acks=0 is muted too, until the quota is removed', async () => {
     await set({ clientId: '*' }, { producer_message_rate: 1 });
     const client = await kafka();
