@@ -14,6 +14,8 @@ import { startPolylog } from '../../src/polylog.ts';
 import { renderApiTable } from '../protocols/kafka/api-table.ts';
 import { differences, packetTable, propertyTable, reasonTable } from '../protocols/mqtt/coverage-tables.ts';
 
+const IGNORED_TOPIC_CONFIGS = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name);
+
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
   'docs/admin-api.md': { routes: routeTable, errors: errorTable },
   'docs/configuration.md': { keys: keyTable, 'ignored topic configs': ignoredTopicConfigs },
@@ -58,7 +60,11 @@ function keyRows(node: SchemaNode, key: string): string[][] {
   if (key === '[[topic]].config') return [];
   if (node.kind === 'tables') return keyRows(node.element, `[[${key}]]`);
   if (node.kind === 'table') {
-    return [...node.keys].flatMap(([name, child]) =>
+    // Topic configs without effect have their own section.
+    const listed = [...node.keys].filter(
+      ([name]) => key !== 'topics.config' || !IGNORED_TOPIC_CONFIGS.includes(name),
+    );
+    return listed.flatMap(([name, child]) =>
       keyRows(child, key === '' ? name : `${key}.${name.includes('.') ? `"${name}"` : name}`),
     );
   }
@@ -77,7 +83,7 @@ function topicConfigDefault(key: string): string {
 }
 
 function ignoredTopicConfigs(): string {
-  return codeList(DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name));
+  return codeList(IGNORED_TOPIC_CONFIGS);
 }
 
 function eventTables(): string {

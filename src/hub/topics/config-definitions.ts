@@ -25,7 +25,7 @@ const JVM_ARRAY_MAX = INT_MAX - 8n;
 /** Small enough for tests, large enough for a segment to hold several batches. */
 const SEGMENT_BYTES_MIN = 1024n;
 
-const COMPRESSIONS = ['uncompressed', 'zstd', 'lz4', 'snappy', 'gzip', 'producer'] as const;
+export const COMPRESSIONS = ['uncompressed', 'zstd', 'lz4', 'snappy', 'gzip', 'producer'] as const;
 
 /** Sorted by name. */
 export const DEFINITIONS: readonly ConfigDefinition[] = [

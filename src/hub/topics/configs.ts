@@ -16,11 +16,6 @@ export type ConfigValues = Readonly<Record<string, string>>;
 /** A single node holds one replica of each partition. */
 const REPLICA_COUNT = 1;
 
-/** Sorted names of the configs that have an effect. */
-export const HONOURED_NAMES: readonly string[] = DEFINITIONS.filter((definition) => definition.honoured).map(
-  (definition) => definition.name,
-);
-
 /** Returns an error message for the first invalid entry, or undefined. */
 export function checkTopicConfig(config: ConfigValues): string | undefined {
   for (const [name, value] of Object.entries(config)) {

@@ -4,15 +4,12 @@ import { expect, it } from 'vitest';
 import { kafkaSettings } from '../../../protocols/kafka/settings.ts';
 import { DEFAULT_OPTIONS } from '../../../protocols/mqtt/options.ts';
 import { loadConfig } from '../../../src/config/load.ts';
-import { configSchema, topicConfigSchema } from '../../../src/config/schema.ts';
+import { configSchema } from '../../../src/config/schema.ts';
 import { schemaTree, schemaValues } from '../../../src/config/schema-tree.ts';
 import { formatIssue, valueAt } from '../../../src/config/sources.ts';
-import {
-  checkTopicConfig,
-  effectiveTopicConfig,
-  HONOURED_NAMES,
-  logConfigOf,
-} from '../../../src/hub/topics/configs.ts';
+import { topicConfigSchema } from '../../../src/config/topic-config-schema.ts';
+import { DEFINITIONS } from '../../../src/hub/topics/config-definitions.ts';
+import { checkTopicConfig, effectiveTopicConfig, logConfigOf } from '../../../src/hub/topics/configs.ts';
 import { LISTENER, validConfig } from './fixtures.ts';
 
 async function load(file: string, environment: Record<string, string> = {}) {
@@ -74,9 +71,9 @@ it('the ephemeral example uses port 0 for every listener', async () => {
   expect(broker.dataDirectory).toBe('/tmp/x');
 });
 
-it('the schema lists the effective topic configs, and the default file keeps their defaults', async () => {
+it('the schema lists every topic config, and the default file keeps their defaults', async () => {
   const { broker } = await load('config/polylog.toml');
-  expect(Object.keys(topicConfigSchema.shape).sort()).toEqual(HONOURED_NAMES);
+  expect(Object.keys(topicConfigSchema.shape).sort()).toEqual(DEFINITIONS.map(({ name }) => name));
   expect(checkTopicConfig(broker.topics.config)).toBeUndefined();
   expect(effectiveTopicConfig({}, broker.topics.config)).toEqual(effectiveTopicConfig({}, {}));
   expect(logConfigOf({}, broker.topics.config)).toEqual(logConfigOf({}, {}));

@@ -34,6 +34,13 @@ describe('topic configs', () => {
     ['min.insync.replicas', '"1"', '1'],
     ['cleanup.policy', '"Delete, Compact"', 'compact,delete'],
     ['message.timestamp.type', '"logappendtime"', 'LogAppendTime'],
+    ['compression.type', '"LZ4"', 'lz4'],
+    ['compression.zstd.level', '-5', '-5'],
+    ['segment.jitter.ms', '"5m"', '300000'],
+    ['index.interval.bytes', '"8KiB"', '8192'],
+    ['local.retention.ms', '-2', '-2'],
+    ['preallocate', 'true', 'true'],
+    ['leader.replication.throttled.replicas', '"0:1,1:1"', '0:1,1:1'],
   ])('reads %s = %s as %s', (key, written, value) => {
     const config = validConfig(`[[topic]]\nname = "t"\nconfig = { ${key} = ${written} }`);
     expect(config.broker.declaredTopics[0]?.config).toEqual({ [key]: value });
@@ -48,6 +55,13 @@ describe('topic configs', () => {
     [`segment.bytes = ${INT64_MAX}`, 'segment.bytes: must be from 1024 to 2147483647'],
     ['retention.mss = 1', 'retention.mss: unknown key (did you mean retention.ms?)'],
     ['flush.ms = 2', 'flush.ms: is set twice'],
+    ['compression.type = "brotli"', 'compression.type: must be'],
+    ['compression.gzip.level = 0', 'compression.gzip.level: must be -1 or an integer from 1 to 9, not 0'],
+    ['segment.jitter.ms = "soon"', 'segment.jitter.ms: must be milliseconds or a duration'],
+    [
+      'remote.storage.enable = true',
+      'remote.storage.enable: must be false (tiered storage is not supported)',
+    ],
   ])('rejects %s and names its line', (line, message) => {
     expect(configErrors(`[topics.config]\n"flush.ms" = 1\n${line}`)).toEqual([
       expect.stringContaining(`polylog.toml:3: topics.config.${message}`),
