@@ -107,10 +107,10 @@ export function testRecords(site: Site, ui: Dashboard): void {
 
   it('plots a payload or a field', async () => {
     await ui.open('records', { topic: 'numbers', plot: '1' });
-    await ui.sees(`${HTML} 2.5`, ui.page.locator('figure'));
+    await ui.sees(`${HTML}2.5`, ui.page.locator('figure'));
     await ui.open('records', { topic: 'series' });
     await ui.fill({ Plot: true, 'Field to plot': 'n' });
-    await ui.sees('n 201', ui.page.locator('figure'));
+    await ui.sees('n201', ui.page.locator('figure'));
   });
 
   it('explains a missing topic', async () => {

@@ -180,7 +180,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
 
   it('charts lag, and resets offsets after a preview', async () => {
     await ui.click(HTML);
-    await ui.sees('Lag 2', ui.card('Lag over time'));
+    await ui.sees('Lag2', ui.card('Lag over time'));
     await ui.click('Reset offsets');
     await ui.fill({ 'Reset to': 'latest' });
     await ui.click('Preview');

@@ -11,13 +11,13 @@ const COLORS = ['kafka', 'mqtt', 'http', 'bad', 'muted'];
 export function RecordPlot({ records, view }: { records: readonly LogRecord[]; view: View }) {
   const { field = '' } = useParams<'field'>();
   const points = records
+    .toSorted((a, b) => a.timestampMs - b.timestampMs || a.offset - b.offset)
     .map((record) => ({
       atMs: record.timestampMs,
       key: record.key,
       value: numberAt(record, field, view) ?? null,
     }))
-    .filter(({ atMs, value }) => value !== null && atMs >= 0)
-    .sort((a, b) => a.atMs - b.atMs);
+    .filter(({ atMs, value }) => value !== null && atMs >= 0);
   const keys = [...new Set(points.map(({ key }) => key))].sort();
   const series = (keys.length <= COLORS.length ? keys : [undefined]).map((key, index) => ({
     label: key?.slice(0, 60) || field || 'Value',
