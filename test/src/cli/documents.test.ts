@@ -118,6 +118,11 @@ async function run(line: string): Promise<string> {
     case 'tsx':
       expect([words[2], existsSync(path.join(root, words[2]!))]).toEqual([words[2], true]);
       return '';
+    case '/opt/polylog/node_modules/.bin/polylog':
+      await expectCommandExists(line);
+      return '';
+    case 'chgrp':
+    case 'chmod':
     case 'docker':
     case 'install':
     case 'systemctl':
