@@ -47,7 +47,7 @@ export function sharedFilterOf(filter: string): string {
 }
 
 /** Requires a non-empty share name without wildcards, followed by a filter [MQTT-4.8.2-1] [MQTT-4.8.2-2]. */
-export function isSharedFilter(filter: string): boolean {
+export function isValidSharedFilter(filter: string): boolean {
   const nameEnd = filter.indexOf('/', SHARE_PREFIX.length);
   if (nameEnd <= SHARE_PREFIX.length) return false;
   const name = filter.slice(SHARE_PREFIX.length, nameEnd);
@@ -56,7 +56,7 @@ export function isSharedFilter(filter: string): boolean {
 
 /** Throws on invalid syntax, which closes the connection instead of failing one subscription (section 4.13). */
 export function checkTopicFilter(filter: string): void {
-  if (isShared(filter) ? isSharedFilter(filter) : isTopicFilter(filter)) return;
+  if (isShared(filter) ? isValidSharedFilter(filter) : isTopicFilter(filter)) return;
   throw new MqttError(
     'topic-filter',
     REASON.TOPIC_FILTER_INVALID,

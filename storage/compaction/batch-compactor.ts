@@ -1,6 +1,6 @@
 // Copies batches without the records that the caller drops. Surviving records keep their bytes, offsets and order. The
 // batch keeps its base offset, last offset delta, leader epoch, producer identity and attributes (but see
-// `leaveTransaction`). Its record count, length, timestamps and checksum are recomputed.
+// `clearTransactionalFlag`). Its record count, length, timestamps and checksum are recomputed.
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -87,7 +87,7 @@ export class BatchCompactor {
   }
 
   /** Clears the batch's transactional flag. Call between `begin` and `end`. */
-  leaveTransaction(): void {
+  clearTransactionalFlag(): void {
     this.#clear(ATTRIBUTE_TRANSACTIONAL);
     this.#isChanged = true;
   }

@@ -72,8 +72,8 @@ export class CompactedFile {
     this.#batches.keep(cursor);
   }
 
-  leaveTransaction(): void {
-    this.#batches.leaveTransaction();
+  clearTransactionalFlag(): void {
+    this.#batches.clearTransactionalFlag();
   }
 
   /** Finishes the batch and returns whether it was kept. */

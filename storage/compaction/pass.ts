@@ -209,12 +209,13 @@ export class CompactionPass {
         else changes.records++;
         if (++records % RECORDS_PER_YIELD_CHECK === 0 && this.#shouldYield) await this.#yield(batches);
       }
-      if (this.#leavesTransaction(cursor)) {
-        output.leaveTransaction();
+      if (this.#canClearTransactionalFlag(cursor)) {
+        output.clearTransactionalFlag();
         changes.batches++;
       }
       const { batchProducerId, batchBaseOffset } = cursor;
-      const isNewest = batchProducerId >= 0 && this.#options.log.isNewestOf(batchProducerId, batchBaseOffset);
+      const isNewest =
+        batchProducerId >= 0 && this.#options.log.isLatestProducerBatch(batchProducerId, batchBaseOffset);
       const isKept = output.end(cursor, isNewest);
       // `CompactedFile.finish` restores the final batch.
       const isLast = cursor.batchLastOffset + 1 >= segment.endOffset;
@@ -228,7 +229,7 @@ export class CompactionPass {
    * Only committed records survive the pass, so their batches can drop the transactional flag. The marker can then be
    * removed without recovery mistaking the transaction for an open one.
    */
-  #leavesTransaction(cursor: BatchCursor): boolean {
+  #canClearTransactionalFlag(cursor: BatchCursor): boolean {
     return cursor.batchIsTransactional && !cursor.batchIsControl && cursor.batchLastOffset < this.#endOffset;
   }
 
@@ -253,7 +254,7 @@ export class CompactionPass {
    */
   #keepsMarker({ batchBaseOffset, batchProducerId }: BatchCursor): boolean {
     const { log, tombstonesExpireBelow, tombstonesKnownBelow } = this.#options;
-    if (log.isNewestOf(batchProducerId, batchBaseOffset)) return true;
+    if (log.isLatestProducerBatch(batchProducerId, batchBaseOffset)) return true;
     if (batchBaseOffset < tombstonesExpireBelow) return false;
     if (batchBaseOffset >= tombstonesKnownBelow) this.#keptTombstones = true;
     return true;

@@ -13,7 +13,7 @@ export interface CompactedLog extends LogContext {
   /** Whether the segment can receive no further appends or writes. */
   isClosed(segment: Segment): boolean;
   /** Whether this is the producer's last batch or marker, which recovery needs to rebuild its state. */
-  isNewestOf(producerId: number, baseOffset: number): boolean;
+  isLatestProducerBatch(producerId: number, baseOffset: number): boolean;
   /** Durably invalidates any checkpoint that refers to byte positions in these segments. */
   invalidatePositions(segmentBases: readonly number[], newestBase: number): Promise<void>;
   /** Runs `change` with exclusive access to the segment list and its files. */

@@ -321,7 +321,8 @@ export class PartitionLog implements FlusherHost {
       isWritable: () => this.#state.isWritable,
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
       isClosed: (segment) => this.#appender.isClosed(segment),
-      isNewestOf: (producerId, offset) => this.producers?.isNewestOf(producerId, offset) === true,
+      isLatestProducerBatch: (producerId, offset) =>
+        this.producers?.isLatestProducerBatch(producerId, offset) === true,
       invalidatePositions: (segmentBases, newestBase) =>
         this.#metadata.invalidatePositions(segmentBases, newestBase),
       exclusively: (change) => this.#retention.exclusively(change),

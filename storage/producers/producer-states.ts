@@ -89,7 +89,7 @@ export class ProducerStates implements ProducerOwner {
   }
 
   /** Whether this is the producer's last batch or marker, which compaction must keep. */
-  isNewestOf(producerId: number, baseOffset: number): boolean {
+  isLatestProducerBatch(producerId: number, baseOffset: number): boolean {
     const state = this.#states.get(producerId);
     return state?.newestBaseOffset === baseOffset || state?.controlOffset === baseOffset;
   }

@@ -54,10 +54,10 @@ export interface ClassicCoordinator {
   /** Restarts the group's timers after a rollback. */
   resume(entry: GroupEntry): void;
   /** Updates memory accounting after a membership change. */
-  count(entry: GroupEntry): void;
+  updateMemoryUsage(entry: GroupEntry): void;
 }
 
-type Extra = { readonly records: StateRecord[]; readonly undo: (() => void)[] };
+type MigrationChanges = { readonly records: StateRecord[]; readonly undo: (() => void)[] };
 
 export class ConsumerCoordinator {
   readonly #hub: Hub;
@@ -96,9 +96,9 @@ export class ConsumerCoordinator {
     const entry = known ?? this.#classic.create(groupId, request.clientHost);
     if (entry === undefined)
       return groupFailure('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
-    const extra: Extra = { records: [], undo: [] };
+    const migration: MigrationChanges = { records: [], undo: [] };
     const ctx = this.#newContext();
-    const problem = entry.consumer === undefined ? this.#upgrade(entry, request, ctx, extra) : undefined;
+    const problem = entry.consumer === undefined ? this.#upgrade(entry, request, ctx, migration) : undefined;
     if (problem !== undefined) return problem;
     const group = this.#groupOf(entry);
     const visible = this.#regexAccess.visibleTo(principal, matchedTopics);
@@ -106,7 +106,7 @@ export class ConsumerCoordinator {
     const staleRegex =
       'errorCode' in result ? undefined : this.#regexAccess.onHeartbeat(group, result.memberId, principal);
     if (staleRegex !== undefined) void this.#refreshRegex(entry, group, staleRegex, undefined);
-    return this.#finish(entry, group, ctx, result, extra);
+    return this.#finish(entry, group, ctx, result, migration);
   }
 
   /** Membership errors take precedence over an invalid regex. */
@@ -234,9 +234,9 @@ export class ConsumerCoordinator {
     group: ConsumerGroup,
     ctx: ConsumerTransition,
     result: Result | GroupFailure,
-    extra?: Extra,
+    migration?: MigrationChanges,
   ): Promise<Result | GroupFailure> {
-    const code = await this.#commit(entry, group, ctx, extra);
+    const code = await this.#commit(entry, group, ctx, migration);
     if (code === ERROR_CODES.NONE) return result;
     return { errorCode: code, errorMessage: `The group's state could not be written: ${errorName(code)}.` };
   }
@@ -245,24 +245,24 @@ export class ConsumerCoordinator {
     entry: GroupEntry,
     group: ConsumerGroup,
     ctx: ConsumerTransition,
-    extra?: Extra,
+    migration?: MigrationChanges,
   ): Promise<ErrorCode> {
-    const more = extra ?? { records: [], undo: [] };
+    const changes = migration ?? { records: [], undo: [] };
     if (entry.consumer === group && ctx.records.length > 0 && shouldDowngrade(group))
-      this.#downgrade(entry, group, ctx, more);
+      this.#downgrade(entry, group, ctx, changes);
     if (entry.consumer === group) this.#setTimers(entry, ctx.timers);
     const records = ctx.records.map((record) => encodeConsumerRecord(entry.groupId, record));
     const undo = ctx.undo.map((record) => () => void applyRecord(group, record, ctx.nowMs));
-    if (records.length > 0) this.#classic.count(entry);
+    if (records.length > 0) this.#classic.updateMemoryUsage(entry);
     // Undo steps run in reverse order, so a migration is undone last.
-    return this.#queue.write(entry, [...more.records, ...records], [...more.undo, ...undo]);
+    return this.#queue.write(entry, [...changes.records, ...records], [...changes.undo, ...undo]);
   }
 
   #upgrade(
     entry: GroupEntry,
     request: HeartbeatRequest,
     ctx: ConsumerTransition,
-    extra: Extra,
+    migration: MigrationChanges,
   ): GroupFailure | undefined {
     const from = entry.group;
     const problem = upgradeProblem(from, this.#settings.membersMax - 1);
@@ -276,19 +276,24 @@ export class ConsumerCoordinator {
     this.#classic.release(entry);
     entry.group = createGroup(entry.groupId, ctx.nowMs);
     entry.consumer = group;
-    if (from.isRecorded) extra.records.push(encodeGroup(entry.groupId, null));
-    extra.undo.push(() => this.#restoreClassic(entry, from));
+    if (from.isRecorded) migration.records.push(encodeGroup(entry.groupId, null));
+    migration.undo.push(() => this.#restoreClassic(entry, from));
     return undefined;
   }
 
   /** Converts the group to the classic protocol after its last consumer-protocol member has left. */
-  #downgrade(entry: GroupEntry, group: ConsumerGroup, ctx: ConsumerTransition, extra: Extra): void {
+  #downgrade(
+    entry: GroupEntry,
+    group: ConsumerGroup,
+    ctx: ConsumerTransition,
+    migration: MigrationChanges,
+  ): void {
     const record = downgraded(group, this.#topics, ctx.nowMs);
     for (const tombstone of tombstonesOf(group)) write(group, ctx, tombstone);
     this.cancelTimers(entry);
     entry.consumer = undefined;
-    extra.records.push(encodeGroup(entry.groupId, record));
-    extra.undo.push(() => this.#restore(entry, group));
+    migration.records.push(encodeGroup(entry.groupId, record));
+    migration.undo.push(() => this.#restore(entry, group));
     this.#classic.adopt(entry, record);
   }
 
@@ -312,7 +317,7 @@ export class ConsumerCoordinator {
       startSessions(entry.consumer, ctx);
       this.#setTimers(entry, ctx.timers);
     }
-    this.#classic.count(entry);
+    this.#classic.updateMemoryUsage(entry);
   }
 
   #setTimers(entry: GroupEntry, effects: readonly ConsumerTimer[]): void {
@@ -370,7 +375,7 @@ export class ConsumerCoordinator {
   }
 }
 
-/** Estimates the memory of a subscription. Names are stored twice: as they are and in a key. */
+/** Estimates the memory of a subscription. Each name is stored in the topic list and in a lookup key. */
 function bytesOf({ topicNames, topicRegex }: HeartbeatRequest): number {
   let bytes = topicRegex?.length ?? 0;
   for (const name of topicNames ?? []) bytes += TOPIC_NAME_BYTES + 3 * name.length;

@@ -84,7 +84,7 @@ export class GroupCoordinator {
         this.#transition(entry, (ctx) => rebalance(entry.group, ctx));
       },
       resume: (entry) => this.#activate(entry),
-      count: (entry) => this.#updateHeldBytes(entry),
+      updateMemoryUsage: (entry) => this.#updateHeldBytes(entry),
     });
   }
 

@@ -118,18 +118,22 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /** @param client the address whose quota a new id counts towards */
-  async initProducerId(request: InitRequest, client: string, freshId?: number): Promise<ProducerResult> {
+  async initProducerId(
+    request: InitRequest,
+    client: string,
+    newProducerId?: number,
+  ): Promise<ProducerResult> {
     const { transactionalId, timeoutMs } = request;
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     if (timeoutMs <= 0 || timeoutMs > this.#settings.timeoutMaxMs)
       return errorResult(ERROR_CODES.INVALID_TRANSACTION_TIMEOUT);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
-      const decision = initialize(entry?.transaction, request, freshId, this.#hub.clock.now());
+      const decision = initialize(entry?.transaction, request, newProducerId, this.#hub.clock.now());
       switch (decision.kind) {
         case 'reject':
           return errorResult(decision.errorCode);
         case 'allocate':
-          return this.#withFreshId((allocated) => this.initProducerId(request, client, allocated));
+          return this.#withNewProducerId((allocated) => this.initProducerId(request, client, allocated));
         case 'abort':
           return this.#abortFirst(entry, decision.next);
         case 'next':
@@ -213,11 +217,11 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /** Resolves once the decision is durable. It is then completed even after a crash. */
-  async end(transactionalId: string, request: EndRequest, freshId?: number): Promise<ProducerResult> {
+  async end(transactionalId: string, request: EndRequest, newProducerId?: number): Promise<ProducerResult> {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
       if (entry?.transaction === undefined) return errorResult(ERROR_CODES.INVALID_PRODUCER_ID_MAPPING);
-      const decision = end(entry.transaction, request, freshId, this.#hub.clock.now());
+      const decision = end(entry.transaction, request, newProducerId, this.#hub.clock.now());
       switch (decision.kind) {
         case 'reject':
           return errorResult(decision.errorCode);
@@ -226,7 +230,7 @@ export class TransactionCoordinator implements TransactionVerification {
         case 'done':
           return { errorCode: ERROR_CODES.NONE, ...nextIdentity(entry.transaction) };
         case 'allocate':
-          return this.#withFreshId((allocated) => this.end(transactionalId, request, allocated));
+          return this.#withNewProducerId((allocated) => this.end(transactionalId, request, allocated));
         case 'next': {
           const errorCode = await this.#prepare(entry, decision.next);
           if (errorCode !== ERROR_CODES.NONE) return errorResult(errorCode);
@@ -353,7 +357,9 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   /** Allocates a producer id and retries the request, since the state may change during allocation. */
-  async #withFreshId(decideAgain: (freshId: number) => Promise<ProducerResult>): Promise<ProducerResult> {
+  async #withNewProducerId(
+    decideAgain: (newProducerId: number) => Promise<ProducerResult>,
+  ): Promise<ProducerResult> {
     try {
       return await decideAgain(await this.#hub.cluster.allocateProducerId());
     } catch (error) {

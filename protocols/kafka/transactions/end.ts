@@ -34,11 +34,11 @@ const TRANSACTIONS_V2 = 2;
 
 const reject = (errorCode: ErrorCode): EndDecision => ({ kind: 'reject', errorCode });
 
-/** @param freshId an unused producer id, supplied after an 'allocate' decision */
+/** @param newProducerId an unused producer id, supplied after an 'allocate' decision */
 export function end(
   current: Transaction,
   request: EndRequest,
-  freshId: number | undefined,
+  newProducerId: number | undefined,
   nowMs: number,
 ): EndDecision {
   const isRetry = request.clientVersion >= TRANSACTIONS_V2 && hasPreviousEpoch(current, request);
@@ -47,10 +47,10 @@ export function end(
   const isSame = outcomeOf(current) === request.outcome;
   switch (current.state) {
     case 'ongoing':
-      return isRetry ? reject(ERROR_CODES.PRODUCER_FENCED) : prepared(current, request, freshId, nowMs);
+      return isRetry ? reject(ERROR_CODES.PRODUCER_FENCED) : prepared(current, request, newProducerId, nowMs);
     case 'empty':
       if (isRetry) return reject(ERROR_CODES.PRODUCER_FENCED);
-      return endEmpty(current, request, freshId, nowMs);
+      return endEmpty(current, request, newProducerId, nowMs);
     case 'prepare-commit':
     case 'prepare-abort':
       if (isCommitAfterAbort(current, request, isRetry)) return reject(ERROR_CODES.PRODUCER_FENCED);
@@ -62,7 +62,7 @@ export function end(
       if (isCommitAfterAbort(current, request, isRetry)) return reject(ERROR_CODES.PRODUCER_FENCED);
       if (isRetry || request.clientVersion < TRANSACTIONS_V2)
         return isSame ? { kind: 'done' } : reject(ERROR_CODES.INVALID_TXN_STATE);
-      return endEmpty(current, request, freshId, nowMs);
+      return endEmpty(current, request, newProducerId, nowMs);
     default:
       current.state satisfies never;
       throw new Error(`transaction ${current.transactionalId} has an unknown state`);
@@ -92,19 +92,19 @@ function isCommitAfterAbort(current: Transaction, { outcome }: EndRequest, isRet
 function endEmpty(
   current: Transaction,
   request: EndRequest,
-  freshId: number | undefined,
+  newProducerId: number | undefined,
   nowMs: number,
 ): EndDecision {
   if (request.clientVersion < TRANSACTIONS_V2) return reject(ERROR_CODES.INVALID_TXN_STATE);
   if (request.outcome === 'commit') return { kind: 'empty-commit' };
   const empty = { ...current, partitions: NO_PARTITIONS, groups: NO_GROUPS, startedAtMs: nowMs };
-  return prepared(empty, request, freshId, nowMs);
+  return prepared(empty, request, newProducerId, nowMs);
 }
 
 function prepared(
   current: Transaction,
   { outcome, clientVersion }: EndRequest,
-  freshId: number | undefined,
+  newProducerId: number | undefined,
   nowMs: number,
 ): EndDecision {
   const state = outcome === 'commit' ? 'prepare-commit' : 'prepare-abort';
@@ -112,14 +112,14 @@ function prepared(
   if (clientVersion < TRANSACTIONS_V2) return { kind: 'next', next };
   const { producerEpoch } = current;
   const isLast = producerEpoch >= LAST_CLIENT_EPOCH;
-  if (isLast && freshId === undefined) return { kind: 'allocate' };
+  if (isLast && newProducerId === undefined) return { kind: 'allocate' };
   return {
     kind: 'next',
     next: {
       ...next,
       producerEpoch: producerEpoch + 1,
       lastProducerEpoch: producerEpoch,
-      nextProducerId: isLast && freshId !== undefined ? freshId : NO_PRODUCER_ID,
+      nextProducerId: isLast && newProducerId !== undefined ? newProducerId : NO_PRODUCER_ID,
     },
   };
 }

@@ -27,17 +27,17 @@ export type InitDecision =
   /** Abort the open transaction first. The producer retries. */
   | { readonly kind: 'abort'; readonly next: Transaction };
 
-/** @param freshId an unused producer id, supplied after an 'allocate' decision */
+/** @param newProducerId an unused producer id, supplied after an 'allocate' decision */
 export function initialize(
   current: Transaction | undefined,
   request: InitRequest,
-  freshId: number | undefined,
+  newProducerId: number | undefined,
   nowMs: number,
 ): InitDecision {
   if (current === undefined)
-    return freshId === undefined
+    return newProducerId === undefined
       ? { kind: 'allocate' }
-      : { kind: 'next', next: initialState(request, freshId, nowMs) };
+      : { kind: 'next', next: initialState(request, newProducerId, nowMs) };
   if (!isValidProducerId(current, request)) return { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
   switch (current.state) {
     case 'prepare-commit':
@@ -49,7 +49,7 @@ export function initialize(
     case 'empty':
     case 'complete-commit':
     case 'complete-abort':
-      return bumpEpoch(current, request, freshId, nowMs);
+      return bumpEpoch(current, request, newProducerId, nowMs);
     default:
       current.state satisfies never;
       throw new Error(`transaction ${current.transactionalId} has an unknown state`);
@@ -66,7 +66,7 @@ function isValidProducerId(current: Transaction, { expected }: InitRequest): boo
 function bumpEpoch(
   current: Transaction,
   request: InitRequest,
-  freshId: number | undefined,
+  newProducerId: number | undefined,
   nowMs: number,
 ): InitDecision {
   const { expected, timeoutMs } = request;
@@ -86,13 +86,13 @@ function bumpEpoch(
   };
   const previous = expected === undefined ? NO_EPOCH : expected.producerEpoch;
   if (producerEpoch > LAST_CLIENT_EPOCH || (producerEpoch === LAST_CLIENT_EPOCH && isCurrent)) {
-    if (freshId === undefined) return { kind: 'allocate' };
+    if (newProducerId === undefined) return { kind: 'allocate' };
     const previousProducerId = current.producerId;
     return {
       kind: 'next',
       next: {
         ...next,
-        producerId: freshId,
+        producerId: newProducerId,
         producerEpoch: 0,
         lastProducerEpoch: previous,
         previousProducerId,

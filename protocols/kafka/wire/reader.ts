@@ -227,7 +227,7 @@ export class WireReader {
   }
 
   leave(outerEnd: number): void {
-    if (this.#position !== this.#end) throw malformed(`section has ${this.remaining} trailing bytes`);
+    if (this.#position !== this.#end) throw malformed(`tagged field has ${this.remaining} trailing bytes`);
     this.#end = outerEnd;
   }
 

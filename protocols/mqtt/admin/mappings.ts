@@ -12,7 +12,13 @@ import { filterPattern, reachPrefilter, rulesReaching } from '../mapping/reach.t
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
 import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
 import { messageTopicOf } from '../subscriptions/record-topic.ts';
-import { isShared, isSharedFilter, isTopicFilter, isTopicName, sharedFilterOf } from '../topic-filter.ts';
+import {
+  isShared,
+  isTopicFilter,
+  isTopicName,
+  isValidSharedFilter,
+  sharedFilterOf,
+} from '../topic-filter.ts';
 
 export function createMappingAdmin(context: Context): MqttMappingAdmin {
   const { hub, mappings, options, routes } = context;
@@ -41,7 +47,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
   }
 
   function ofFilter(filter: string, onlyTopic?: string): FilterMapping | string {
-    const isValid = isShared(filter) ? isSharedFilter(filter) : isTopicFilter(filter);
+    const isValid = isShared(filter) ? isValidSharedFilter(filter) : isTopicFilter(filter);
     if (!isValid) return '+ and # must each occupy a whole level, and # must be last';
     if (Buffer.byteLength(filter) > options.topicBytesMax)
       return `exceeds the limit of ${options.topicBytesMax} bytes`;

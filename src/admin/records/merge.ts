@@ -22,7 +22,7 @@ export class RecordMerge {
 
   /** Moves to the first record. @throws AdminError if a log cannot be read */
   async open(): Promise<void> {
-    const pending = this.#sources.filter(({ state }) => state === 'between');
+    const pending = this.#sources.filter(({ state }) => state === 'searching');
     await mapConcurrently(pending, LOAD_CONCURRENCY, (source) => this.#load(source));
     for (const source of pending) {
       if (source.state !== 'record') continue;
@@ -88,7 +88,7 @@ export class RecordMerge {
 
   async #load(source: RecordSource): Promise<void> {
     await source.load();
-    if (source.state === 'between') this.#stoppedAt ??= source;
+    if (source.state === 'searching') this.#stoppedAt ??= source;
     this.#evict(source);
   }
 

@@ -25,7 +25,7 @@ export class RecordSource {
   readonly cursor: RecordCursor;
   /** The current record's timestamp, which stays valid after the buffer is released. */
   timestampMs = 0;
-  state: 'between' | 'record' | 'ended' = 'between';
+  state: 'searching' | 'record' | 'ended' = 'searching';
   readonly #upTo: Visibility;
   readonly #filter: RecordFilter;
   readonly #readBytes: number;
@@ -73,18 +73,18 @@ export class RecordSource {
   /** Consumes the current record. */
   consume(): void {
     this.offset = this.cursor.offset + 1;
-    this.state = 'between';
+    this.state = 'searching';
     if (this.offset >= this.end) this.#end();
   }
 
   /**
-   * Reads until it finds a record or reaches the end. If the budget runs out first, `state` remains `between`.
+   * Reads until it finds a record or reaches the end. If the budget runs out first, `state` remains `searching`.
    * @throws AdminError if the log cannot be read
    */
   async load(): Promise<void> {
     const budget = this.#budget;
     const isReload = this.state === 'record';
-    this.state = 'between';
+    this.state = 'searching';
     for (let reads = 1; this.offset < this.end; reads++) {
       // Cached reads resolve without I/O and would starve the event loop.
       if (reads % READS_PER_YIELD === 0) await nextTurn();

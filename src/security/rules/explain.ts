@@ -1,9 +1,9 @@
 // Explains an access decision, for `polylog access test`.
 import {
   isShared,
-  isSharedFilter,
   isTopicFilter,
   isTopicName,
+  isValidSharedFilter,
   sharedFilterOf,
 } from '../../../protocols/mqtt/topic-filter.ts';
 import type { AccessDecision, AccessRule } from '../../../protocols/port/index.ts';
@@ -18,7 +18,11 @@ export function explain(
   name: string,
 ): AccessDecision {
   if (kind === 'mqtt') {
-    return explainMqtt(policy, query, isShared(name) && isSharedFilter(name) ? sharedFilterOf(name) : name);
+    return explainMqtt(
+      policy,
+      query,
+      isShared(name) && isValidSharedFilter(name) ? sharedFilterOf(name) : name,
+    );
   }
   const verdict = policy.resource(query, kind, name);
   if (verdict === undefined && needsLiteralRule(query.operation, kind, name)) {

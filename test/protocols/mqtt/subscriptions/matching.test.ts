@@ -4,7 +4,7 @@ import { Matches, mergeSubscriptions } from '../../../../protocols/mqtt/subscrip
 import { matchesFilter } from '../../../../protocols/mqtt/subscriptions/session-subscription.ts';
 import type { Subscription } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
 import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
-import { isSharedFilter, isTopicFilter, isTopicName } from '../../../../protocols/mqtt/topic-filter.ts';
+import { isTopicFilter, isTopicName, isValidSharedFilter } from '../../../../protocols/mqtt/topic-filter.ts';
 import { naiveMatches } from './naive-matcher.ts';
 
 function subscription(
@@ -57,7 +57,7 @@ describe('topic names and filters', () => {
     ['$share/#/t', false],
     ['$share/g/a/#/b', false],
   ])('%s is a shared filter: %s', (filter, legal) => {
-    expect(isSharedFilter(filter)).toBe(legal);
+    expect(isValidSharedFilter(filter)).toBe(legal);
   });
 });
 

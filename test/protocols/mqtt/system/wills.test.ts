@@ -218,6 +218,7 @@ it('a will is authorized as its original principal after a restart', async () =>
   await hub.start();
   const principals: Principal[] = [];
   const { access } = hub.hub;
+  Object.defineProperty(access, 'enforced', { value: true });
   Object.assign(access, {
     allowsMqtt: (principal: Principal) => {
       principals.push(principal);
