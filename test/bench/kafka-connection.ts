@@ -12,6 +12,7 @@ import { ConnectionMemory } from '../../protocols/kafka/network/connection-memor
 import { writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
 import type { Appended, BatchOptions, Published, RecordWriter } from '../../protocols/port/index.ts';
+import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { clock } from './bench-store.ts';
@@ -94,7 +95,7 @@ const settings = {
   ...{ writeBacklogBytesMax: MEBIBYTE, decompressedBytesMax: 64 * MEBIBYTE },
 };
 const kafka = {
-  hub: { clock, log, topics, access: { allows: () => true } },
+  hub: { clock, log, topics, ...SECURITY_DISABLED },
   ...{ settings, apis: [produce], counters: newCounters() },
   timings: { of: () => ({ observe() {} }) },
 } as unknown as KafkaContext; // only the members that a non-transactional Produce uses
@@ -103,9 +104,20 @@ const sockets = Array.from({ length: CONNECTIONS }, () => new MemorySocket());
 const apis = new ApiIndex([produce]);
 const memory = new ConnectionMemory(() => 64 * MEBIBYTE);
 const writer = new WireWriter();
+const peer = { remoteAddress: '127.0.0.1', exceededLimit: undefined };
 for (const fake of sockets) {
   const socket = fake as unknown as Socket;
-  new Connection({ socket, listener: 'bench', kafka, apis, writer, memory, onClosed: () => {} });
+  new Connection({
+    socket,
+    listener: 'bench',
+    peer,
+    security: {},
+    kafka,
+    apis,
+    writer,
+    memory,
+    onClosed: () => {},
+  });
 }
 
 for (const recordCount of [1, 16, 100]) {
