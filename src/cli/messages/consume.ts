@@ -1,5 +1,5 @@
 // `polylog consume`. Without --follow it stops at the end offsets that the log had when the read began.
-import { Argument, InvalidArgumentError, Option } from 'commander';
+import { Argument, type Command, InvalidArgumentError, Option } from 'commander';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger, parsePositiveInteger } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
@@ -67,6 +67,7 @@ export function addConsumeCommand(cli: CommandLine): void {
   const output = command.options.find(({ long }) => long === '--output')?.hideHelp();
   // Here -o is the offset, as in kcat.
   delete output?.short;
+  acceptNegativeRange(command);
   command
     .argument('<topic[:partition]>')
     .addArgument(
@@ -98,6 +99,16 @@ export function addConsumeCommand(cli: CommandLine): void {
         await consumer.run(options.offset ?? from).catch(rethrowRangeError);
       }),
     );
+}
+
+/** Commander accepts `-10` as an argument, but treats ranges such as `-1h` and `-10:end` as unknown options. */
+function acceptNegativeRange(command: Command): void {
+  const parseOptions = command.parseOptions.bind(command);
+  command.parseOptions = (argv) => {
+    const { operands, unknown } = parseOptions(argv);
+    const [first = '', ...rest] = unknown;
+    return /^-\d/.test(first) ? { operands: [...operands, first], unknown: rest } : { operands, unknown };
+  };
 }
 
 /** Reports errors in the API's `from` and `to` parameters as errors in the range argument. */
@@ -271,11 +282,13 @@ class Consumer {
 
   get #filter(): Readonly<Record<string, string | undefined>> {
     const { match, contains, uncommitted, key, value } = this.#options;
+    const keyEncoding = ENCODINGS[key];
     return {
-      key: match,
+      // The API applies keyEncoding to the key filter too.
+      key: match !== undefined && keyEncoding === 'base64' ? Buffer.from(match).toString('base64') : match,
       contains,
       isolation: uncommitted === true ? 'read_uncommitted' : undefined,
-      keyEncoding: match === undefined ? ENCODINGS[key] : undefined,
+      keyEncoding,
       valueEncoding: ENCODINGS[value],
     };
   }

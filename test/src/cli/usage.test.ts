@@ -91,6 +91,8 @@ describe('with a topic of four partitions', () => {
     ['-t wide -p 3 -o 1 -c 1', '1\n'],
     ['-t wide -p 0', ''],
     ['-t wide -1', '2\n'],
+    ['wide -30min', '0\n1\n2\n'],
+    ['-t wide -2:end', '1\n2\n'],
     ['wide -o -1', '2\n'],
     ['wide -o beginning', '0\n1\n2\n'],
     ['--topic wide --from-beginning --output json', '0\n1\n2\n'],
@@ -111,6 +113,16 @@ describe('with a topic of four partitions', () => {
   });
 });
 
+it('consume --match takes text and keeps the --key encoding', async () => {
+  await output('produce keyed -k 7', 'a\n');
+  await output('produce keyed -k 8', 'b\n');
+  expect(await output('consume keyed --match 7 --key base64 --format %k:%v')).toBe('Nw==:a\n');
+  expect(JSON.parse(await output('consume keyed --match 8 --key json'))).toMatchObject({
+    key: 8,
+    value: 'b',
+  });
+});
+
 it('takes ls, version, host:port and --port', async () => {
   expect(await output(`topics ls -o json --search wide --admin ${new URL(hub.url).host}`)).toBe(
     await output('topics list --output json --search wide'),
@@ -122,6 +134,7 @@ it('takes ls, version, host:port and --port', async () => {
 it.each([
   ['consume a -t b 1', /too many arguments/],
   ['consume a 5 --from-beginning', /only one of/],
+  ['consume a -1h --folow', /unknown option '--folow'/],
   ['consume a:1 -p 2', /already names a partition/],
   ['topics create a -c retention.ms=1GiB', /"7d"/],
   ['pub -h localhost -t a -m x', /--url/],
