@@ -149,6 +149,7 @@ function maySubscribe({ session, context }: ConnectedClient, filter: string): bo
   const { access } = context.hub;
   // `checkLimits` rejects an oversized filter, so it is never matched against the rules.
   if (!access.enforced || exceedsLimits(filter, context.options)) return true;
+  if (isShared(filter) && !context.shared.names.guardOf(filter)(session.principal)) return false;
   return access.allowsSubscription(session.principal, filter);
 }
 

@@ -1,6 +1,6 @@
 // A shared subscription with connected members (section 4.8.2). Dispatchers treat it as one session with one cursor per
 // partition. It distributes messages round-robin and redelivers a departed member's unacknowledged QoS 1 messages.
-import type { Hub } from '../../port/index.ts';
+import type { Hub, Principal } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import type { QoS } from '../packets/publish.ts';
@@ -17,6 +17,8 @@ import type { LeaseOwner, SharedMembership } from './share-membership.ts';
 const READ_BYTES = 1;
 /** New deliveries pause while more messages than this await redelivery. */
 const REDELIVERIES_MAX = 10_000;
+/** With this many messages parked, the group waits at the next message that only offline members may read. */
+const PARKED_MAX = 1000;
 
 interface SharedGroupOptions {
   readonly session: SessionOptions;
@@ -25,6 +27,8 @@ interface SharedGroupOptions {
   readonly reader: RecordReader;
   /** Messages that previous members did not acknowledge. */
   readonly unacknowledged: readonly LogPosition[];
+  /** Whether the rules let the principal use the share name. */
+  admits(principal: Principal): boolean;
   /** Whether a member with a persistent session that is not among `connected` may read the topic. */
   hasOfflineReader(connected: readonly Session[], mqttTopic: string, kafkaTopic: string | undefined): boolean;
   /** Called when the group's cursors or unacknowledged messages change. */
@@ -45,10 +49,13 @@ export class SharedGroup extends Session implements LeaseOwner {
   #next = 0;
   /** Unacknowledged messages of departed members. */
   readonly #redeliveries: LogPosition[];
+  /** Messages that only offline members may read. They are set aside so that they do not block the other members. */
+  readonly #parked: LogPosition[] = [];
   #isRedelivering = false;
   /** The topics of the message being delivered, set by {@link mayRead}. */
   #mqttTopic = '';
   #kafkaTopic: string | undefined;
+  #hasConnectedReader = true;
 
   constructor(options: SharedGroupOptions) {
     super(options.session);
@@ -71,6 +78,12 @@ export class SharedGroup extends Session implements LeaseOwner {
     const delivery = { subscriber: session, qos, retainAsPublished, identifiers, own: undefined };
     const others = this.#members.filter((member) => member.session !== session);
     this.#members = [...others, { session, membership, delivery }];
+    this.readersChanged();
+  }
+
+  /** Re-examines the parked messages after a change to the members or their rights. */
+  readersChanged(): void {
+    for (const position of this.#parked.splice(0)) this.#redeliveries.push(position);
     this.onMemberCapacity();
   }
 
@@ -91,9 +104,9 @@ export class SharedGroup extends Session implements LeaseOwner {
     return this.#options.dispatchers.cursorsOf(this);
   }
 
-  /** Positions of QoS 1 messages that are in flight or awaiting redelivery. */
+  /** Positions of messages that are parked, awaiting redelivery or in flight at QoS 1. */
   unacknowledged(): LogPosition[] {
-    const positions = [...this.#redeliveries];
+    const positions = [...this.#parked, ...this.#redeliveries];
     for (const { membership } of this.#members) {
       for (const { group, position } of membership.leases.values())
         if (group === this) positions.push(position);
@@ -126,15 +139,21 @@ export class SharedGroup extends Session implements LeaseOwner {
   override mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
     this.#mqttTopic = mqttTopic;
     this.#kafkaTopic = kafkaTopic;
-    if (!this.#options.hub.access.enforced) return true;
-    for (const { session } of this.#members) if (session.mayRead(mqttTopic, kafkaTopic)) return true;
-    return this.#options.hasOfflineReader(this.members(), mqttTopic, kafkaTopic);
+    this.#hasConnectedReader =
+      !this.#options.hub.access.enforced || this.#members.some(({ session }) => this.#isReader(session));
+    return this.#hasConnectedReader || this.#options.hasOfflineReader(this.members(), mqttTopic, kafkaTopic);
+  }
+
+  #isReader(session: Session): boolean {
+    return session.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.admits(session.principal);
   }
 
   /** Returns false if no member can accept the message now. */
   override deliver(message: MessageView, _delivery: Delivery<Session>, origin?: Origin): boolean {
+    const waiting = this.#redeliveries.length + this.#parked.length;
+    if (!this.#hasConnectedReader) return waiting < PARKED_MAX && this.#park(origin);
     // Bound the queue, in case members keep reconnecting without acknowledging.
-    if (this.#redeliveries.length > REDELIVERIES_MAX && !this.#isRedelivering) return false;
+    if (waiting > REDELIVERIES_MAX && !this.#isRedelivering) return false;
     const members = this.#members;
     for (let step = 0; step < members.length; step++) {
       const index = (this.#next + step) % members.length;
@@ -147,6 +166,15 @@ export class SharedGroup extends Session implements LeaseOwner {
     return false;
   }
 
+  /** Returns false for a message that is not in a log. */
+  #park(origin: Origin | undefined): boolean {
+    if (origin?.logSource === undefined) return false;
+    const { topicId, partition } = origin.source;
+    this.#parked.push({ topicId, partition, offset: origin.sourceOffset });
+    this.noteSkipped(origin.logSource);
+    return true;
+  }
+
   #deliverTo(
     { session, membership, delivery }: Member,
     message: MessageView,
@@ -154,12 +182,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   ): boolean {
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     // Skip blocked members even at QoS 0. If all are blocked, the message waits in the log.
-    if (
-      session.closed ||
-      !session.mayRead(this.#mqttTopic, this.#kafkaTopic) ||
-      (qos === 0 && !session.hasCapacity)
-    )
-      return false;
+    if (session.closed || !this.#isReader(session) || (qos === 0 && !session.hasCapacity)) return false;
     const before = session.inFlight.lastPacketId;
     // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
     if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return false;
@@ -210,6 +233,10 @@ export class SharedGroup extends Session implements LeaseOwner {
     if (!reader.next(position.offset) || reader.offset !== position.offset) return true;
     const match = reader.match(source);
     if (!this.mayRead(match.topic, source.partition.topic)) return true;
+    if (!this.#hasConnectedReader) {
+      this.#parked.push(position);
+      return true;
+    }
     return !reader.read(match) || reader.deliver(this, { ...MAX_QOS_DELIVERY, subscriber: this });
   }
 }

@@ -20,6 +20,7 @@ import { decodeGroup, encodeGroup } from '../state-records/share-record.ts';
 import { isShared, sharedFilterOf } from '../topic-filter.ts';
 import { SharedGroup } from './share-group.ts';
 import { SharedMembership } from './share-membership.ts';
+import { ShareNames } from './share-names.ts';
 
 /** Flush interval for group cursors. After a crash, messages since the last flush are redelivered. */
 const FLUSH_INTERVAL_MS = 1000;
@@ -58,6 +59,7 @@ interface GroupState {
 }
 
 export class SharedGroups {
+  readonly names: ShareNames;
   readonly #options: SharedGroupsOptions;
   /** Keyed by the full `$share/…` filter. */
   readonly #states = new Map<string, GroupState>();
@@ -69,9 +71,10 @@ export class SharedGroups {
 
   constructor(options: SharedGroupsOptions) {
     this.#options = options;
+    this.names = new ShareNames(options.hub);
     // A rule change can release a message that no connected member could read.
     this.#stopListening = options.hub.access.onChange(() => {
-      for (const group of this.#groups.values()) group.onMemberCapacity();
+      for (const group of this.#groups.values()) group.readersChanged();
     });
     for (const [filter, { group, cursors: base }] of options.records.take()) {
       // Compaction can leave a cursor record without its group record.
@@ -140,8 +143,8 @@ export class SharedGroups {
       if (!state.memberIds.delete(clientId)) continue;
       this.#releaseIfIdle(filter);
       if (this.#states.has(filter)) this.#write(filter);
-      // The group may be waiting at a message that only this member could read.
-      this.#groups.get(filter)?.onMemberCapacity();
+      // The group may hold messages that only this member could read.
+      this.#groups.get(filter)?.readersChanged();
     }
   }
 
@@ -187,6 +190,7 @@ export class SharedGroups {
     const { hub, dispatchers, counters, mappings, reader, followBytesMax } = this.#options;
     const state = this.#states.get(filter) ?? this.#create(filter);
     const cursors = decodePositions(state.encodedCursors);
+    const admits = this.names.guardOf(filter);
     const group = new SharedGroup({
       session: {
         clientId: filter,
@@ -205,7 +209,8 @@ export class SharedGroups {
       dispatchers,
       reader,
       unacknowledged: state.unacknowledged,
-      hasOfflineReader: (...message) => this.#hasOfflineReader(state, ...message),
+      admits,
+      hasOfflineReader: (...message) => this.#hasOfflineReader(state, admits, ...message),
       onDirty: () => this.#markDirty(filter),
     });
     const { queueLimits: limits } = this.#options;
@@ -233,6 +238,7 @@ export class SharedGroups {
 
   #hasOfflineReader(
     { memberIds }: GroupState,
+    admits: (principal: Principal) => boolean,
     connected: readonly Session[],
     mqttTopic: string,
     kafkaTopic: string | undefined,
@@ -241,7 +247,8 @@ export class SharedGroups {
     for (const clientId of memberIds) {
       const owner = ownerOf(clientId);
       // The rights of an unowned session are unknown until a user adopts it.
-      const mayRead = owner === undefined || hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic);
+      const mayRead =
+        owner === undefined || (admits(owner) && hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic));
       if (mayRead && !connected.some((session) => session.clientId === clientId)) return true;
     }
     return false;

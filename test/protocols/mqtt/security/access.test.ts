@@ -236,13 +236,67 @@ describe('a shared subscription', () => {
     ]);
   });
 
+  it('delivers past a message that only an offline member may read', async () => {
+    const filter = '$share/g/plant/+/past';
+    await disconnect(await subscriber('alice', filter, persistent('past')));
+    const bob = await subscriber('bob', filter);
+    await publishAsAdmin(['plant/alice/past', 'plant/bob/past']);
+    expect(await receive(bob)).toEqual(['plant/bob/past']);
+    await disconnect(bob);
+    expect(await receive(await logIn('alice', persistent('past')))).toEqual(['plant/alice/past']);
+  });
+
+  it('reserves a share name that a group rule names, also against existing members', async () => {
+    const filter = '$share/backend/plant/+/reserved';
+    const alice = await subscriber('alice', filter);
+    await addRule('bob', 'allow', 'plant/+/reserved');
+    await addRule('bob', 'allow', '$share/backend', { kind: 'group', operations: ['read'] });
+    await addRule('*', 'allow', '$share/own-{user}', { kind: 'group', operations: ['read'] });
+    const bob = await subscriber('bob', filter);
+    const names = ['backend', 'backend2', 'own-alice', 'own-bob'];
+    expect(await subscribe(alice, ...names.map((name) => `$share/${name}/plant/alice/x`))).toEqual([
+      0x87, 1, 1, 0x87,
+    ]);
+    const topics = ['plant/alice/reserved', 'plant/alice/reserved'];
+    await publishAsAdmin(topics);
+    expect(await receive(bob, 2)).toEqual(topics);
+  });
+
+  it('excludes only the denied user from a share name without an allow rule', async () => {
+    await addRule('alice', 'deny', '$share/d', { kind: 'group', operations: ['read'] });
+    expect(await subscribe(await logIn('alice'), '$share/d/plant/+/d')).toEqual([0x87]);
+    await subscriber('bob', '$share/d/plant/+/d');
+  });
+
+  it('releases a held message when a connected member gains access', async () => {
+    await disconnect(await subscriber('alice', '$share/g/plant/+/gained', persistent('gained')));
+    const bob = await subscriber('bob', '$share/g/plant/+/gained');
+    await publishAsAdmin(['plant/alice/gained']);
+    await addRule('bob', 'allow', 'plant/alice/gained');
+    expect(await receive(bob)).toEqual(['plant/alice/gained']);
+  });
+
   it.each([
     ['revoked', () => addRule('alice', 'deny', 'plant/alice/revoked')],
     ['deleted', () => running.broker.messaging!.sessions.end('deleted')],
   ])('stops waiting for an offline member that is %s', async (name, remove) => {
     await disconnect(await subscriber('alice', `$share/g/plant/+/${name}`, persistent(name)));
     const bob = await subscriber('bob', `$share/g/plant/+/${name}`);
-    await publishAsAdmin([`plant/alice/${name}`, `plant/bob/${name}`]);
+    const message = {
+      topic: `plant/alice/${name}`,
+      payload: Buffer.from('x'),
+      qos: 1,
+      retain: false,
+      userProperties: [],
+    } as const;
+    // One message more than a group sets aside.
+    await Promise.all(
+      Array.from({ length: 1001 }, () =>
+        running.broker.messaging!.publisher.publish({ ...TEST_ACTOR, name: 'root' }, message),
+      ),
+    );
+    await publishAsAdmin([`plant/bob/${name}`]);
+    await expectIdle(bob);
     await remove();
     expect(await receive(bob)).toEqual([`plant/bob/${name}`]);
   });
