@@ -39,6 +39,11 @@ export function parseAddress(text: string, defaultScheme: string): URL | undefin
   return URL.canParse(url) ? new URL(url) : undefined;
 }
 
+/** Masks the credentials in a URL, which may be malformed. */
+export function withoutUserInfo(text: string): string {
+  return text.replace(/^(\w+:\/\/)?.*@/s, '$1***@');
+}
+
 /** Runs a command and returns its exit code. */
 export async function withAdmin(
   options: AdminOptions,
@@ -77,7 +82,10 @@ export class AdminClient {
     const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_ADDRESS;
     const url = parseAddress(address, credentials.tls ? 'https' : 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))
-      throw new CommandError(`Invalid admin URL "${address}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
+      throw new CommandError(
+        `Invalid admin URL "${withoutUserInfo(address)}". Use a URL such as ${DEFAULT_URL}.`,
+        EXIT.usage,
+      );
     // The path is a reverse proxy's prefix.
     url.pathname = url.pathname.replace(/(?:\/api\/v1)?\/*$/, '/');
     this.#base = url;

@@ -1,6 +1,6 @@
 // Connects and logs in to an MQTT listener. MQTT.js is imported lazily.
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
-import { parseAddress } from '../admin-client.ts';
+import { parseAddress, withoutUserInfo } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type Credentials, connectionProblem } from '../credentials/options.ts';
 import { ScramClient } from '../credentials/scram-client.ts';
@@ -26,7 +26,10 @@ export async function connectMqtt(
   const text = url ?? environment['POLYLOG_MQTT'] ?? (tls ? DEFAULT_TLS_URL : DEFAULT_URL);
   const address = parseAddress(text, tls ? 'mqtts' : 'mqtt');
   if (address === undefined || !/^(?:mqtts?|wss?):$/.test(address.protocol))
-    throw new CommandError(`Invalid MQTT URL "${text}". Use a URL such as ${DEFAULT_URL}.`, EXIT.usage);
+    throw new CommandError(
+      `Invalid MQTT URL "${withoutUserInfo(text)}". Use a URL such as ${DEFAULT_URL}.`,
+      EXIT.usage,
+    );
   if (port !== undefined) address.port = String(port);
   const origin = `${address.protocol}//${address.host}`;
   const { connect } = await import('mqtt');

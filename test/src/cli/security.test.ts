@@ -147,3 +147,11 @@ it('imports Mosquitto passwords and rules', async () => {
   await output('pub plant/pump/temp -m 1 -q 1', '', pump);
   expect((await run('pub plant/pump/secret -m 1 -q 1', '', pump)).err).toContain('Not authorized');
 });
+
+it.each(['topics list --admin', 'pub -t a -m b --url'])(
+  '%s does not print the password in an invalid URL',
+  async (command) => {
+    const { err } = await run(`${command} htps://maria:se/cr@et@127.0.0.1:1`);
+    expect(err).toContain('URL "htps://***@127.0.0.1:1"');
+  },
+);
