@@ -19,6 +19,7 @@ import { type HttpCounters, measureRequests } from './http/counters.ts';
 import { AdminError, errorBody, parserError, toAdminError } from './http/errors.ts';
 import { isHostAllowed } from './http/host-allowlist.ts';
 import { compileWithZod, type HttpServer } from './http/http-server.ts';
+import { closeQueuedResponses } from './http/pipelining.ts';
 import type { ProcessControls } from './http/process-controls.ts';
 import type { RequestLimits } from './http/request-limits.ts';
 import { RouteMethods } from './http/route-methods.ts';
@@ -103,6 +104,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   });
   const routeMethods = new RouteMethods();
   guardEveryRequest(server, options, auth, routeMethods);
+  closeQueuedResponses(server.server);
   addBodyParsers(server);
   measureRequests(server, options.counters);
   trackRoutes(server, routeMethods);
@@ -118,7 +120,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
 
 function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAuthenticator): void {
   const { target, version, limits, operations = {} } = options;
-  healthRoutes(server, target);
+  healthRoutes(server, target, auth);
   authRoutes(server, target, auth);
   userRoutes(server, target);
   ruleRoutes(server, target);
@@ -131,7 +133,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   topicRoutes(server, target);
   topicOffsetRoutes(server, target);
   topicPartitionRoutes(server, target);
-  recordRoutes(server, target, limits);
+  recordRoutes(server, target, limits, auth);
   produceRoutes(server, target, limits);
   recordRoute(server, target, limits);
   recordFormsRoute(server, target, limits);

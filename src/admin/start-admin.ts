@@ -40,7 +40,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const counters = new HttpCounters(target.hub);
   const metrics = new LazyMetrics({ target, version, operations, counters });
   const history = new History(target, counters);
-  const shared = { ...options, counters, history, metrics, limits: createRequestLimits() };
+  const shared = { ...options, counters, history, metrics, limits: createRequestLimits(target.hub) };
   const admin: AdminServer = {
     listeners: () => open.map(({ tcp }) => tcp.view),
     listen: async (listener) => void open.push(await openListener(shared, listener)),

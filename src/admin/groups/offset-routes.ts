@@ -6,6 +6,7 @@ import type {
   GroupTopicPartition,
   Partition,
   Topics,
+  TopicView,
 } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
@@ -133,9 +134,11 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       if (!isNew && requireGroup(target.groups, groupId).members.length > 0)
         throw groupError({ error: 'not-empty', message: `group "${groupId}" has active members` });
       const committed = committedByPartition(target.groups.offsets(groupId) ?? []);
-      const partitions = partitionsToReset(request.body, committed, hub.topics);
-      for (const topic of new Set(partitions.map((entry) => entry.topic)))
+      const partitions = partitionsToReset(request.body, committed, (topic) => {
+        // Access is checked first, so that the error does not reveal whether the topic exists.
         requireAccess(hub.access, request.principal, 'read', 'topic', topic);
+        return requireTopic(hub.topics, topic);
+      });
       const items = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
         resetItem(partition, reset, committed.get(partitionKey(partition))),
       );
@@ -198,11 +201,11 @@ function committedByPartition(offsets: readonly GroupOffset[]): Map<string, numb
 function partitionsToReset(
   body: z.output<typeof resetBody>,
   committed: ReadonlyMap<string, number>,
-  topics: Topics,
+  topicOf: (name: string) => TopicView,
 ): Partition[] {
   const topicPartitions: GroupTopicPartition[] = [...(body.partitions ?? [])];
   for (const name of body.topics ?? [])
-    for (const partition of requireTopic(topics, name).partitions) topicPartitions.push(partition);
+    for (const partition of topicOf(name).partitions) topicPartitions.push(partition);
   if (body.partitions === undefined && body.topics === undefined) {
     for (const key of committed.keys()) topicPartitions.push(parsePartitionKey(key));
   }
@@ -213,9 +216,7 @@ function partitionsToReset(
     const message = `too many partitions: ${selected.size}, the limit is ${PARTITIONS_MAX}`;
     throw new AdminError('invalid_request', message, { field: 'topics', hint: 'split the request' });
   }
-  return [...selected.values()].map(({ topic, partition }) =>
-    requirePartition(requireTopic(topics, topic), partition),
-  );
+  return [...selected.values()].map(({ topic, partition }) => requirePartition(topicOf(topic), partition));
 }
 
 async function resetItem(

@@ -1,13 +1,17 @@
 // Concurrency limits that reject excess requests with 429 instead of queueing them.
+import type { Hub, Principal } from '../../../protocols/port/index.ts';
 import { AdminError } from './errors.ts';
 
 export class ConcurrencyLimit {
+  readonly #hub: Hub;
   readonly #resource: string;
   readonly #max: number;
+  readonly #takenByUser = new Map<string, number>();
   #taken = 0;
 
   /** @param resource a plural noun for the error message */
-  constructor(resource: string, max: number) {
+  constructor(hub: Hub, resource: string, max: number) {
+    this.#hub = hub;
     this.#resource = resource;
     this.#max = max;
   }
@@ -16,19 +20,32 @@ export class ConcurrencyLimit {
     return this.#taken;
   }
 
-  /** Returns an idempotent release function. @throws AdminError too_many_requests */
-  acquire(count = 1): () => void {
-    if (this.#taken + count > this.#max) {
+  /**
+   * Returns an idempotent release function. A user without a role gets half of the limit, and so cannot lock others out.
+   * @throws AdminError too_many_requests
+   */
+  acquire({ name }: Principal, count = 1): () => void {
+    const { access, users } = this.#hub;
+    const userMax = access.enforced && users.get(name)?.role === undefined ? this.#max / 2 : this.#max;
+    const isFull = this.#taken + count > this.#max;
+    if (isFull || (this.#takenByUser.get(name) ?? 0) + count > userMax) {
       throw new AdminError('too_many_requests', `too many concurrent ${this.#resource}`, {
-        hint: `the limit is ${this.#max}; retry later`,
+        hint: `the limit is ${isFull ? this.#max : userMax}; retry later`,
       });
     }
-    this.#taken += count;
+    this.#add(name, count);
     let isTaken = true;
     return () => {
-      if (isTaken) this.#taken -= count;
+      if (isTaken) this.#add(name, -count);
       isTaken = false;
     };
+  }
+
+  #add(user: string, count: number): void {
+    this.#taken += count;
+    const taken = (this.#takenByUser.get(user) ?? 0) + count;
+    if (taken === 0) this.#takenByUser.delete(user);
+    else this.#takenByUser.set(user, taken);
   }
 }
 
@@ -43,11 +60,11 @@ export interface RequestLimits {
   readonly bodies: ConcurrencyLimit;
 }
 
-export function createRequestLimits(): RequestLimits {
+export function createRequestLimits(hub: Hub): RequestLimits {
   return {
-    reads: new ConcurrencyLimit('range reads', 16),
-    singleReads: new ConcurrencyLimit('single-record reads', 16),
-    tails: new ConcurrencyLimit('tails', 32),
-    bodies: new ConcurrencyLimit('upload bytes', 64 * 1024 * 1024),
+    reads: new ConcurrencyLimit(hub, 'range reads', 16),
+    singleReads: new ConcurrencyLimit(hub, 'single-record reads', 16),
+    tails: new ConcurrencyLimit(hub, 'tails', 32),
+    bodies: new ConcurrencyLimit(hub, 'upload bytes', 64 * 1024 * 1024),
   };
 }

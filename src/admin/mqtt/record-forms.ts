@@ -57,7 +57,7 @@ export function recordFormsRoute(
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
       const topic = requireTopic(hub.topics, params.topic);
       const partition = requirePartition(topic, params.partition);
-      reply.raw.once('close', singleReads.acquire());
+      reply.raw.once('close', singleReads.acquire(principal));
       const range = await rangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();

@@ -47,7 +47,7 @@ const levelSchema = z
   .meta({ id: 'MqttTopicLevel', description: 'A page of child topics, by name.' });
 
 export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
-  const scans = new ConcurrencyLimit('topic tree requests', SCANS_MAX);
+  const scans = new ConcurrencyLimit(target.hub, 'topic tree requests', SCANS_MAX);
   server.get('/api/v1/mqtt/topics', {
     config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests'] },
     schema: {
@@ -69,7 +69,7 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
       const messaging = requireMqttAdmin(target, principal, 'describe');
       const problem = query.parent && messaging.retained.illegalFilter(query.parent);
       if (problem) throw new AdminError('invalid_request', `parent: ${problem}`, { field: 'parent' });
-      const release = scans.acquire();
+      const release = scans.acquire(principal);
       const { nodes, partial } = await readTopicLevel(target.hub, messaging, principal, query.parent).finally(
         release,
       );

@@ -1,6 +1,9 @@
 // /health/live is for probes: the admin listener opens last, so any response means that the hub accepts clients.
 // /health/ready is for monitoring: it also fails on low disk space or a corrupt partition.
+import type { FastifyRequest } from 'fastify';
 import * as z from 'zod';
+import type { HttpAuthenticator } from '../auth/authenticator.ts';
+import { hasRole } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -23,7 +26,15 @@ const notReadySchema = z
     examples: [{ ready: false, failing: ['starting'], error: { code: 'not_ready', message: 'starting' } }],
   });
 
-export function healthRoutes(server: HttpServer, target: AdminTarget): void {
+export function healthRoutes(server: HttpServer, target: AdminTarget, auth: HttpAuthenticator): void {
+  /** The reasons contain topic names and file paths. */
+  async function maySeeReasons(request: FastifyRequest): Promise<boolean> {
+    if (!auth.isEnforced) return true;
+    // Invalid credentials must not change the status of a health check.
+    const caller = await auth.identify(request).catch(() => undefined);
+    return hasRole(caller && target.hub.users.get(caller.login.principal.name)?.role, 'viewer');
+  }
+
   server.get('/health/live', {
     config: { role: 'anyone' },
     schema: {
@@ -43,9 +54,12 @@ export function healthRoutes(server: HttpServer, target: AdminTarget): void {
       tags: ['health'],
       response: { 200: readySchema, 503: notReadySchema, ...errorResponses },
     },
-    handler: (_, reply) => {
-      const failing = [...target.ready()];
-      if (failing.length === 0) return { ready: true as const };
+    handler: async (request, reply) => {
+      const reasons = target.ready();
+      if (reasons.length === 0) return { ready: true as const };
+      const failing = (await maySeeReasons(request))
+        ? [...reasons]
+        : ['the hub is not ready; the reasons require the viewer role'];
       const error = { code: 'not_ready' as const, message: failing.join('; ') };
       reply.code(503);
       return { ready: false as const, failing, error };

@@ -49,7 +49,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
       const partition = requirePartition(requireTopic(hub.topics, params.topic), params.partition);
-      reply.raw.once('close', singleReads.acquire());
+      reply.raw.once('close', singleReads.acquire(principal));
       const range = await rangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();

@@ -4,6 +4,8 @@ import { Readable } from 'node:stream';
 import * as z from 'zod';
 import type { Hub, Partition, TopicView, Visibility } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import type { HttpAuthenticator } from '../auth/authenticator.ts';
+import { isStillAdmitted } from '../auth/guard.ts';
 import { requireAccess } from '../http/access.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
@@ -89,7 +91,12 @@ const recordsQuery = z.strictObject({
 
 type RecordsQuery = z.output<typeof recordsQuery>;
 
-export function recordRoutes(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
+export function recordRoutes(
+  server: HttpServer,
+  target: AdminTarget,
+  limits: RequestLimits,
+  auth: HttpAuthenticator,
+): void {
   const { hub } = target;
   server.get('/api/v1/topics/:topic/records', {
     config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
@@ -115,7 +122,7 @@ export function recordRoutes(server: HttpServer, target: AdminTarget, limits: Re
       const topic = requireTopic(hub.topics, request.params.topic);
       const filter = createRecordFilter(query, topic.name, target);
       const bounds = parseBounds(query, hub.clock.now());
-      const release = limits.reads.acquire();
+      const release = limits.reads.acquire(principal);
       const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
       reply.raw.once('close', () => {
         budget.isCancelled = true;
@@ -141,6 +148,8 @@ export function recordRoutes(server: HttpServer, target: AdminTarget, limits: Re
         limit: query.limit ?? Number.POSITIVE_INFINITY,
         counters: server.counters,
         encodings: query,
+        isAuthorized: () =>
+          isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
         onError: (error) => hub.log.error('admin-read-failed', { topic: topic.name, error }),
       });
       const stream = Readable.from(lines, { objectMode: false });

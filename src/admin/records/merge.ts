@@ -13,6 +13,7 @@ export class RecordMerge {
   readonly #heldBytesMax: number;
   /** A source that stopped before its end. It might hold the next record, so the merge cannot continue. */
   #stoppedAt: RecordSource | undefined;
+  #isClosed = false;
 
   constructor(sources: readonly RecordSource[], budget: ReadBudget, heldBytesMax: number) {
     this.#sources = sources;
@@ -64,7 +65,9 @@ export class RecordMerge {
     this.#stoppedAt ??= source;
   }
 
+  /** Releases all buffers, including those of reads still in progress. */
   close(): void {
+    this.#isClosed = true;
     for (const source of this.#sources) source.release();
     this.#heap.length = 0;
   }
@@ -88,6 +91,7 @@ export class RecordMerge {
 
   async #load(source: RecordSource): Promise<void> {
     await source.load();
+    if (this.#isClosed) return source.release();
     if (source.state === 'searching') this.#stoppedAt ??= source;
     this.#evict(source);
   }

@@ -53,6 +53,8 @@ export interface RecordLinesOptions {
   /** Maximum records to return. */
   readonly limit: number;
   readonly encodings: RecordEncodings;
+  /** Checked before each chunk, because a slow client can keep a read open indefinitely. */
+  isAuthorized(): boolean;
   onError(error: unknown): void;
 }
 
@@ -65,6 +67,10 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
   let error: AdminError | undefined;
   try {
     for (let source = merge.current; source !== undefined && !budget.isCancelled; source = merge.current) {
+      if (chunk === '' && !options.isAuthorized()) {
+        error = new AdminError('forbidden', 'access was revoked');
+        break;
+      }
       chunk += `${recordJson(source.cursor, topicJson, source.partition.partition, options.encodings)}\n`;
       records++;
       options.counters.recordsDelivered++;

@@ -60,7 +60,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       requireAccess(hub.access, request.principal, 'write', 'topic', request.params.topic);
       const contentLength = Number(request.headers['content-length'] ?? BODY_BYTES_MAX);
       // The body limit rejects larger requests.
-      const release = bodies.acquire(Math.min(contentLength, BODY_BYTES_MAX));
+      const release = bodies.acquire(request.principal, Math.min(contentLength, BODY_BYTES_MAX));
       reply.raw.once('close', release);
     },
     schema: {

@@ -96,7 +96,7 @@ export function tailRoute(
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
       const topic = requireTopic(hub.topics, request.params.topic);
       const filter = createRecordFilter(query, topic.name, target);
-      reply.raw.once('close', limits.tails.acquire());
+      reply.raw.once('close', limits.tails.acquire(principal));
       const position = await startPosition(topic, query, headers['last-event-id']);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);
       const output = new PassThrough();

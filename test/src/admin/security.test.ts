@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { anonymousPrincipal } from '../../../protocols/principals.ts';
 import { parseAuthorization } from '../../../src/admin/auth/credentials.ts';
 import { SESSION_LIFETIME_MS, SESSIONS_PER_USER_MAX, Sessions } from '../../../src/admin/auth/sessions.ts';
@@ -260,5 +260,58 @@ describe('access rules', () => {
     const events = await tail.text();
     expect(events).toContain('access was revoked');
     expect(events).not.toContain('secret');
+  });
+});
+
+describe('isolation between users', () => {
+  const tail = (user: string) => fetch(`${hub.url}/api/v1/topics/news/tail`, { headers: basic(user) });
+
+  it.each([
+    ['reader1', () => addRule('deny reader1 read topic reader1')],
+    ['reader2', () => call('admin', 'DELETE users/reader2')],
+  ])('ends a range read when the access of %s is revoked', async (name, revoke) => {
+    await addUser(name, 'viewer');
+    await hub.hub.topics.create({ name, partitions: 1, replicationFactor: 1, config: {} });
+    for (const fill of ['a', 'secret']) await hub.append(name, 0, [{ value: Buffer.alloc(300_000, fill) }]);
+    const partition = hub.hub.topics.partition(name, 0)!;
+    const read = partition.read.bind(partition);
+    partition.read = async (options) => {
+      if (options.offset > 0) await revoke();
+      return read(options);
+    };
+    const { text } = await call(name, `GET topics/${name}/records`);
+    expect(text.includes('secret')).toBe(false);
+    expect(JSON.parse(text.split('\n')[1]!)).toMatchObject({
+      end: { records: 1, error: { code: 'forbidden' } },
+    });
+  });
+
+  it('does not reveal through an offset reset whether a topic exists', async () => {
+    await addRule('allow user read group own');
+    for (const selection of [{ topics: ['missing'] }, { partitions: [{ topic: 'missing', partition: 0 }] }])
+      expect(await status('user', 'POST groups/own/offsets:reset', { to: 'earliest', ...selection })).toBe(
+        403,
+      );
+  });
+
+  it('shows the reasons for unreadiness only to a viewer', async () => {
+    const ready = vi.spyOn(hub.broker, 'ready').mockReturnValue(['partition secret-0 could not be opened']);
+    onTestFinished(() => ready.mockRestore());
+    for (const [headers, isShown] of [
+      [{}, false],
+      [{ authorization: 'x' }, false],
+      [basic('user'), false],
+      [basic('viewer'), true],
+    ] as const) {
+      const { status, text } = await hub.call({ path: '/health/ready', headers });
+      expect([status, text.includes('secret')]).toEqual([503, isShown]);
+    }
+  });
+
+  it('gives a user without a role at most half of a concurrency limit', async () => {
+    await addRule('allow user read topic news');
+    const tails = await Promise.all([...Array(17).fill('user'), 'viewer'].map(tail));
+    await Promise.all(tails.map(({ body }) => body?.cancel()));
+    expect(tails.map(({ status }) => status).sort()).toEqual([...Array(17).fill(200), 429]);
   });
 });

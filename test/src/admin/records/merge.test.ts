@@ -201,6 +201,7 @@ it('applies backpressure when the client does not read', async () => {
     limit: Number.POSITIVE_INFINITY,
     encodings: {},
     counters: { recordsDelivered: 0 },
+    isAuthorized: () => true,
     onError: () => undefined,
   });
   const stream = Readable.from(lines, { objectMode: false });
@@ -248,4 +249,46 @@ it('ends with an error line if a read fails while a chunk is being sent', async 
     options.offset === 0 ? read(options) : { refused: 'storage', message: 'EIO' };
   const { text } = await admin.call('/api/v1/topics/failing/records');
   expect(JSON.parse(text.split('\n')[1]!)).toMatchObject({ end: { records: 1, error: { code: 'storage' } } });
+});
+
+it('releases a buffer whose read completes after the client has disconnected', async () => {
+  await topic('late');
+  for (const fill of 'ab') await admin.append('late', 0, [{ value: Buffer.alloc(300_000, fill) }]);
+  const partition = admin.hub.topics.partition('late', 0)!;
+  const read = partition.read.bind(partition);
+  let resume: (() => void) | undefined;
+  let released = 0;
+  partition.read = async (options) => {
+    if (options.offset > 0) await new Promise<void>((resolve) => (resume = resolve));
+    return { ...(await read(options)), release: () => void released++ };
+  };
+  const budget: ReadBudget = { bytesLeft: 1e9, heldBytes: 0, isCancelled: false };
+  const filter = new RecordFilter(undefined, undefined);
+  const options = {
+    upTo: 'highWatermark',
+    readBytes: 1,
+    budget,
+    filter,
+    cursor: admin.hub.cursor(),
+  } as const;
+  const merge = new RecordMerge([new RecordSource(partition, { from: 0, to: 2 }, options)], budget, 1e6);
+  await merge.open();
+  const readAhead = merge.next();
+  merge.close();
+  resume!();
+  await readAhead;
+  expect([released, budget.heldBytes]).toEqual([2, 0]);
+});
+
+it('frees the limits of pipelined requests when the client disconnects', async () => {
+  await topic('pipelined');
+  const path = '/api/v1/topics/pipelined';
+  const request = (route: string) => `GET ${path}/${route} HTTP/1.1\r\nHost: localhost\r\n\r\n`;
+  const status = async () => (await admin.call(`${path}/records`)).status;
+  const client = connect(Number(new URL(admin.url).port), '127.0.0.1');
+  client.write(request('tail') + request('records').repeat(16));
+  await once(client, 'data');
+  expect(await status()).toBe(429);
+  client.destroy();
+  await expect.poll(status, POLL_OPTIONS).toBe(200);
 });
