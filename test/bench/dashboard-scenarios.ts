@@ -5,21 +5,19 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { launchChromium } from '../browser/chromium.ts';
 import { type HubProcess, type Protocol, startHubProcess } from '../helpers/hub-process.ts';
-import { openTail, postRecords } from './dashboard-tail.ts';
+import { fillHub } from './dashboard-data.ts';
+import { openTail } from './dashboard-tail.ts';
 import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
 import { cpuMicroseconds } from './scale/measured-hub.ts';
-import { inParallel, MqttConnection } from './scale/mqtt-work.ts';
 
 const BUNDLE = join(import.meta.dirname, '..', '..', 'dist', 'dashboard');
 const TOPICS = 10_000;
 const SESSIONS = 100_000;
 /** Covers the manifest writes and garbage collection that follow a start. */
-const SETTLE_MS = 15_000;
+const SETTLE_MS = 10_000;
 const IDLE_WINDOW_MS = 5000;
 const IDLE_WINDOWS = 3;
 const NO_ADMIN = 'no admin port';
-const MQTT_LISTENER =
-  '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\nlimits = { connect_rate = 0 }\n';
 
 /** Each list's route, and a selector that matches once it has loaded. */
 const LISTS = {
@@ -72,27 +70,15 @@ export const dashboardScenarios: readonly Probe[] = [
   },
 ];
 
-/** Fills the suite's hub on first use. Each session is offline and one record behind. */
+/** Fills the suite's hub on first use. */
 async function startLargeHub(
   { suiteDirectory, scale }: Bench,
   protocols: Protocol[] = ['http'],
 ): Promise<HubProcess> {
   const directory = join(suiteDirectory, 'large');
-  const isFilled = existsSync(directory);
-  const hub = await startHubProcess(directory, MQTT_LISTENER, protocols);
-  if (isFilled) return hub;
-  const topics = Math.ceil(TOPICS * scale);
-  await inParallel(Math.ceil(SESSIONS * scale), 200, async (number) => {
-    const client = await MqttConnection.open(hub.mqttPort, {
-      clientId: `device-${number}`,
-      number,
-      expirySeconds: 86_400,
-    });
-    await client.subscribe([`site-${number % topics}/${number}/#`]);
-    await client.disconnect();
-  });
-  await inParallel(topics, 32, (number) => postRecords(hub, `site-${number}`, '{"value":"21.5"}'));
-  return hub;
+  if (!existsSync(directory))
+    await fillHub(directory, Math.ceil(TOPICS * scale), Math.ceil(SESSIONS * scale));
+  return startHubProcess(directory, '', ['mqtt', ...protocols]);
 }
 
 /** Times a full page load of each list. The row's result is the slowest. */
@@ -122,7 +108,6 @@ async function openLists(bench: Bench): Promise<ProbeRun> {
 
 /** A hub without an admin listener keeps no history, so the difference is the cost of sampling. */
 async function openIdle(bench: Bench): Promise<ProbeRun> {
-  if (!existsSync(join(bench.suiteDirectory, 'large'))) await (await startLargeHub(bench)).stop();
   /** Every window contains one sample. Taking the quietest leaves out unrelated maintenance. */
   async function idlePercent(protocols: Protocol[]): Promise<number> {
     const hub = await startLargeHub(bench, protocols);

@@ -16,7 +16,7 @@ const WATCH_DELAYS = `globalThis.delays = [];
   setTimeout(tick, 10, performance.now() + 10);
 })(performance.now())`;
 
-export async function postRecords({ adminUrl }: HubProcess, topic: string, body: string): Promise<void> {
+async function postRecords({ adminUrl }: HubProcess, topic: string, body: string): Promise<void> {
   const response = await fetch(`${adminUrl}/api/v1/topics/${topic}/records`, {
     method: 'POST',
     headers: { 'content-type': 'application/x-ndjson' },

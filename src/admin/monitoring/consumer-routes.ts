@@ -15,6 +15,7 @@ import { type ConsumerKey, mayDescribe } from './lag.ts';
 /** A page ends early after this many consumers or this much time. Each offline session costs a log read. */
 const EXAMINED_MAX = 1000;
 const PAGE_TIME_MS = 400;
+const READ_CONCURRENCY = 10;
 
 const protocolSchema = z.enum(['kafka', 'mqtt']);
 
@@ -75,9 +76,7 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       const keys = candidates(target, principal, query);
       const deadlineMs = hub.clock.monotonic() + PAGE_TIME_MS;
       const items: z.output<typeof itemSchema>[] = [];
-      for (const [index, key] of keys.entries()) {
-        await nextTurn();
-        const consumer = await readConsumer(target, principal, key, query.topic);
+      for await (const { index, key, consumer } of readInOrder(target, principal, keys, query.topic)) {
         if (consumer !== undefined) {
           const { partitions, ...item } = consumer;
           if (query.topic === undefined || partitions.length > 0) items.push(item);
@@ -114,6 +113,26 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       return { ...consumer, history: [...past, { atMs: hub.clock.now(), lag: consumer.lag }] };
     },
   });
+}
+
+/** Overlaps the log reads of a few consumers, and yields to the event loop in between. */
+async function* readInOrder(
+  target: AdminTarget,
+  principal: Principal,
+  keys: readonly ConsumerKey[],
+  topic: string | undefined,
+) {
+  for (let first = 0; first < keys.length; first += READ_CONCURRENCY) {
+    await nextTurn();
+    const reads = keys
+      .slice(first, first + READ_CONCURRENCY)
+      .map(async (key, index) => ({
+        index: first + index,
+        key,
+        consumer: await readConsumer(target, principal, key, topic),
+      }));
+    yield* await Promise.all(reads);
+  }
 }
 
 /** Returns the consumers after the cursor, in page order. There are more than EXAMINED_MAX if any are left out. */
