@@ -69,6 +69,7 @@ async function checkApis(): Promise<void> {
   await check('the hub is live and ready', async () => {
     equal((await fetch(`${admin}/health/live`)).status, 200);
     equal((await fetch(`${admin}/health/ready`)).status, 200);
+    equal((await fetch(`${admin}/assets/app.js`)).status, 200);
   });
   await check('reports its version and listeners', async () => {
     equal((await get('/api/v1/info'))['version'], version);
