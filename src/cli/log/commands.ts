@@ -56,6 +56,7 @@ Examples:
 Use this when the hub cannot start because meta/ is missing or corrupt. A corrupt meta/ is renamed, not deleted.
 Topics, records, group offsets, sessions and retained messages are recovered. Topic configs are lost:
 retention and compaction stay off until you set them again. The hub must be stopped.
+Users, API tokens, access rules (including deny rules) and quotas created at run time are also lost.
 ${EXIT_CODES}`;
 
 const LOG_HELP = `

@@ -111,4 +111,8 @@ function printSummary(topics: readonly FoundTopic[], dryRun: boolean, io: CliIo)
   io.out(
     'Topic configs are lost. Retention and compaction stay off until you set them with `polylog topics alter` or in the configuration file.\n',
   );
+  io.out(
+    'Warning: users, API tokens, access rules and quotas created at run time are lost; those in the configuration file remain.\n' +
+      'This includes deny rules, so clients may gain access. Restore them before clients reconnect.\n',
+  );
 }

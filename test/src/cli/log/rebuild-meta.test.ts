@@ -57,7 +57,7 @@ it('a missing meta/ prevents startup until it is rebuilt from the topic director
     exitCode: 0,
     err: '',
     out: expect.stringMatching(
-      /^__mqtt_sessions: 4 partitions\nlatest: 1 partition\nplant: 3 partitions\n3 topics would be/,
+      /^__mqtt_sessions: 4 partitions\nlatest: 1 partition\nplant: 3 partitions\n3 topics would be.*Warning: users.*deny rules/s,
     ),
   });
   expect(existsSync(meta)).toBe(false);
@@ -68,7 +68,11 @@ it('a missing meta/ prevents startup until it is rebuilt from the topic director
     ),
   });
 
-  expect(await runLog(['rebuild-meta', 'data'], directory)).toMatchObject({ exitCode: 0, err: '' });
+  expect(await runLog(['rebuild-meta', 'data'], directory)).toMatchObject({
+    exitCode: 0,
+    err: '',
+    out: expect.stringMatching(/Warning: users.*rules and quotas.*deny rules/s),
+  });
   const broker = await start(directory);
   expect(await snapshotOf(broker)).toEqual(snapshot);
   const { hub } = broker;
