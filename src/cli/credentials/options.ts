@@ -112,10 +112,12 @@ async function readTlsFiles(options: CredentialOptions, io: CliIo): Promise<Cred
   return { cert, key, ...(ca === undefined ? {} : { ca }) };
 }
 
-/** Describes a connection error, with the fix if the server's certificate is not trusted. */
+/** Describes a connection error, with the fix for common TLS mistakes. */
 export function connectionProblem(error: unknown): string {
   const { code = '', message } = error as { code?: string; message?: string };
   if (/SELF_SIGNED|UNABLE_TO_(?:VERIFY|GET_ISSUER)/.test(code))
     return `its certificate is not trusted (${code}); name its CA with --ca or POLYLOG_CA`;
+  if (/wrong version number|packet length too long/.test(message ?? ''))
+    return 'the listener does not use TLS; use a TLS port, or a plaintext address without --ca and POLYLOG_CA';
   return message?.trim() || code;
 }

@@ -52,8 +52,11 @@ export async function connectMqtt(
     if (error instanceof CommandError) throw error;
     const { code, message } = error as { code?: string | number; message: string };
     if (typeof code === 'number') throw new CommandError(`${origin} rejected the connection: ${message}`);
+    const mayNeedTls =
+      /^(?:mqtt|ws):$/.test(address.protocol) && (code === undefined || code === 'ECONNRESET');
+    const hint = mayNeedTls ? ` If it has TLS, use ${address.protocol.replace(':', 's://')} and --ca.` : '';
     throw new CommandError(
-      `${origin} cannot be reached: ${connectionProblem(error)}. Check that it is the hub's MQTT listener.`,
+      `${origin} cannot be reached: ${connectionProblem(error)}. Check that it is the hub's MQTT listener.${hint}`,
       EXIT.unreachable,
     );
   }

@@ -86,6 +86,12 @@ describe('credentials', () => {
     expect((await runCommand(hub, 'users list --user admin', '', io)).out).toMatch(/^viewer +viewer /m);
   });
 
+  it('names the fix when only one side uses TLS', async () => {
+    expect((await run(`health --admin ${new URL(hub.url).host}`)).err).toContain('does not use TLS');
+    const { err } = await runCommand(hub, `pub a -m x --url ${addressOf(hub, 'mqtt')}`);
+    expect(err).toContain('use mqtts:// and --ca');
+  });
+
   it('names the fix for an untrusted certificate', async () => {
     const { exitCode, err } = await runCommand(hub, `health --admin https://${addressOf(hub, 'http')}`);
     expect([exitCode, err]).toEqual([3, expect.stringContaining('--ca')]);
