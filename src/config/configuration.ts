@@ -124,6 +124,7 @@ export class Configuration {
     }
     this.#inEffect = this.#valuesAfter(next, new Set(changes.needsRestart));
     this.#loaded = { ...next, validated: changes.merged, broker };
+    for (const warning of next.warnings) this.#log.warn('config-warning', { problem: formatIssue(warning) });
     return listsOf(changes);
   }
 

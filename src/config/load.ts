@@ -23,6 +23,7 @@ import {
 } from './sources.ts';
 import { normalizeKeys, normalizeValues } from './spellings.ts';
 import { locateKeys, pathKey } from './toml-positions.ts';
+import { disableUnconfiguredMechanisms } from './unconfigured-mechanisms.ts';
 import { NO_JIT } from './value-kinds.ts';
 
 export interface LoadedConfig {
@@ -86,7 +87,10 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   issues.push(...overrideFromEnvironment(tree, schema, options.environment));
   issues.push(...overrideFromFlags(tree, schema, options.settings));
   normalizeValues(tree.values, schema);
-  const warnings = expandDataDirectory(tree, dataDirTemplate, options);
+  const warnings = [
+    ...expandDataDirectory(tree, dataDirTemplate, options),
+    ...disableUnconfiguredMechanisms(tree),
+  ];
   const parsed = configSchema.safeParse(tree.values, NO_JIT);
   if (!parsed.success) issues.push(...schemaIssues(tree, schema, parsed.error.issues));
   for (const { path: keyPath, ...violation } of findRuleViolations(tree.values, options)) {

@@ -166,12 +166,23 @@ describe('listener settings', () => {
     ['does not apply to http', listener('auth = ["scram-sha-256"]', 'http')],
     ['"mtls" requires TLS', listener('auth = ["mtls"]')],
     ['tls.ca: is missing', listener(`${TLS}auth = ["mtls"]`)],
+    ['tls.ca: is missing', listener(`${TLS}auth = ["plain", "mtls"]\nanonymous = true`)],
+    ['tls.ca: is missing', listener(`${TLS}auth = ["plain", "mtls"]\ntls.client_auth = "require"`)],
     ['would disable "mtls"', listener(`${TLS}tls.client_auth = "none"\nauth = ["mtls"]`)],
     ['tls.ca: has no effect', listener(`${TLS}tls.ca = "ca.pem"\nauth = ["plain"]`)],
     ['tls.key: is missing', listener('tls.cert = "hub.pem"\nauth = ["plain"]')],
     ['http.auth: is missing', listener('auth = ["scram-sha-256"]') + listener('', 'http', '127.0.0.1')],
   ])('reports %s', (message, toml) => {
     expect(parse(toml).issues?.map(formatIssue)).toContainEqual(expect.stringContaining(message));
+  });
+
+  test('jwt and mtls without their settings are disabled with a warning if passwords remain', () => {
+    const { broker, warnings } = parse(listener(`${TLS}auth = ["plain", "jwt", "mtls"]`)).config!;
+    expect(broker.listeners).toMatchObject([{ auth: ['plain'], tls: { clientAuth: 'none' } }]);
+    expect(warnings.map(formatIssue)).toEqual([
+      expect.stringContaining('polylog.toml:7: listener.kafka.auth: "jwt" is disabled'),
+      expect.stringContaining('"mtls" is disabled'),
+    ]);
   });
 
   test('insecure_auth allows plain without TLS', () => {
