@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { launchChromium } from '../browser/chromium.ts';
-import { type HubProcess, type Protocol, startHubProcess } from '../helpers/hub-process.ts';
+import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { fillHub } from './dashboard-data.ts';
 import { openTail } from './dashboard-tail.ts';
 import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
@@ -14,10 +14,9 @@ const BUNDLE = join(import.meta.dirname, '..', '..', 'dist', 'dashboard');
 const TOPICS = 10_000;
 const SESSIONS = 100_000;
 /** Covers the manifest writes and garbage collection that follow a start. */
-const SETTLE_MS = 10_000;
-const IDLE_WINDOW_MS = 5000;
-const IDLE_WINDOWS = 3;
-const NO_ADMIN = 'no admin port';
+const SETTLE_MS = 20_000;
+/** One full cycle of the history's sampling. */
+const IDLE_MS = 60_000;
 
 /** Each list's route, and a selector that matches once it has loaded. */
 const LISTS = {
@@ -64,21 +63,18 @@ export const dashboardScenarios: readonly Probe[] = [
   {
     name: 'idle CPU without a browser, with 10,000 topics and 100,000 sessions',
     metric: 'cpuPercent',
-    targets: [{ metric: 'moreCpuPercent', atMost: 0.2 }],
+    targets: [{ metric: 'cpuPercent', atMost: 0.2 }],
     isOnce: true,
     open: openIdle,
   },
 ];
 
 /** Fills the suite's hub on first use. */
-async function startLargeHub(
-  { suiteDirectory, scale }: Bench,
-  protocols: Protocol[] = ['http'],
-): Promise<HubProcess> {
+async function startLargeHub({ suiteDirectory, scale }: Bench): Promise<HubProcess> {
   const directory = join(suiteDirectory, 'large');
   if (!existsSync(directory))
     await fillHub(directory, Math.ceil(TOPICS * scale), Math.ceil(SESSIONS * scale));
-  return startHubProcess(directory, '', ['mqtt', ...protocols]);
+  return startHubProcess(directory);
 }
 
 /** Times a full page load of each list. The row's result is the slowest. */
@@ -106,27 +102,14 @@ async function openLists(bench: Bench): Promise<ProbeRun> {
   return { runners, close: async () => void (await Promise.all([browser.close(), hub.stop()])) };
 }
 
-/** A hub without an admin listener keeps no history, so the difference is the cost of sampling. */
+/** Measures the whole process, which is an upper bound on the cost of sampling. */
 async function openIdle(bench: Bench): Promise<ProbeRun> {
-  /** Every window contains one sample. Taking the quietest leaves out unrelated maintenance. */
-  async function idlePercent(protocols: Protocol[]): Promise<number> {
-    const hub = await startLargeHub(bench, protocols);
+  const hub = await startLargeHub(bench);
+  async function measure() {
     await delay(SETTLE_MS * bench.scale);
-    const percents: number[] = [];
-    while (percents.length < IDLE_WINDOWS) {
-      const before = cpuMicroseconds(hub.pid);
-      await delay(IDLE_WINDOW_MS);
-      percents.push((100 * (cpuMicroseconds(hub.pid) - before)) / (IDLE_WINDOW_MS * 1000));
-    }
-    await hub.stop();
-    return Math.min(...percents);
+    const before = cpuMicroseconds(hub.pid);
+    await delay(IDLE_MS * bench.scale);
+    return { cpuPercent: (100 * (cpuMicroseconds(hub.pid) - before)) / (IDLE_MS * bench.scale * 1000) };
   }
-  const runners: Record<string, Runner> = {
-    [NO_ADMIN]: async () => ({ cpuPercent: await idlePercent([]) }),
-    async hub(round) {
-      const cpuPercent = await idlePercent(['http']);
-      return { cpuPercent, moreCpuPercent: cpuPercent - (round[NO_ADMIN]?.cpuPercent ?? 0) };
-    },
-  };
-  return { runners, close: async () => undefined };
+  return { runners: { hub: measure }, close: () => hub.kill() };
 }

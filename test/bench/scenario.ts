@@ -24,7 +24,6 @@ export const METRICS = {
   openFiles: 'files',
   megabytes: 'MB',
   cpuPercent: '% CPU',
-  moreCpuPercent: '% CPU extra',
   kilobytes: 'kB',
   heapGrowthMiB: 'MiB heap growth',
 } as const;

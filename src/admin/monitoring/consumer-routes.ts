@@ -124,13 +124,11 @@ async function* readInOrder(
 ) {
   for (let first = 0; first < keys.length; first += READ_CONCURRENCY) {
     await nextTurn();
-    const reads = keys
-      .slice(first, first + READ_CONCURRENCY)
-      .map(async (key, index) => ({
-        index: first + index,
-        key,
-        consumer: await readConsumer(target, principal, key, topic),
-      }));
+    const reads = keys.slice(first, first + READ_CONCURRENCY).map(async (key, index) => ({
+      index: first + index,
+      key,
+      consumer: await readConsumer(target, principal, key, topic),
+    }));
     yield* await Promise.all(reads);
   }
 }

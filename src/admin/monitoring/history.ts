@@ -7,6 +7,9 @@ import { type ConsumerLag, laggingConsumers } from './lag.ts';
 
 export const SAMPLE_INTERVAL_MS = 5000;
 const SAMPLES_MAX = 3_600_000 / SAMPLE_INTERVAL_MS;
+/** With more topics than this, they are read once a minute: 10,000 of them take over 10 ms. */
+const TOPICS_PER_SAMPLE_MAX = 1000;
+const SAMPLES_PER_MINUTE = 60_000 / SAMPLE_INTERVAL_MS;
 /** Topics and consumers kept per sample. */
 export const RANKED_MAX = 20;
 
@@ -51,6 +54,7 @@ export class History {
   readonly #ends = new WeakMap<object, number>();
   #totals: Totals | undefined;
   #sampledAtMs = 0;
+  #sampleCount = 0;
   #timer: Timer | undefined;
 
   constructor(target: AdminTarget, counters: HttpCounters) {
@@ -69,7 +73,7 @@ export class History {
 
   /** Oldest first. */
   last(minutes: number): readonly Sample[] {
-    return this.#samples.slice((-minutes * 60_000) / SAMPLE_INTERVAL_MS);
+    return this.#samples.slice(-minutes * SAMPLES_PER_MINUTE);
   }
 
   #tick(): void {
@@ -124,6 +128,8 @@ export class History {
 
   #readTopics(topics: readonly TopicView[]) {
     const grown: { topic: string; records: number }[] = [];
+    const isDue = this.#sampleCount++ % SAMPLES_PER_MINUTE === 0 || topics.length <= TOPICS_PER_SAMPLE_MAX;
+    if (!isDue) return { logBytes: this.#samples.at(-1)?.logBytes ?? 0, grown };
     let logBytes = 0;
     for (const { name, internal, partitions } of topics) {
       let end = 0;

@@ -2,7 +2,7 @@
 import { ApiError, request, splitBody } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
 
-const RECORDS_KEPT = 100;
+const RECORDS_KEPT = 50;
 const RECONNECT_MS = 1000;
 const EVENT = /^(?:id: ([^\n]*)\n)?event: (\w+)\ndata: /;
 
